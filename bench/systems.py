@@ -20,6 +20,10 @@ def best_leader(wan):
     return min(wan.regions, key=lambda region: leader_cost(wan, region))
 
 
+def worst_leader(wan):
+    return max(wan.regions, key=lambda region: leader_cost(wan, region))
+
+
 class Dace(regions.Entangle):
     """Entangle as it comes: nobody leads."""
 
@@ -31,6 +35,33 @@ class DaceLeases(Dace):
 
     def __init__(self, wan, binaries, folder, options):
         super().__init__(wan, binaries, folder, argparse.Namespace(**{**vars(options), "leases": "everyone"}))
+
+
+class Raft(Dace):
+    """Entangle with openraft in place of its own consensus."""
+
+    def __init__(self, wan, binaries, folder, options, choose=best_leader):
+        super().__init__(wan, binaries, folder, options)
+        self.leader = choose(wan)
+
+    def serve(self, name, region, *arguments):
+        # Replicas are numbered as they join.
+        number = self.wan.regions.index(self.leader) + 1
+        super().serve(name, region, *arguments, "--engine", "raft", "--raft-leader", str(number))
+
+    def start(self):
+        super().start()
+        regions.until(f"{self.leader} leads", 60, lambda: self.leads() == self.wan.regions.index(self.leader) + 1)
+
+    def leads(self):
+        return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"]["leader"]
+
+
+class RaftWorst(Raft):
+    """... with the leader in the place that is worst for all."""
+
+    def __init__(self, wan, binaries, folder, options):
+        super().__init__(wan, binaries, folder, options, worst_leader)
 
 
 class Etcd:
@@ -78,4 +109,4 @@ class Etcd:
         regions.end(self.processes)
 
 
-SYSTEMS = {"dace": Dace, "dace-leases": DaceLeases, "etcd": Etcd}
+SYSTEMS = {"dace": Dace, "dace-leases": DaceLeases, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}

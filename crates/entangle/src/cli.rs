@@ -123,6 +123,13 @@ pub(crate) struct ServeArgs {
     /// How other nodes reach the mesh, if not at the address that it listens on
     #[arg(long, value_name = "HOST:PORT")]
     mesh_advertise: Option<String>,
+    /// What orders the writes: `dace`, or, in builds that have it, `raft` to measure against. All nodes have the same
+    /// [default: dace]
+    #[arg(long, value_name = "ENGINE")]
+    engine: Option<String>,
+    /// With `--engine raft`: the number of the node that leads whenever it can [default: whoever is elected]
+    #[arg(long, value_name = "NODE")]
+    raft_leader: Option<String>,
     /// Whether anyone may read checkpoint and tiles [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     ledger_public: Option<String>,
@@ -176,6 +183,8 @@ impl ServeArgs {
             ("s3.tls_cert", &self.s3_tls_cert),
             ("s3.tls_key", &self.s3_tls_key),
             ("admin.listen", &self.admin),
+            ("engine", &self.engine),
+            ("raft.leader", &self.raft_leader),
             ("ledger.public", &self.ledger_public),
             ("ledger.receipts", &self.ledger_receipts),
             ("ledger.witnesses", &witnesses),

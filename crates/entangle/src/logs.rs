@@ -21,8 +21,12 @@ pub(crate) enum Format {
 
 /// Dependencies that say too much, and the most that is heard of them unless a filter names them: s3s logs every
 /// refused request as an error, and signatures at debug; the gateway logs what matters of that.
-const QUIET: [(&str, LevelFilter); 3] =
-    [("s3s", LevelFilter::OFF), ("fjall", LevelFilter::WARN), ("lsm_tree", LevelFilter::WARN)];
+const QUIET: [(&str, LevelFilter); 4] = [
+    ("s3s", LevelFilter::OFF),
+    ("fjall", LevelFilter::WARN),
+    ("lsm_tree", LevelFilter::WARN),
+    ("openraft", LevelFilter::ERROR),
+];
 
 /// What keeps those dependencies quiet beside `filter`: never more than it lets through of everything else.
 fn quiet(filter: &str) -> impl Iterator<Item = Directive> {

@@ -180,6 +180,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.region.clone_from(&settings.region);
     config.flush_delay = settings.bench.flush_delay;
     config.ledger = !settings.bench.without_ledger;
+    config.engine = settings.engine;
     config
 }
 

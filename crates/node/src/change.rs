@@ -15,6 +15,7 @@ use types::limits::WITNESSES_MAX;
 use types::state::ReadError;
 use types::{CommandId, Epoch, Op, Outcome, ReplicaId};
 
+use crate::config::Engine;
 use crate::engine::inbox::Rejected;
 use crate::engine::{Changing, Submitted};
 use crate::error::WriteError;
@@ -316,6 +317,11 @@ impl Node {
     /// Says who is to hold the lease of a zone, and where its writes are at home; durable when it returns. Each holder asks
     /// for its lease once it has executed that.
     pub async fn put_zone(&self, principal: &str, zone: PutZone) -> Result<Outcome, ChangeError> {
+        if self.shared.config.engine != Engine::Dace {
+            return Err(ChangeError::Consensus(
+                "zones are of the engine dace: with `--engine raft` one member leads".to_owned(),
+            ));
+        }
         let membership = self.membership();
         if membership.logic < catalog::LOGIC_WITH_ZONES {
             let (has, needed) = (membership.logic, catalog::LOGIC_WITH_ZONES);

@@ -29,6 +29,19 @@ impl GroupConfig {
     }
 }
 
+/// What orders the commands. All members of a group have the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Engine {
+    /// Every member coordinates what its clients write.
+    #[default]
+    Dace,
+    /// One member leads: the openraft library, to measure against. Only in builds with the feature `raft`.
+    Raft {
+        /// Who is to lead whenever that is possible.
+        leader: Option<ReplicaId>,
+    },
+}
+
 /// Settings of one node. [`NodeConfig::new`] gives the defaults.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -65,6 +78,8 @@ pub struct NodeConfig {
     /// The group, if there is more than this node, or will be. Its keys folder must be there: all nodes share the cluster
     /// key.
     pub group: Option<GroupConfig>,
+    /// What orders the commands.
+    pub engine: Engine,
 }
 
 impl NodeConfig {
@@ -89,6 +104,7 @@ impl NodeConfig {
             witnesses: Vec::new(),
             witness_quorum: 0,
             group: None,
+            engine: Engine::Dace,
         }
     }
 }

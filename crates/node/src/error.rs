@@ -67,6 +67,19 @@ pub enum StartError {
         /// What this build has.
         known: u32,
     },
+    /// The folder was filled with another engine.
+    #[error(
+        "{path} was filled with the engine {engine}; start it with `--engine {engine}`, or give --data a new folder"
+    )]
+    Engine {
+        /// The folder.
+        path: PathBuf,
+        /// What it was filled with.
+        engine: &'static str,
+    },
+    /// This build does not have the engine that is asked for.
+    #[error("this build does not have the engine raft: build it with `--features raft`, or start without `--engine`")]
+    NoEngine,
     /// The journal was refused.
     #[error("the journal was refused: {0}")]
     Journal(String),

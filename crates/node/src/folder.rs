@@ -28,8 +28,18 @@ pub(crate) struct DataFolder {
 }
 
 impl DataFolder {
-    /// Opens the folder, or makes it when `create` and it is new or empty. Tells whether it was made.
+    /// Opens the folder, or makes it when `create` and it is new or empty. Tells whether it was made. One that the engine `raft` has
+    /// filled is refused.
     pub(crate) fn open(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
+        let opened = Self::open_of_any(root, create)?;
+        if opened.0.raft().exists() {
+            return Err(StartError::Engine { path: root.to_owned(), engine: "raft" });
+        }
+        Ok(opened)
+    }
+
+    /// The same, whichever engine has filled it.
+    pub(crate) fn open_of_any(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
         let fresh = match fs::read_dir(root) {
             Ok(mut entries) => entries.next().is_none(),
             Err(missing) if missing.kind() == ErrorKind::NotFound => true,
@@ -121,6 +131,12 @@ impl DataFolder {
     #[must_use]
     pub(crate) fn journal(&self) -> PathBuf {
         self.root.join("journal")
+    }
+
+    /// Segments of the journal of the engine `raft`; there only where that has run.
+    #[must_use]
+    pub(crate) fn raft(&self) -> PathBuf {
+        self.root.join("raft")
     }
 
     /// The stored state.

@@ -58,7 +58,7 @@ mod faults {
 }
 
 pub use change::{Change, ChangeError, ZoneState};
-pub use config::{GroupConfig, NodeConfig, keys_beside};
+pub use config::{Engine, GroupConfig, NodeConfig, keys_beside};
 pub use engine::{REFUSED, REMOVED};
 pub use erase::{Erasure, Standing};
 pub use error::{BodyError, StartError, WriteError};

@@ -90,6 +90,9 @@ pub(crate) struct Shared {
     pub(crate) founded: AtomicBool,
     pub(crate) incarnation: AtomicU32,
     pub(crate) peers: Peers,
+    /// Once it runs, if that is the engine.
+    #[cfg(feature = "raft")]
+    pub(crate) raft: OnceLock<Arc<crate::engine::raft::Engine>>,
     pub(crate) inbox: Arc<Inbox<Submitted, Event>>,
     pub(crate) writers: Mutex<Writers>,
     pub(crate) overlay: Arc<Overlay>,
@@ -223,6 +226,19 @@ impl Shared {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
+    }
+
+    /// The member that leads, as far as it is known here: with the engine `raft` alone.
+    #[cfg(feature = "raft")]
+    pub(crate) fn leader(&self) -> Option<ReplicaId> {
+        self.raft.get().and_then(|raft| raft.leader())
+    }
+
+    /// No member does.
+    #[cfg(not(feature = "raft"))]
+    #[allow(clippy::unused_self, reason = "with another feature it says more")]
+    pub(crate) fn leader(&self) -> Option<ReplicaId> {
+        None
     }
 
     /// Remembers why the node stopped working; the first reason stands.

@@ -1,10 +1,10 @@
 //! Bringing journals, state and log to where they stood, and proving that what was recovered is what was signed.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dace::{EpochJournal, Membership, Remains, Stored};
+use dace::{EpochJournal, Membership, Remains};
 use ledger::Entry;
 use store::disk::Disk;
 use store::journal::{Journal, JournalOptions, KeptKind, Replayed};
@@ -26,7 +26,7 @@ use crate::peer::feed::from_stored;
 use crate::read::leased::Leased;
 use crate::replica::overlay::{Layered, Overlay};
 use crate::replica::{Replica, Step};
-use crate::start::{GROUP, first, genesis};
+use crate::start::{FIRST_LOGIC, GROUP, first, genesis};
 use crate::write::seal::{Head, Sealer};
 
 /// Where recovery reads and writes: the data folder, or a shadow of it.
@@ -72,6 +72,31 @@ pub(crate) struct Recovered {
     pub(crate) has_started: bool,
 }
 
+/// What an engine brings up to date from its journal.
+pub(crate) struct Stored {
+    pub(crate) state: Arc<FjallState>,
+    pub(crate) log: Arc<LogFiles>,
+    pub(crate) overlay: Arc<Overlay>,
+    pub(crate) sealer: Sealer<FjallState>,
+}
+
+/// Opens the stored state and the log, and brings the log to where the state stands.
+pub(crate) fn open_stored(
+    log: Arc<dyn Disk>,
+    state: &Path,
+    cache_len: u64,
+    ledger: bool,
+) -> Result<Stored, StartError> {
+    let fjall = FjallOptions { cache_len, ..FjallOptions::default() };
+    let state = Arc::new(FjallState::open(state, fjall).map_err(|error| StartError::State(error.to_string()))?);
+    let log = LogFiles::open(log).map_err(|error| StartError::Ledger(error.to_string()))?;
+    let log = Arc::new(log);
+    let overlay = Arc::new(Overlay::default());
+    let sealer = Sealer::resume(GROUP, state.clone(), log.clone(), overlay.clone(), ledger)
+        .map_err(|error| StartError::Ledger(error.to_string()))?;
+    Ok(Stored { state, log, overlay, sealer })
+}
+
 /// Brings journals, state and log to where they stood, and opens an incarnation, if this replica needs nobody for that:
 /// then everything durable was executed and sealed when it returns.
 pub(crate) fn recover(
@@ -84,7 +109,7 @@ pub(crate) fn recover(
     let is_founder = is_founder(&group, keys)?;
     let Places { journal, later, over, folders, ledger: ledger_disk, state } = places;
     let options = JournalOptions::new(group.cluster, group.replica);
-    let first = first(&group);
+    let first = first(&group, FIRST_LOGIC);
     let mut journals = BTreeMap::new();
     let firsts = journal.filter(|_| is_founder).map(|disk| (first.clone(), disk));
     for (membership, disk) in firsts.into_iter().chain(later) {
@@ -95,13 +120,7 @@ pub(crate) fn recover(
         }
         journals.insert(membership.epoch, (membership, journal));
     }
-    let fjall = FjallOptions { cache_len, ..FjallOptions::default() };
-    let state = Arc::new(FjallState::open(&state, fjall).map_err(|error| StartError::State(error.to_string()))?);
-    let log = LogFiles::open(ledger_disk).map_err(|error| StartError::Ledger(error.to_string()))?;
-    let log = Arc::new(log);
-    let overlay = Arc::new(Overlay::default());
-    let sealer = Sealer::resume(GROUP, state.clone(), log.clone(), overlay.clone(), ledger)
-        .map_err(|error| StartError::Ledger(error.to_string()))?;
+    let Stored { state, log, overlay, sealer } = open_stored(ledger_disk, &state, cache_len, ledger)?;
     let cut = sealer.cut();
     let stored = stored_membership(state.as_ref()).map_err(StartError::State)?;
     let stored = stored.or_else(|| (is_founder || cut > types::Timestamp::ZERO).then(|| first.clone()));
@@ -110,7 +129,7 @@ pub(crate) fn recover(
         base: journal.base(GROUP).map(|base| base.bytes.to_vec()),
     };
     let remains = Remains {
-        stored: stored.map(|membership| Stored { cut, membership }),
+        stored: stored.map(|membership| dace::Stored { cut, membership }),
         journals: journals.values().map(named).collect(),
         over,
     };

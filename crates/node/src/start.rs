@@ -15,6 +15,7 @@ use ledger::policy;
 use parking_lot::{Mutex, RwLock};
 use store::disk::{Disk, RealDisk};
 use store::journal::{Journal, JournalOptions, Kept, KeptKind};
+use store::log::LogFiles;
 use store::state::FjallState;
 use store::vault::Vault;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -23,10 +24,10 @@ use types::limits::{
     BODIES_MAX, BUCKETS_KEPT_LEN_MAX, CHUNKS_AHEAD_MAX, FORWARDS_MAX, SUBMIT_QUEUE_MAX, WATCH_LOOKS_MAX, WATCHERS_MAX,
 };
 use types::sign::Signer as _;
-use types::{ClusterId, Epoch, GroupId, ReplicaId, Timestamp};
+use types::{ClusterId, Epoch, GroupId, Incarnation, ReplicaId, Timestamp};
 
 use crate::clock;
-use crate::config::{GroupConfig, NodeConfig};
+use crate::config::{Engine, GroupConfig, NodeConfig};
 use crate::engine::inbox::Inbox;
 use crate::engine::journals::{Journals, Opener};
 use crate::engine::{Loop, Neighbours, Sealing, Waiting};
@@ -43,10 +44,11 @@ use crate::peer::learner::Learner;
 use crate::peer::snapshot::Snapshots;
 use crate::read::buckets::BucketCache;
 use crate::read::cache::ObjectCache;
+use crate::read::leased::Leased;
 use crate::read::stale::FreshSince;
 use crate::recover::{Places, Recovered, agree, recover};
 use crate::replica::Replica;
-use crate::replica::overlay::Layered;
+use crate::replica::overlay::{Layered, Overlay};
 use crate::rounds::Rounds;
 use crate::space::Space;
 use crate::witnesses::Witnesses;
@@ -120,15 +122,22 @@ pub(crate) fn genesis(group: &GroupConfig) -> Genesis {
 
 /// The version of the logic in a first epoch. That epoch stands in no file, so every build must say the same of it; the next
 /// epoch raises it.
-const FIRST_LOGIC: u32 = 1;
+pub(crate) const FIRST_LOGIC: u32 = 1;
 
-/// The first epoch of a group.
-pub(crate) fn first(group: &GroupConfig) -> Membership {
+/// The first epoch of a group, which executes by this version of the logic.
+pub(crate) fn first(group: &GroupConfig, logic: u32) -> Membership {
     let members = group.members.iter().map(|member| member.replica).collect();
-    Membership { epoch: FIRST, members, f: group.faults, logic: FIRST_LOGIC, entry: None }
+    Membership { epoch: FIRST, members, f: group.faults, logic, entry: None }
 }
 
 pub(crate) fn start(config: NodeConfig) -> Result<Node, StartError> {
+    match config.engine {
+        Engine::Dace => {}
+        #[cfg(feature = "raft")]
+        Engine::Raft { leader } => return crate::engine::raft::start(config, leader),
+        #[cfg(not(feature = "raft"))]
+        Engine::Raft { .. } => return Err(StartError::NoEngine),
+    }
     let (mut folder, _) = DataFolder::open(&config.data, true)?;
     let folders = EpochFolders::new(folder.root());
     folders.tidy()?;
@@ -156,12 +165,12 @@ pub(crate) fn start(config: NodeConfig) -> Result<Node, StartError> {
     };
     let group = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
     let recovered = recover(places, config.state_cache_len, config.ledger, &keys, group)?;
-    opens_secrets(&recovered, &keys, &config.keys)?;
+    opens_secrets(&recovered.layered(), &keys, &config.keys)?;
     run(config, folder, keys, vault, recovered)
 }
 
 /// Bodies once acknowledged are not replaced by an empty vault, which a disk that is not mounted would be taken for.
-fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) -> Result<Vault, StartError> {
+pub(crate) fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) -> Result<Vault, StartError> {
     let refused = |error: store::vault::VaultError| {
         StartError::Vault(format!(
             "{error}; it holds the bodies of large objects: mount or put back the folder that was there, or restore a \
@@ -176,9 +185,8 @@ fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) -> Result<Vau
 }
 
 /// With another cluster key nobody could sign in any more.
-fn opens_secrets(recovered: &Recovered, keys: &Keys, folder: &Path) -> Result<(), StartError> {
-    let rows =
-        catalog::query::access_keys(&recovered.layered()).map_err(|error| StartError::State(error.to_string()))?;
+pub(crate) fn opens_secrets(rows: &Layered<'_, FjallState>, keys: &Keys, folder: &Path) -> Result<(), StartError> {
+    let rows = catalog::query::access_keys(rows).map_err(|error| StartError::State(error.to_string()))?;
     if rows.is_empty() || rows.iter().any(|(access_key, row)| keys.cluster.open(access_key, &row.sealed).is_ok()) {
         return Ok(());
     }
@@ -194,6 +202,21 @@ pub(crate) fn open_disk(path: PathBuf) -> Result<Arc<dyn Disk>, StartError> {
     RealDisk::open(&path).map(|disk| Arc::new(disk) as Arc<dyn Disk>).map_err(|source| StartError::Io { path, source })
 }
 
+/// What an engine has opened of a folder, for whoever shares it.
+pub(crate) struct Opened {
+    pub(crate) state: Arc<FjallState>,
+    pub(crate) log: Arc<LogFiles>,
+    pub(crate) overlay: Arc<Overlay>,
+    pub(crate) leased: Leased,
+    pub(crate) group: GroupConfig,
+    pub(crate) genesis: Genesis,
+    pub(crate) first: Membership,
+    /// The newest epoch that is known.
+    pub(crate) membership: Membership,
+    pub(crate) is_alone: bool,
+    pub(crate) incarnation: Incarnation,
+}
+
 /// Starts the threads.
 fn run(
     config: NodeConfig,
@@ -205,6 +228,35 @@ fn run(
     let (signed, has_started) = (recovered.kept_head(), recovered.has_started);
     let Recovered { journals, replica, sealer, state, log, overlay, leased, group, genesis, membership, .. } =
         recovered;
+    let opened = Opened {
+        first: first(&group, FIRST_LOGIC),
+        is_alone: has_started && membership.members == [group.replica],
+        incarnation: replica.status().map_or_else(Incarnation::default, |status| status.incarnation),
+        state,
+        log,
+        overlay,
+        leased,
+        group,
+        genesis,
+        membership,
+    };
+    let shared = share(config, folder, keys, vault, opened)?;
+    spawn(&shared, journals, replica, sealer, (signed, has_started))?;
+    crate::housekeeping::spawn(&shared);
+    crate::lifecycle::spawn(&shared);
+    crate::erase::spawn(&shared);
+    Ok(Node { shared })
+}
+
+/// Puts together what the threads of a node and its callers share.
+pub(crate) fn share(
+    config: NodeConfig,
+    folder: DataFolder,
+    keys: Keys,
+    vault: Vault,
+    opened: Opened,
+) -> Result<Arc<Shared>, StartError> {
+    let Opened { state, log, overlay, leased, group, genesis, first, membership, is_alone, incarnation } = opened;
     let founded = catalog::query::genesis(&Layered { overlay: &overlay, state: state.as_ref() })
         .map_err(|error| StartError::State(error.to_string()))?
         .is_some();
@@ -227,8 +279,8 @@ fn run(
         genesis,
         group: GROUP,
         replica: group.replica,
-        first: first(&group),
-        is_alone: AtomicBool::new(has_started && membership.members == [group.replica]),
+        first,
+        is_alone: AtomicBool::new(is_alone),
         membership: watch::Sender::new(Arc::new(membership)),
         reachable: AtomicUsize::new(1),
         cut_off_ns: AtomicU64::new(0),
@@ -236,7 +288,7 @@ fn run(
         opened: AtomicBool::new(false),
         caught_up: AtomicBool::new(false),
         founded: AtomicBool::new(founded),
-        incarnation: AtomicU32::new(replica.status().map_or(0, |status| status.incarnation.0)),
+        incarnation: AtomicU32::new(incarnation.0),
         peers,
         inbox,
         writers: Mutex::default(),
@@ -268,16 +320,36 @@ fn run(
         stopping: AtomicBool::new(false),
         at_work: Arc::default(),
         started_ms: clock::now().wall_ns / 1_000_000,
+        #[cfg(feature = "raft")]
+        raft: OnceLock::new(),
         threads: Mutex::new(Vec::new()),
         folder: Mutex::new(Some(folder)),
         config,
     });
     shared.peers.serve(Arc::downgrade(&shared));
-    spawn(&shared, journals, replica, sealer, (signed, has_started))?;
-    crate::housekeeping::spawn(&shared);
-    crate::lifecycle::spawn(&shared);
-    crate::erase::spawn(&shared);
-    Ok(Node { shared })
+    Ok(shared)
+}
+
+/// Signs the head of the log that is there, once it is durable in the newest journal: a node that takes requests shows the ledger that it
+/// has. Gives the newest head that was signed, or may be now.
+pub(crate) fn sign_first(
+    shared: &Shared,
+    signed: Option<Head>,
+    sealer: &Sealer<FjallState>,
+    newest: Option<&mut Journal>,
+) -> Result<Option<Head>, StartError> {
+    agree(signed, sealer)?;
+    let head = sealer.head();
+    if head.size == 0 || signed.is_some_and(|signed| head.size < signed.size) {
+        return Ok(signed);
+    }
+    if let Some(newest) = newest.filter(|_| signed != Some(head)) {
+        let bytes = bytes::Bytes::copy_from_slice(&head.to_bytes());
+        let kept = Kept { group: GROUP, kind: KeptKind::TREE_HEAD, bytes };
+        newest.append(&[], &[kept]).map_err(|error| StartError::Journal(error.to_string()))?;
+    }
+    shared.sign(&[head]).map_err(|error| StartError::Ledger(error.to_string()))?;
+    Ok(Some(head))
 }
 
 fn spawn(
@@ -294,24 +366,13 @@ fn spawn(
         options: JournalOptions::new(shared.genesis.cluster, shared.replica),
         shared: Arc::downgrade(shared),
     };
-    // A node that takes requests shows the ledger that it has.
-    let head = sealer.head();
-    agree(signed, &sealer)?;
-    // A member of a larger group signs nothing before the others have vouched for it: its folder may be an old copy.
-    let may_sign = has_started && head.size > 0 && signed.is_none_or(|signed| head.size >= signed.size);
-    if may_sign
-        && signed != Some(head)
-        && let Some((_, newest)) = recovered.values_mut().next_back()
-    {
-        let bytes = bytes::Bytes::copy_from_slice(&head.to_bytes());
-        let kept = Kept { group: GROUP, kind: KeptKind::TREE_HEAD, bytes };
-        newest.append(&[], &[kept]).map_err(|error| StartError::Journal(error.to_string()))?;
-    }
-    if may_sign {
-        shared.sign(&[head]).map_err(|error| StartError::Ledger(error.to_string()))?;
-    }
-    // The newest head that was signed, or may be now.
-    let newest = if may_sign { Some(head) } else { signed };
+    let newest = if has_started {
+        sign_first(shared, signed, &sealer, recovered.values_mut().next_back().map(|(_, newest)| newest))?
+    } else {
+        // A member of a larger group signs nothing before the others have vouched for it: its folder may be an old copy.
+        agree(signed, &sealer)?;
+        signed
+    };
     let has_it = |journal: &Journal| {
         let kept = journal.kept(GROUP, KeptKind::TREE_HEAD).and_then(|bytes| Head::from_bytes(&bytes));
         kept.is_some() && kept == newest

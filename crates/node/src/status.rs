@@ -27,6 +27,9 @@ pub struct NodeStatus {
     pub members: Vec<u32>,
     /// How many of them may fail.
     pub faults: u32,
+    /// Who leads, with the engine `raft`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<u32>,
     /// This replica.
     pub replica: u32,
     /// Its incarnation: how often it was started.
@@ -117,6 +120,7 @@ impl Node {
             epoch: membership.epoch.0,
             members: membership.members.iter().map(|member| member.0).collect(),
             faults: membership.f,
+            leader: shared.leader().map(|leader| leader.0),
             replica: shared.replica.0,
             incarnation: shared.incarnation.load(std::sync::atomic::Ordering::Relaxed),
             region: shared.config.region.clone(),

@@ -41,6 +41,10 @@ pub enum RecordKind {
     Have = 13,
     /// Opens an incarnation: the first record after every start.
     Open = 14,
+    /// An entry of the log of the engine `raft` (`docs/formats/raft.md`); no other engine says it.
+    Entry = 15,
+    /// A vote of that engine.
+    Vote = 16,
 }
 
 impl RecordKind {
@@ -63,6 +67,8 @@ impl RecordKind {
             K::Enter,
             K::Have,
             K::Open,
+            K::Entry,
+            K::Vote,
         ]
         .into_iter()
         .find(|kind| *kind as u8 == byte)

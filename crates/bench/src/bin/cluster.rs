@@ -41,6 +41,9 @@ struct Arguments {
     /// Every member holds the read lease of all keys.
     #[arg(long)]
     leases: bool,
+    /// The nodes run the engine `raft`, which their build must have.
+    #[arg(long, conflicts_with = "leases")]
+    raft: bool,
     /// Takes out a rule, in a build with the feature `faults`: `ack_before_durable`, or one of `sim --mutants`. Then what has
     /// to happen is that it is caught: within so many seeds as --within says.
     #[arg(long, value_name = "RULE")]
@@ -96,6 +99,7 @@ fn main() -> anyhow::Result<ExitCode> {
         only: arguments.only,
         hooks,
         leases: arguments.leases,
+        raft: arguments.raft,
         way: Duration::from_millis(arguments.way_ms),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

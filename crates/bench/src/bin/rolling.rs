@@ -62,6 +62,7 @@ fn main() -> anyhow::Result<ExitCode> {
         only: None,
         hooks: None,
         leases: false,
+        raft: false,
         way: Duration::ZERO,
     };
     let rolling = Rolling {

@@ -76,6 +76,8 @@ pub struct Options {
     pub hooks: Option<Vec<String>>,
     /// Whether every member holds the read lease of all keys.
     pub leases: bool,
+    /// Whether the nodes run `--engine raft`.
+    pub raft: bool,
     /// How long a datagram takes from any node to any other.
     pub way: Duration,
 }

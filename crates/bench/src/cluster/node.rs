@@ -25,6 +25,8 @@ pub(super) struct Make {
     pub(super) folder: PathBuf,
     /// If the build has faults of its own: the rules that it is to do without.
     pub(super) hooks: Option<Vec<String>>,
+    /// Whether they run the engine `raft`.
+    pub(super) raft: bool,
 }
 
 /// Whether a build has faults of its own (the feature `faults`).
@@ -109,6 +111,9 @@ impl Node {
         command.args(["--s3", &format!("127.0.0.1:{}", self.s3_port)]);
         command.args(["--mesh", &format!("127.0.0.1:{}", self.mesh_port)]);
         command.args(["--mesh-advertise", &self.relay_address()]);
+        if self.make.raft {
+            command.args(["--engine", "raft"]);
+        }
         if let Some(token) = token {
             command.env("ENTANGLE_JOIN", token);
         }

@@ -43,8 +43,12 @@ impl World {
     pub(super) async fn found(options: &Options) -> anyhow::Result<Self> {
         let network = Network::new(options.seed, options.way);
         let mut random = Random::new(options.seed ^ 0x776f_726c_6400);
-        let make =
-            Make { binary: options.binary.clone(), folder: options.folder.clone(), hooks: options.hooks.clone() };
+        let make = Make {
+            binary: options.binary.clone(),
+            folder: options.folder.clone(),
+            hooks: options.hooks.clone(),
+            raft: options.raft,
+        };
         let mut first = new_node(&make, &network, 1, &mut random).await?;
         first.found().context("cluster init")?;
         first.start(None)?;

@@ -53,6 +53,8 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("s3.tls_cert", "s3-tls-cert", "ENTANGLE_S3_TLS_CERT", ""),
     setting("s3.tls_key", "s3-tls-key", "ENTANGLE_S3_TLS_KEY", ""),
     setting("admin.listen", "admin", "ENTANGLE_ADMIN", "127.0.0.1:9600"),
+    setting("engine", "engine", "ENTANGLE_ENGINE", "dace"),
+    setting("raft.leader", "raft-leader", "ENTANGLE_RAFT_LEADER", ""),
     setting("ledger.public", "ledger-public", "ENTANGLE_LEDGER_PUBLIC", "false"),
     setting("ledger.receipts", "ledger-receipts", "ENTANGLE_LEDGER_RECEIPTS", "true"),
     setting("ledger.witnesses", "witness", "ENTANGLE_WITNESSES", ""),
@@ -117,6 +119,7 @@ pub(crate) struct Settings {
     pub(crate) tls: Option<TlsFiles>,
     /// `None`: no admin port.
     pub(crate) admin: Option<SocketAddr>,
+    pub(crate) engine: node::Engine,
     pub(crate) ledger_public: bool,
     pub(crate) receipts: bool,
     /// Witnesses outside the cluster that are to cosign the ledger.
@@ -171,6 +174,7 @@ impl Settings {
             domains: parse::domains(&layers.find("s3.domains"))?,
             tls: layers.tls()?,
             admin: layers.admin()?,
+            engine: parse::engine(&layers.find("engine"), layers.optional("raft.leader").as_ref())?,
             ledger_public: parse::boolean(&layers.find("ledger.public"))?,
             receipts: parse::boolean(&layers.find("ledger.receipts"))?,
             witness_quorum: witnesses::quorum(&layers.find("ledger.witness_quorum"), &witnesses)?,

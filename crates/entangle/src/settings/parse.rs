@@ -3,6 +3,9 @@
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
+use node::Engine;
+use types::ReplicaId;
+
 use super::Sourced;
 use crate::exit::Failure;
 use crate::logs::Format;
@@ -37,6 +40,22 @@ pub(super) fn boolean(found: &Sourced) -> Result<bool, Failure> {
         "true" | "on" | "yes" | "1" => Ok(true),
         "false" | "off" | "no" | "0" => Ok(false),
         _ => Err(refuse(found, "neither true nor false; use one of them")),
+    }
+}
+
+/// `dace` or `raft`, and which node is to lead with the latter.
+pub(super) fn engine(found: &Sourced, leader: Option<&Sourced>) -> Result<Engine, Failure> {
+    let number = |leader: &Sourced| {
+        let number = leader.text.parse().ok().filter(|number| *number > 0).map(ReplicaId);
+        number.ok_or_else(|| refuse(leader, "no number of a node; `entangle cluster nodes` lists them"))
+    };
+    match (found.text.as_str(), leader) {
+        ("dace", None) => Ok(Engine::Dace),
+        ("dace", Some(leader)) => {
+            Err(Failure::usage(format!("{}: no node leads with --engine dace; leave it out", leader.origin)))
+        }
+        ("raft", leader) => Ok(Engine::Raft { leader: leader.map(number).transpose()? }),
+        _ => Err(refuse(found, "neither dace nor raft; use one of them")),
     }
 }
 

@@ -3,6 +3,9 @@
 //! Three threads: the *loop* runs the replica and is the only one to touch it; the journal's *writer* groups
 //! what the loop appends and flushes it; the *sealer* turns blocks into ledger and stored state, behind the
 //! answers. Reads pass through none of them.
+//!
+//! The loop is where an engine is exchanged: what it is asked ([`Submitted`]) and told ([`Event`]), and what it tells the sealer,
+//! is the same for `dace` (`run.rs`) and `raft`.
 
 mod barriers;
 mod following;
@@ -11,6 +14,8 @@ pub(crate) mod install;
 pub(crate) mod journals;
 mod neighbours;
 mod peers;
+#[cfg(feature = "raft")]
+pub(crate) mod raft;
 mod ready;
 mod run;
 mod sealing;
@@ -118,6 +123,9 @@ pub(crate) enum Event {
     Fetched(Option<Box<Incoming>>),
     /// The sealer ended by a failure, which it has reported.
     SealingFailed,
+    /// Something has changed that the loop is to look at. Of the engine `raft` alone.
+    #[cfg(feature = "raft")]
+    Look,
     /// End after what is in flight.
     Stop,
 }

@@ -148,6 +148,8 @@ impl Loop {
                     Event::Copied(copied) => self.exchange(*copied)?,
                     Event::SealingFailed => return Err("the sealer has ended".to_owned()),
                     Event::Stop => _ = ends_at.get_or_insert(Instant::now() + LAST_WRITES_WITHIN),
+                    #[cfg(feature = "raft")]
+                    Event::Look => {}
                 }
                 self.tell_in_time()?;
             }

@@ -137,6 +137,13 @@ impl Peers {
     /// A frame came on the ordered lane. Waits while the node is behind; who brings it reads no further meanwhile. On an
     /// error the link is to be closed.
     pub async fn frame(&self, peer: ReplicaId, bytes: &[u8]) -> Result<(), FrameError> {
+        #[cfg(feature = "raft")]
+        if bytes.first() == Some(&crate::engine::raft::VERSION) {
+            // What comes before the node runs is asked again.
+            let node = self.node.get().and_then(Weak::upgrade);
+            let engine = node.and_then(|node| node.raft.get().cloned());
+            return if let Some(engine) = engine { engine.hear(peer, bytes).await } else { Ok(()) };
+        }
         let frame = self.frame_of(peer, bytes)?;
         // Never closed.
         if let Ok(permit) = self.room(peer).acquire_owned().await {

@@ -37,6 +37,10 @@ async fn one(shared: &Shared, slot: Slot, holds: impl Fn(&[u8]) -> bool) -> Resu
     if shared.is_alone.load(Ordering::Relaxed) {
         return Ok(());
     }
+    #[cfg(feature = "raft")]
+    if let Some(raft) = shared.raft.get() {
+        return caught_up(shared, raft).await;
+    }
     let zone = match shared.leased.look(slot, holds) {
         Look::Ready => {
             shared.metrics.read(true);
@@ -53,9 +57,24 @@ pub(crate) async fn view(shared: &Shared, bucket: Option<&str>) -> Result<View, 
         shared.running()?;
         return Ok(shared.view());
     }
+    #[cfg(feature = "raft")]
+    if let Some(raft) = shared.raft.get() {
+        // One order of all commands: every instant will do.
+        caught_up(shared, raft).await?;
+        return Ok(shared.view());
+    }
     let holds = |zone: &[u8]| bucket.is_none_or(|bucket| catalog::zone::holds_bucket(zone, bucket));
     let view = ask(shared, SlotSet::All, shared.leased.held(holds), true).await?;
     view.ok_or_else(|| WriteError::Failed("a read got no view".to_owned()))
+}
+
+/// With one leader it says what must be executed here, whatever is read.
+#[cfg(feature = "raft")]
+async fn caught_up(shared: &Shared, raft: &std::sync::Arc<crate::engine::raft::Engine>) -> Result<(), WriteError> {
+    shared.ready()?;
+    raft.catch_up(shared.config.write_timeout).await?;
+    shared.metrics.read(false);
+    Ok(())
 }
 
 async fn ask(shared: &Shared, slots: SlotSet, zone: Option<Zone>, whole: bool) -> Result<Option<View>, WriteError> {

@@ -253,19 +253,11 @@ impl<S: StateRead + ?Sized> Replica<S> {
     ) -> Result<Arc<Executed>, ApplyError> {
         let (slots, command) = match self.submitted.remove(&id) {
             Some(submitted) => submitted,
-            None => match Reconfig::from_body(body) {
-                Some(next) => {
-                    let made = Membership::after(epoch, Entry { reconfig: id, at: timestamp }, next);
-                    let op = Op::BeginEpoch(BeginEpoch { membership: made.to_bytes(), members: made.members.clone() });
-                    self.changed = Some(made);
-                    let salt = apply::reconfig_salt(id, body);
-                    (
-                        SlotSet::All,
-                        Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 },
-                    )
-                }
-                None => apply::decode(id, body)?,
-            },
+            None => {
+                let (slots, command, changed) = resolve(epoch, (timestamp, id), body)?;
+                self.changed = changed.or(self.changed.take());
+                (slots, command)
+            }
         };
         let place = (timestamp, id);
         let executed = apply::apply(&self.overlay, self.state.as_ref(), epoch, place, slots, &command)?;
@@ -280,4 +272,20 @@ impl<S: StateRead + ?Sized> Replica<S> {
         let executed: Vec<_> = self.unsealed.drain(..count).collect();
         (!executed.is_empty()).then_some(Block { epoch, cut, executed })
     }
+}
+
+/// The command in the body of a proposal. What a Reconfig does to the state comes with the epoch that it makes.
+pub(crate) fn resolve(
+    epoch: Epoch,
+    (timestamp, id): (Timestamp, CommandId),
+    body: &Bytes,
+) -> Result<(SlotSet, Command, Option<Membership>), ApplyError> {
+    let Some(next) = Reconfig::from_body(body) else {
+        return apply::decode(id, body).map(|(slots, command)| (slots, command, None));
+    };
+    let made = Membership::after(epoch, Entry { reconfig: id, at: timestamp }, next);
+    let op = Op::BeginEpoch(BeginEpoch { membership: made.to_bytes(), members: made.members.clone() });
+    let salt = apply::reconfig_salt(id, body);
+    let command = Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+    Ok((SlotSet::All, command, Some(made)))
 }

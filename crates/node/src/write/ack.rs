@@ -14,6 +14,7 @@ use types::{Op, OrderKey, Outcome};
 
 use super::accept::Wait;
 use super::apply::Executed;
+use crate::config::Engine;
 use crate::error::WriteError;
 use crate::heads::Quorum;
 use crate::node::Shared;
@@ -149,7 +150,9 @@ pub(crate) async fn ack(shared: &Shared, answer: Answer, wait: Wait) -> Result<W
     wait_for(shared, wait, order).await?;
     let order = first_attempt.unwrap_or(order);
     // Who has waited for the log gets its word.
-    let is_of_log = commit.is_none() || wait != Wait::Commit;
+    // The engine `raft` gives no evidence of a commit: nobody waits for the log who has not asked for that.
+    let has_evidence = shared.config.engine == Engine::Dace;
+    let is_of_log = (commit.is_none() && has_evidence) || wait != Wait::Commit;
     let inclusion =
         if is_of_log && shared.config.receipts && shared.config.ledger { included(shared, order).await } else { None };
     let receipt = inclusion.or(commit);

@@ -29,6 +29,12 @@ impl Asker {
     pub(crate) fn send(self, answer: Result<Answer, WriteError>) -> Result<(), Result<Answer, WriteError>> {
         self.answer.send(answer)
     }
+
+    /// Whether nobody waits any more.
+    #[cfg(feature = "raft")]
+    pub(crate) fn has_gone(&self) -> bool {
+        self.answer.is_closed()
+    }
 }
 
 pub(crate) fn propose(

@@ -143,6 +143,7 @@ pub struct Group {
     faults: u32,
     pub checkpoint_len: u64,
     pub write_timeout: Duration,
+    pub engine: node::Engine,
     pub nodes: Vec<Option<Node>>,
 }
 
@@ -207,8 +208,15 @@ impl Group {
             faults,
             checkpoint_len: 256 << 20,
             write_timeout: Duration::from_secs(20),
+            engine: node::Engine::Dace,
             nodes: empty,
         }
+    }
+
+    /// Only the first few found the group; the others wait to be added.
+    pub fn founded_by(&mut self, founders: u32) {
+        self.founders = founders as usize;
+        self.faults = founders.saturating_sub(1) / 2;
     }
 
     pub fn folder(&self) -> &Path {
@@ -246,6 +254,7 @@ impl Group {
         config.checkpoint_len = self.checkpoint_len;
         config.write_timeout = self.write_timeout;
         config.lifecycle_every = Duration::from_millis(50);
+        config.engine = self.engine;
         config.group = Some(GroupConfig {
             cluster: cluster(),
             replica: ReplicaId(replica),

@@ -1,0 +1,174 @@
+//! What other members ask this node, and what they answer it. Frames of one member are taken in order: entries and commands reach
+//! openraft in the order in which they were sent; what takes longer is waited for beside that.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::poll;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use types::{ReplicaId, Timestamp};
+
+use super::order::Order;
+use super::record::{Ballot, Place, members_of, stored_members};
+use super::wire::{Answer, Append, Call, Frame, WireOrder, read, vote_request};
+use super::{Engine, LogId, Snapshot, SnapshotMeta, words};
+use crate::clock;
+use crate::node::Shared;
+use crate::peer::intake;
+use crate::peer::wire::FrameError;
+
+/// How long the leader has to name the entry that a state was stored with.
+const NAMED_WITHIN: core::time::Duration = core::time::Duration::from_secs(5);
+
+impl Engine {
+    /// A frame of a member came.
+    pub(crate) async fn hear(self: &Arc<Self>, from: ReplicaId, bytes: &[u8]) -> Result<(), FrameError> {
+        match read(bytes)? {
+            Frame::Answer(number, answer) => self.calls.answered(from, number, answer),
+            Frame::Propose(term, orders) => self.take_up(from, term, orders).await,
+            Frame::Call(number, Call::Append(append)) => self.append(from, number, append).await?,
+            Frame::Call(number, call) => self.call(from, number, &call),
+        }
+        Ok(())
+    }
+
+    fn answer_with(
+        self: &Arc<Self>,
+        to: ReplicaId,
+        number: u64,
+        answer: impl Future<Output = Answer> + Send + 'static,
+    ) {
+        let engine = self.clone();
+        tokio::spawn(async move {
+            let answer = answer.await;
+            engine.answer(to, number, answer).await;
+        });
+    }
+
+    async fn answer(&self, to: ReplicaId, number: u64, answer: Answer) {
+        let link = self.shared.upgrade().and_then(|shared| shared.peers.link_to(to));
+        if let Some(link) = link {
+            // A link that breaks tells the asker.
+            let _ = link.send(Frame::Answer(number, answer).to_bytes()).await;
+        }
+    }
+
+    /// Entries of the leader. openraft has them, in order, when this returns; the answer follows when they are durable.
+    async fn append(self: &Arc<Self>, from: ReplicaId, number: u64, append: Append<'_>) -> Result<(), FrameError> {
+        let request: AppendEntriesRequest<super::Types> = append.try_into()?;
+        self.heard_ns.store(clock::now().mono_ns, Ordering::Relaxed);
+        let raft = self.raft.clone();
+        let (before, last) =
+            (request.prev_log_id, request.entries.last().map(|last| last.log_id).or(request.prev_log_id));
+        let appending = async move {
+            match raft.append_entries(request).await {
+                Ok(response) => response.into_stream_result(before, last).into(),
+                Err(error) => Answer::Refused(words(&error)),
+            }
+        };
+        // The first poll hands them over, whatever this task has done before.
+        let mut appending = Box::pin(tokio::task::unconstrained(appending));
+        match poll!(&mut appending) {
+            core::task::Poll::Ready(answer) => self.answer(from, number, answer).await,
+            core::task::Poll::Pending => self.answer_with(from, number, appending),
+        }
+        Ok(())
+    }
+
+    /// Commands of another node, if this one leads in the term that they were sent for: those that it has not taken up, in order.
+    async fn take_up(&self, from: ReplicaId, term: u64, orders: Vec<WireOrder<'_>>) {
+        let mut taken = self.taken.lock().await;
+        let (of, last) = taken.entry(from).or_default();
+        if term < *of {
+            return;
+        }
+        if term > *of {
+            (*of, *last) = (term, types::CommandId::default());
+        }
+        let mut next = Vec::with_capacity(orders.len());
+        for order in orders.into_iter().filter(|order| order.id.replica == from) {
+            if order.id > *last {
+                *last = order.id;
+                next.push(Order::from(order));
+            }
+        }
+        self.propose(term, next).await;
+    }
+
+    /// Gives openraft commands, for this term alone. Where that has passed, whoever sent them finds out by the log.
+    pub(super) async fn propose(&self, term: u64, orders: Vec<Order>) {
+        let leader = *LogId::new_term_index(term, 0).committed_leader_id();
+        for order in orders {
+            // openraft takes what is queued together. An error says that it has ended, which the loop notices.
+            if self.raft.write(order).with_leader(leader).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn call(self: &Arc<Self>, from: ReplicaId, number: u64, call: &Call<'_>) {
+        let engine = self.clone();
+        match *call {
+            // Taken in order, by the caller.
+            Call::Append(_) => {}
+            Call::Vote(vote, last, transfer, is_trial) => self.answer_with(from, number, async move {
+                if !transfer && clock::now().mono_ns < engine.votes_from_ns {
+                    return Answer::Refused("this replica has just started".to_owned());
+                }
+                let request = vote_request(vote, last, transfer);
+                let voted =
+                    if is_trial { engine.raft.pre_vote(request).await } else { engine.raft.vote(request).await };
+                voted.map_or_else(|error| Answer::Refused(words(&error)), Into::into)
+            }),
+            Call::Read => self.answer_with(from, number, async move {
+                engine.confirm().await.map_or_else(Answer::Refused, Answer::ReadAt)
+            }),
+            Call::Snapshot(vote) => self.answer_with(from, number, async move {
+                let installed = engine.fetch(from, vote).await;
+                installed.map_or_else(Answer::Refused, Answer::Installed)
+            }),
+            Call::Stored(cut) => {
+                let named = self.log.place_of(cut);
+                let answer = named.map(|(at, members)| Answer::StoredAt(at.into(), members_of(&members)));
+                let answer = answer.unwrap_or_else(|| Answer::Refused(format!("the log does not know {cut}")));
+                self.answer_with(from, number, core::future::ready(answer));
+            }
+            Call::Transfer(leader, to, last) => self.answer_with(from, number, async move {
+                let request = TransferLeaderRequest::new(leader.into(), to, last.map(Into::into));
+                match engine.raft.handle_transfer_leader(request).await {
+                    Ok(Ok(())) => Answer::Done,
+                    Ok(Err(refused)) => Answer::Refused(refused.to_string()),
+                    Err(error) => Answer::Refused(words(&error)),
+                }
+            }),
+            Call::Change(body) => {
+                let next = dace::Reconfig::from_body(body);
+                self.answer_with(from, number, async move {
+                    let Some(next) = next else { return Answer::Refused("no members".to_owned()) };
+                    match engine.change_here(next).await {
+                        Ok((epoch, id)) => Answer::Changes(epoch, id),
+                        Err(reason) => Answer::Refused(reason),
+                    }
+                });
+            }
+        }
+    }
+
+    /// Fetches the state of the leader and installs it.
+    async fn fetch(self: &Arc<Self>, leader: ReplicaId, vote: Ballot) -> Result<Ballot, String> {
+        let shared: Arc<Shared> = self.shared.upgrade().ok_or("the node is stopping")?;
+        let link = shared.peers.link_to(leader).ok_or("the link is closed")?;
+        tracing::info!(%leader, "the state of the leader is needed");
+        let incoming = intake::fetch(&shared, vec![link], Timestamp::ZERO).await.map_err(|error| error.to_string())?;
+        let named = self.calls.ask(leader, Call::Stored(incoming.cut), NAMED_WITHIN).await;
+        let (at, members): (Place, _) = match named.map_err(|error| error.to_string())? {
+            Answer::StoredAt(at, members) => (at, stored_members(members)?),
+            Answer::Refused(reason) => return Err(reason),
+            _ => return Err("the answer is to another question".to_owned()),
+        };
+        let meta = SnapshotMeta { last_log_id: Some(at.into()), last_membership: members };
+        let snapshot = Snapshot { meta, snapshot: Some(Box::new(incoming)) };
+        let installed = self.raft.install_full_snapshot(vote.into(), snapshot).await;
+        installed.map(|response| response.vote.into()).map_err(|error| words(&error))
+    }
+}

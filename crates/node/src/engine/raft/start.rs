@@ -1,0 +1,248 @@
+//! Opening a folder with this engine, and starting its threads. The journal lies in `raft/`; all else is where it always is.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use openraft::{Config, SnapshotPolicy};
+use store::journal::{Journal, JournalOptions};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{Mutex, watch};
+use types::sign::Signer as _;
+use types::{Epoch, ReplicaId};
+
+use super::log::{Log, LogStore, Restored};
+use super::machine::Machine;
+use super::network::{Calls, Ways};
+use super::proposals::Proposals;
+use super::reads::Sleeps;
+use super::run::{Due, ELECTION_MAX, ELECTION_MIN, HEARTBEAT, Loop};
+use super::{Applied, Engine, Raft, words};
+use crate::clock;
+use crate::config::NodeConfig;
+use crate::engine::install::stored_membership;
+use crate::engine::{Sealing, SealingMessage};
+use crate::epochs::EpochFolders;
+use crate::error::StartError;
+use crate::folder::DataFolder;
+use crate::keys::Keys;
+use crate::node::{Node, PanicWatch, Shared};
+use crate::read::leased::Leased;
+use crate::recover::{Stored, kept_head, open_stored};
+use crate::replica::Sealer;
+use crate::replica::overlay::Layered;
+use crate::start::{
+    Opened, alone, cluster_id, first, genesis, open_disk, open_vault, opens_secrets, share, sign_first,
+};
+
+/// How long a lone node has to take work.
+const LONE_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Opens the folder, recovers and runs.
+pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<Node, StartError> {
+    let (folder, _) = DataFolder::open_of_any(&config.data, true)?;
+    let folders = EpochFolders::new(folder.root());
+    let is_others = folders.has_first()? || !folders.list()?.is_empty() || folders.over()? > Epoch(0);
+    if is_others {
+        return Err(StartError::Engine { path: config.data, engine: "dace" });
+    }
+    let unused = !folder.raft().exists();
+    let keys = Keys::open(&config.keys, unused && config.group.is_none())?;
+    let cluster = cluster_id(&folder, unused, config.group.as_ref().map(|group| group.cluster))?;
+    let vault = open_vault(&folder, unused, config.reserve_len)?;
+    let io = |source| StartError::Io { path: config.data.clone(), source };
+    folder.state_folder().remove_others().map_err(io)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(folder.raft()).map_err(io)?;
+    let group = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
+    let options = JournalOptions::new(group.cluster, group.replica);
+    let opened = Journal::open(open_disk(folder.raft())?, options, keys.node.clone());
+    let (mut journal, report) = opened.map_err(|error| StartError::Journal(error.to_string()))?;
+    if let Some(torn) = &report.torn {
+        tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
+    }
+    let ledger_disk = open_disk(folder.ledger())?;
+    let stored = open_stored(ledger_disk, &folder.state(), config.state_cache_len, config.ledger)?;
+    let Stored { state, log, overlay, sealer } = stored;
+    let restored = Restored::open(&mut journal, group.replica, sealer.cut())?;
+    let present = stored_membership(state.as_ref()).map_err(StartError::State)?;
+    let first = first(&group, catalog::LOGIC_VERSION);
+    opens_secrets(&Layered { overlay: &overlay, state: state.as_ref() }, &keys, &config.keys)?;
+    let opened = Opened {
+        state,
+        log,
+        overlay,
+        leased: Leased::default(),
+        genesis: genesis(&group),
+        membership: present.unwrap_or_else(|| first.clone()),
+        first,
+        group,
+        is_alone: false,
+        incarnation: restored.incarnation,
+    };
+    let shared = share(config, folder, keys, vault, opened)?;
+    run(&shared, journal, restored, sealer, preferred)?;
+    Ok(Node { shared })
+}
+
+fn options(shared: &Shared) -> Result<Arc<Config>, StartError> {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let config = Config {
+        cluster_name: shared.genesis.cluster.to_string(),
+        heartbeat_interval: ms(HEARTBEAT),
+        election_timeout_min: ms(ELECTION_MIN),
+        election_timeout_max: ms(ELECTION_MAX),
+        // Bounded by bytes (`Log::read`).
+        max_payload_entries: 4096,
+        // The stored state is the snapshot, and the loop says when there is a newer one.
+        snapshot_policy: SnapshotPolicy::Never,
+        // It also says up to where the log is not needed any more.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        enable_pre_vote: Some(true),
+        // Who led and comes back may have lost entries that others have of this term.
+        enable_leader_restore: Some(false),
+        // The loop turns it on (`Engine::votes_from_ns`).
+        enable_elect: false,
+        ..Config::default()
+    };
+    config.validate().map(Arc::new).map_err(|error| StartError::Core(words(&error)))
+}
+
+fn run(
+    shared: &Arc<Shared>,
+    mut journal: Journal,
+    restored: Restored,
+    sealer: Sealer<store::state::FjallState>,
+    preferred: Option<ReplicaId>,
+) -> Result<(), StartError> {
+    let head = sealer.head();
+    let signed = sign_first(shared, kept_head([&journal].into_iter()), &sealer, Some(&mut journal))?;
+    let (sealing, messages) = mpsc::channel();
+    let proposals = Arc::new(Proposals::new(shared.replica, restored.incarnation));
+    let may_vote = !restored.has_voted() || restored.is_lone(shared.replica);
+    let waits = if may_vote { Duration::ZERO } else { ELECTION_MAX };
+    let votes_from_ns = clock::now().mono_ns + u64::try_from(waits.as_nanos()).unwrap_or(u64::MAX);
+    let log = restored.log(journal.reader(), sealing.clone());
+    log.start(journal, shared)?;
+    let (last, members) = log.stored_at();
+    let next = last.map_or(0, |last| last.index() + 1);
+    let (applied, follows) = watch::channel(Applied { next, timestamp: head.cut });
+    let machine = Machine {
+        shared: shared.clone(),
+        log: log.clone(),
+        proposals: proposals.clone(),
+        sealing: sealing.clone(),
+        applied,
+        last,
+        members,
+        unsealed: Vec::new(),
+    };
+    let calls = Arc::new(Calls::new(Arc::downgrade(shared)));
+    let runtime = Handle::current();
+    let raft = begin(&runtime, options(shared)?, (shared.replica, calls.clone()), log.clone(), machine)?;
+    let engine = Arc::new(Engine {
+        shared: Arc::downgrade(shared),
+        replica: shared.replica,
+        raft,
+        log,
+        proposals,
+        calls,
+        applied: follows,
+        runtime,
+        heard_ns: AtomicU64::new(0),
+        votes_from_ns,
+        taken: Mutex::default(),
+        sleeps: Sleeps::default(),
+        changes: Mutex::default(),
+    });
+    assert!(shared.raft.set(engine.clone()).is_ok(), "a node is started once");
+    let seals = Sealing {
+        sealer,
+        shared: shared.clone(),
+        inbox: shared.inbox.clone(),
+        messages,
+        keeping: VecDeque::new(),
+        signed,
+    };
+    spawn(shared, engine.clone(), sealing, seals, preferred)?;
+    crate::housekeeping::spawn(shared);
+    crate::lifecycle::spawn(shared);
+    let is_lone = shared.membership().members == [shared.replica] && engine.log.is_lone(shared.replica);
+    if is_lone { wait_for_work(shared) } else { Ok(()) }
+}
+
+/// Starts openraft. Its tasks begin on another thread than this one, which may be one of the runtime that is busy until the node runs.
+fn begin(
+    runtime: &Handle,
+    options: Arc<Config>,
+    (replica, calls): (ReplicaId, Arc<Calls>),
+    log: Arc<Log>,
+    machine: Machine,
+) -> Result<Raft, StartError> {
+    let runtime = runtime.clone();
+    let begun = std::thread::spawn(move || {
+        runtime.block_on(Raft::new(replica.0, options, Ways(calls), LogStore(log), machine))
+    });
+    let begun = begun.join().map_err(|_| StartError::Core("the raft library panicked".to_owned()))?;
+    begun.map_err(|error| StartError::Core(words(&error)))
+}
+
+fn spawn(
+    shared: &Arc<Shared>,
+    engine: Arc<Engine>,
+    sealing: mpsc::Sender<SealingMessage>,
+    seals: Sealing,
+    preferred: Option<ReplicaId>,
+) -> Result<(), StartError> {
+    let loops = Loop {
+        shared: shared.clone(),
+        inbox: shared.inbox.clone(),
+        engine,
+        sealing,
+        preferred,
+        started_ns: clock::now().mono_ns,
+        links: BTreeMap::new(),
+        outboxes: BTreeMap::new(),
+        due: Due::default(),
+        founded_in: 0,
+        has_begun: false,
+        may_be_elected: false,
+        is_catching_up: false,
+        leaves_ns: None,
+    };
+    let failed = |source| StartError::Io { path: shared.config.data.clone(), source };
+    let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+    let (loop_watch, sealer_watch) = (PanicWatch(shared.clone()), PanicWatch(shared.clone()));
+    let mut threads = shared.threads.lock();
+    let run_loop = move || {
+        let _watch = loop_watch;
+        loops.run();
+    };
+    let run_sealer = move || {
+        let _watch = sealer_watch;
+        seals.run();
+    };
+    threads.push(thread("loop").spawn(run_loop).map_err(failed)?);
+    threads.push(thread("sealer").spawn(run_sealer).map_err(failed)?);
+    Ok(())
+}
+
+/// A lone node takes work when it is started, as with the other engine.
+fn wait_for_work(shared: &Shared) -> Result<(), StartError> {
+    let wait = || {
+        let began = Instant::now();
+        loop {
+            match shared.ready() {
+                Ok(()) => return Ok(()),
+                Err(error) if began.elapsed() > LONE_PATIENCE => return Err(StartError::Core(error.to_string())),
+                Err(_) => std::thread::sleep(Duration::from_millis(1)),
+            }
+        }
+    };
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => tokio::task::block_in_place(wait),
+        _ => Ok(()),
+    }
+}

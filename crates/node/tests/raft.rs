@@ -1,0 +1,250 @@
+//! The engine `raft` behind the same door: what it shares with the other one is tested there, so this is about order, leaders, the log and
+//! members.
+#![allow(clippy::unwrap_used)]
+#![recursion_limit = "256"]
+
+mod cluster;
+mod common;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use cluster::{Group, within};
+use common::{bytes, create_bucket, if_absent, put, put_if, put_op};
+use node::{Change, Engine, Node, NodeConfig, StartError, Wait, WriteRequest};
+use types::command::Condition;
+use types::{Outcome, ReplicaId};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn start(nodes: u32, founders: u32, leader: Option<u32>, delay: Duration) -> Group {
+    let mut group = Group::found(nodes, 1, delay);
+    group.engine = Engine::Raft { leader: leader.map(ReplicaId) };
+    group.founded_by(founders);
+    for replica in 1..=nodes {
+        group.start_node(replica);
+    }
+    for replica in 1..=founders {
+        group.is_ready(replica).await;
+    }
+    group
+}
+
+/// What a linearizable GET gives.
+async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
+    within(PATIENCE, async || node.catch_up("photos", key).await.ok()).await;
+    common::read(node, "photos", key).await
+}
+
+/// The leader that a node knows, once it is this one, or any.
+async fn leader(group: &Group, at: u32, wanted: Option<u32>) -> u32 {
+    let node = group.node(at);
+    let is_wanted = |leader: &u32| wanted.is_none_or(|wanted| wanted == *leader);
+    within(PATIENCE, async || node.status().leader.filter(is_wanted)).await
+}
+
+/// Writes one key after the other at a node, each only if it is not there. A command that was executed twice would be refused the
+/// second time, and one that was lost is not there in the end.
+fn create_on(node: &Node, prefix: String, stop: &Arc<AtomicBool>) -> (Arc<AtomicU64>, tokio::task::JoinHandle<()>) {
+    let written = Arc::new(AtomicU64::new(0));
+    let (node, stop, counter) = (node.clone(), stop.clone(), written.clone());
+    let task = tokio::spawn(async move {
+        for round in 0.. {
+            if stop.load(Ordering::SeqCst) {
+                return;
+            }
+            let done = put_if(&node, "photos", &format!("{prefix} {round}"), &bytes(round, 300), if_absent()).await;
+            assert!(!matches!(done.outcome, Outcome::Refused(_)), "{prefix} {round}: {:?}", done.outcome);
+            counter.fetch_add(1, Ordering::SeqCst);
+        }
+    });
+    (written, task)
+}
+
+async fn go_on(written: &AtomicU64) {
+    let before = written.load(Ordering::SeqCst);
+    within(PATIENCE, async || (written.load(Ordering::SeqCst) > before + 10).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_written_at_one_node_is_read_at_all_others_at_once() {
+    let group = start(3, 3, Some(2), Duration::from_millis(5)).await;
+    assert_eq!(create_bucket(group.node(1), "photos").await, Outcome::Done);
+    for round in 0..10 {
+        for writer in 1..=3 {
+            let (key, value) = (format!("key {writer}"), bytes(round * 10 + u64::from(writer), 1000));
+            put(group.node(writer), "photos", &key, &value).await;
+            for reader in 1..=3 {
+                assert_eq!(read(group.node(reader), &key).await, Some(value.clone()), "{key} at {reader}");
+            }
+        }
+    }
+    assert_eq!(leader(&group, 1, Some(2)).await, 2, "who is to lead does");
+    // Who waits for the log gets its word: a quorum has signed it.
+    let node = group.node(3);
+    let op = put_op(node, "photos", "included", b"a cat", Condition::default()).await;
+    let request =
+        WriteRequest { principal: "tester".to_owned(), request: None, op, wait: Wait::Included, judged: Vec::new() };
+    let receipt = node.write(request).await.unwrap().receipt.expect("it is in the log");
+    let policy = ledger::policy::Policy::from_bytes(group.node(1).policy().as_bytes()).unwrap();
+    ledger::receipt::Receipt::from_bytes(&receipt).unwrap().verify(&policy).unwrap();
+    group.have_one_ledger().await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_lost_and_every_write_is_executed_once() {
+    let mut group = start(3, 3, None, Duration::from_millis(1)).await;
+    create_bucket(group.node(1), "photos").await;
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut writers: Vec<_> = (1..=3).map(|at| create_on(group.node(at), format!("at {at}"), &stop)).collect();
+    for (written, _) in &writers {
+        go_on(written).await;
+    }
+    // Nobody hears the leader, and it hears nobody: what it took up alone comes to nothing.
+    let first = leader(&group, 1, None).await;
+    let others: Vec<u32> = (1..=3).filter(|at| *at != first).collect();
+    for other in &others {
+        group.net.cut(first, *other);
+        group.net.cut(*other, first);
+    }
+    let at = others[0];
+    let second = within(PATIENCE, async || group.node(at).status().leader.filter(|leader| *leader != first)).await;
+    for other in &others {
+        go_on(&writers[*other as usize - 1].0).await;
+    }
+    for other in &others {
+        group.net.mend(first, *other);
+        group.net.mend(*other, first);
+    }
+    for (written, _) in &writers {
+        go_on(written).await;
+    }
+    // The next one ends. Its clients go with it.
+    let (gone, task) = writers.remove(second as usize - 1);
+    let acknowledged = gone.load(Ordering::SeqCst);
+    task.abort();
+    group.stop_node(second).await;
+    for (written, _) in &writers {
+        go_on(written).await;
+    }
+    group.start_node(second);
+    group.is_ready(second).await;
+    stop.store(true, Ordering::SeqCst);
+    for (_, task) in writers.iter_mut() {
+        task.await.unwrap();
+    }
+    for round in 0..acknowledged {
+        assert_eq!(read(group.node(at), &format!("at {second} {round}")).await, Some(bytes(round, 300)));
+    }
+    group.have_one_ledger().await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_stop_and_start_again_and_one_comes_back_from_behind_the_log() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.engine = Engine::Raft { leader: None };
+    group.checkpoint_len = 1 << 20;
+    for round in 0..3u64 {
+        for replica in 1..=3 {
+            group.start_node(replica);
+        }
+        for replica in 1..=3 {
+            group.is_ready(replica).await;
+        }
+        if round == 0 {
+            create_bucket(group.node(1), "photos").await;
+        }
+        for key in 0..10u64 {
+            put(group.node(1 + (key % 3) as u32), "photos", &format!("{round}/{key}"), &bytes(round + key, 500)).await;
+        }
+        for earlier in 0..=round {
+            for key in 0..10u64 {
+                let found = read(group.node(1 + ((key + 1) % 3) as u32), &format!("{earlier}/{key}")).await;
+                assert_eq!(found, Some(bytes(earlier + key, 500)), "{earlier}/{key}");
+            }
+        }
+        for replica in 1..=3 {
+            group.stop_node(replica).await;
+        }
+    }
+    for replica in 1..=2 {
+        group.start_node(replica);
+    }
+    group.is_ready(1).await;
+    // Several stored states later the log does not lead to the third any more.
+    for round in 0..60u64 {
+        put(group.node(1), "photos", &format!("long {round}"), &bytes(round, 120_000)).await;
+    }
+    group.start_node(3);
+    group.is_ready(3).await;
+    assert_eq!(read(group.node(3), "long 59").await, Some(bytes(59, 120_000)));
+    assert_eq!(read(group.node(3), "0/0").await, Some(bytes(0, 500)));
+    assert!(group.node(3).status().counters.installed_states > 0, "it has the state of the leader");
+    put(group.node(3), "photos", "after", b"2").await;
+    group.have_one_ledger().await;
+    group.stop_node(3).await;
+    group.start_node(3);
+    group.is_ready(3).await;
+    assert_eq!(read(group.node(3), "after").await, Some(b"2".to_vec()));
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_becomes_three_and_each_can_be_replaced() {
+    let mut group = start(5, 1, None, Duration::from_millis(1)).await;
+    create_bucket(group.node(1), "photos").await;
+    put(group.node(1), "photos", "first", b"of all").await;
+    for node in 2..=5 {
+        assert_eq!(group.node(1).put_node("", group.entry_of(node)).await.unwrap(), Outcome::Done);
+    }
+    // The second one is asked at a follower.
+    for (at, node) in [(1, 2), (2, 3)] {
+        group.node(at).change(Change::Add(ReplicaId(node))).await.unwrap();
+        group.is_ready(node).await;
+        assert_eq!(read(group.node(node), "first").await, Some(b"of all".to_vec()), "at {node}");
+    }
+    assert_eq!(group.node(3).membership().members, [1, 2, 3].map(ReplicaId));
+    assert_eq!(group.node(3).membership().f, 1);
+    group.have_one_ledger_of(&[1, 2, 3]).await;
+    // The leader leaves, and hears of it.
+    let first = leader(&group, 2, None).await;
+    let stays = if first == 2 { 3 } else { 2 };
+    group.node(stays).change(Change::Replace(ReplicaId(first), ReplicaId(4))).await.unwrap();
+    let reason = tokio::time::timeout(PATIENCE, group.node(first).failed()).await.unwrap();
+    assert_eq!(reason, node::REMOVED);
+    group.stop_node(first).await;
+    group.is_ready(4).await;
+    put(group.node(4), "photos", "second", b"one").await;
+    // A follower is lost, and another one takes its place.
+    let second = within(PATIENCE, async || group.node(stays).status().leader.filter(|leader| *leader != first)).await;
+    let lost = *[2, 3, 4].iter().find(|node| ![second, first].contains(node)).unwrap();
+    group.stop_node(lost).await;
+    group.node(second).change(Change::Replace(ReplicaId(lost), ReplicaId(5))).await.unwrap();
+    group.is_ready(5).await;
+    assert_eq!(read(group.node(5), "second").await, Some(b"one".to_vec()));
+    let members: Vec<u32> = group.node(5).membership().members.iter().map(|member| member.0).collect();
+    group.have_one_ledger_of(&members).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_stays_with_the_engine_that_filled_it() {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, engine, other) in
+        [("r", Engine::Raft { leader: None }, Engine::Dace), ("d", Engine::Dace, Engine::Raft { leader: None })]
+    {
+        let config = NodeConfig { reserve_len: 0, engine, ..NodeConfig::new(folder.path().join(name)) };
+        let node = Node::start(config.clone()).unwrap();
+        create_bucket(&node, "photos").await;
+        node.shutdown().await;
+        drop(node);
+        let refused = Node::start(NodeConfig { engine: other, ..config.clone() }).err();
+        assert!(matches!(refused, Some(StartError::Engine { .. })), "{refused:?}");
+        let node = Node::start(config).unwrap();
+        assert!(node.bucket("photos").unwrap().is_some(), "a lone node has everything when it has started");
+        node.shutdown().await;
+    }
+}
