@@ -25,7 +25,17 @@ from verify import ACCEPTED, ACK, COMMIT, PROPOSE, leaf_of, sha256
 
 ORIGIN, CLUSTER, GROUP, AT = "log.example/1", b"\xc1" * 16, 1, 1_700_000_000_123_456_789
 COMMAND = struct.pack(">IIQ", 1, 2, 7)
+DETAIL = ["AKIAEXAMPLE", 5, b"\xd1" * 32, "etag", None, None, None, None, None, None, False]
+# In hex: what a later version may add to a record, and what it may not.
+SKIPPED = ["1800", "3bffffffffffffffff", "41ff", "62c3a4", "f5", "80", "a2000100f6", "81" * 3000 + "00"]
+MALFORMED = ["", "ff", "81ff", "a100ff", "c0ff", "9f81ff", "bf00ff", "5f00ff", "7f4100ff", "5f5fffff", "f800", "1c", "61ff"]
+MALFORMED += ["9bffffffffffffffff", "bb8000000000000000", "5bffffffffffffffff"]
+LEFT_OUT = ["9fff", "bfff", "5fff", "7fff", "c000", "e0", "f7", "f90000"]
 random.seed(7)
+
+
+class Raw(bytes):
+    """Stands in CBOR as it is."""
 
 
 def cbor(item):
@@ -37,6 +47,8 @@ def cbor(item):
                 return bytes([major << 5 | info]) + struct.pack(form, value)
         raise ValueError(value)
 
+    if isinstance(item, Raw):
+        return item
     if item is None or isinstance(item, bool):
         return {None: b"\xf6", False: b"\xf4", True: b"\xf5"}[item]
     if isinstance(item, int):
@@ -96,13 +108,12 @@ def tree(leaves):
     return sha256(b"\1", left, right), [path + [right] for path in lefts] + [path + [left] for path in rights]
 
 
-def entry(kind=1, outcome=0, item=0):
+def entry(kind=1, outcome=0, item=0, detail=DETAIL, later=()):
     """An entry, its side record in parts, and the opening of its name."""
     salt = hashlib.sha256(bytes([kind, outcome, item])).digest()
     bucket, key = "photos", f"a/{kind}/ä.jpg"
     name = sha256(b"entangle/name/v1\n", salt, *(struct.pack(">I", len(t.encode())) + t.encode() for t in (bucket, key)))
-    detail = ["AKIAEXAMPLE", 5, b"\xd1" * 32, "etag", None, None, None, None, None, None, False]
-    bodies = cbor([salt, bucket, key, detail, False]), struct.pack(">Q", AT - 9) + COMMAND + bytes(4)
+    bodies = cbor([salt, bucket, key, detail, False, *later]), struct.pack(">Q", AT - 9) + COMMAND + bytes(4)
     domains = b"entangle/side-readable/v1\n", b"entangle/side-predecessor/v1\n"
     digests = [sha256(domain, salt, body) for domain, body in zip(domains, bodies)]
     side = sha256(b"entangle/side/v1\n", *digests)
@@ -205,6 +216,7 @@ def bad():
         "nine records": commit([decided, acked, voucher(three, *[(ACK, 0)] * 9)], one, made),
         "33 vouchers": commit([decided, acked] + [acked] * 31, one, made),
         "the entry of a block": commit([decided, acked], one, made[:2] + b"\x0d" + made[3:]),
+        "an entry of another epoch": commit([decided, acked], one, made[:7] + b"\x63" + made[8:]),
         "an unknown kind": included([one, two], made[:2] + b"\x15" + made[3:], 5, 2),
         "reserved bytes": included([one, two], made[:50] + b"\1" + made[51:], 5, 2),
         "too few cosignatures": included([one], made, 5, 2),
@@ -255,23 +267,61 @@ def witnessed():
     return good.items(), false.items()
 
 
+def telling(**readable):
+    """A receipt whose entry commits to such a readable part."""
+    made, parts, _ = entry(**readable)
+    return [1, included(NODES[:2], made, 1, 0), None, cbor([1, parts[0][0], parts[1][0]])]
+
+
+def with_field(field):
+    """Receipts by name that have one more field, at the end of each kind of record."""
+    made, parts, name = entry()
+    proof = commit([voucher(NODES[0], (COMMIT, 0))], NODES[0], made)
+    receipt, side = [1, proof, name, None], [1, parts[0][0], parts[1][1]]
+    _, (vouched,), statement = proof[1][0]
+    records = {"receipt": receipt, "proof": proof[1], "commit receipt": proof[1][0], "voucher": vouched}
+    records |= {"record": vouched[2][0], "statement": statement, "name opening": name}
+    records |= {"side record": side, "open part": side[1][1], "erased part": side[2][1]}
+    for text, record in records.items():
+        record.append(field)
+        receipt[3] = cbor(side)
+        yield text, Raw(cbor(receipt))
+        record.pop()
+    yield "readable part", telling(later=[field])
+    yield "detail", telling(detail=DETAIL + [None] * 4 + [False, None, field])
+
+
+def extended():
+    """Receipts by name that hold with what a verifier does not look at, and those that do not."""
+    good, false = (
+        [(f"{text} and '{field[:18]}'", one) for field in fields for text, one in with_field(Raw.fromhex(field))]
+        for fields in (SKIPPED, MALFORMED + LEFT_OUT)
+    )
+    good.append(("no principal", telling(detail=[])))
+    false += [(f"encrypted is {value}", telling(detail=DETAIL + [None] * 4 + [value])) for value in (None, 1)]
+    false.append(("of indefinite length", Raw(b"\x9f" + cbor(telling())[1:] + b"\xff")))
+    return good, false
+
+
 def main():
     judge, thorough = sys.argv[1], "--all" in sys.argv
     failures = compare(judge, policy(3, 2, "members"), receipts(), bad(), thorough)
     failures += compare(judge, policy(3, 2, "witnessed"), *witnessed(), thorough)
+    failures += compare(judge, policy(3, 2, "members"), *extended(), thorough, spoils=False)
     for failure in failures[:20]:
         print(failure, file=sys.stderr)
     print("the verifiers disagree" if failures else "the verifiers agree on each")
     return 1 if failures else 0
 
 
-def compare(judge, rules, holding, false, thorough):
+def compare(judge, rules, holding, false, thorough, spoils=True):
     """What is wrong with what the two verifiers say under a policy."""
     good, cases = [], []
     for text, receipt in holding:
         good.append((text, cbor(receipt)))
-        cases += [(text, cbor(other)) for other in without_parts(receipt)]
-        cases += [(text, other) for other in spoiled(cbor(receipt), thorough)]
+        if spoils:
+            cases += [(text, cbor(other)) for other in without_parts(receipt)]
+            cases += [(text, other) for other in spoiled(cbor(receipt), thorough)]
     refused = [(text, cbor(receipt)) for text, receipt in false]
     lines = "".join(raw.hex() + "\n" for _, raw in good + refused + cases)
     with tempfile.TemporaryDirectory(prefix="entangle-agree-") as folder:

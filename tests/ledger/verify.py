@@ -234,46 +234,43 @@ class Policy:
 # ---- CBOR
 
 
-class Open(list):
-    """An array of indefinite length."""
-
-
 class Other:
     """Whatever no field of a receipt is."""
 
 
-def cbor(raw, at=0):
-    """An item, and where it ends."""
+def cbor(raw, at):
+    """An item without those that it holds, how many these are, and where the next one begins."""
     major, info = raw[at] >> 5, raw[at] & 31
-    at += 1
+    need(info in (20, 21, 22) if major == 7 else major != 6 and info < 28, "CBOR that has no place in a receipt")
     width = {24: 1, 25: 2, 26: 4, 27: 8}.get(info, 0)
-    need(info < 28 or (info == 31 and major in (2, 3, 4, 5)), "malformed CBOR")
-    need(at + width <= len(raw), "malformed CBOR")
-    value = int.from_bytes(raw[at : at + width], "big") if width else info
-    at += width
-    if major in (2, 3) and info != 31:
-        need(at + value <= len(raw), "malformed CBOR")
-        item = raw[at : at + value]
-        return (item if major == 2 else item.decode("utf-8")), at + value
-    if major in (0, 1):
-        return (value if major == 0 else Other()), at
+    start = at + 1 + width
+    value = int.from_bytes(raw[at + 1 : start], "big") if width else info
+    end = start + value if major in (2, 3) else start
+    need(end <= len(raw), "malformed CBOR")
+    if major in (2, 3):
+        return (raw[start:end] if major == 2 else raw[start:end].decode("utf-8")), 0, end
     if major == 7:
-        return {20: False, 21: True, 22: None}.get(info, Other()), at
-    items = Open() if info == 31 else []
-    count = {5: 2 * value, 6: 1}.get(major, value)
-    while raw[at] != 0xFF if info == 31 else len(items) < count:
-        item, at = cbor(raw, at)
-        items.append(item)
-    return (items if major == 4 else Other()), at + (info == 31)
+        return {20: False, 21: True, 22: None}[info], 0, end
+    return {0: value, 4: []}.get(major, Other()), {4: value, 5: 2 * value}.get(major, 0), end
 
 
 def decode(raw, why):
-    try:
-        item, end = cbor(raw)
-    except (IndexError, UnicodeDecodeError, RecursionError):
-        raise Refused(why) from None
-    need(end == len(raw), why)
-    return item
+    """The one item that the bytes are. Without recursion: it may be as deep as it is long."""
+    outermost, at = [], 0
+    unfinished = [(outermost, 1)]
+    while unfinished:
+        items, count = unfinished[-1]
+        if len(items) == count:
+            unfinished.pop()
+            continue
+        try:
+            item, count, at = cbor(raw, at)
+        except (IndexError, UnicodeDecodeError):
+            raise Refused(why) from None
+        items.append(item)
+        unfinished.append((item if isinstance(item, list) else [], count))
+    need(at == len(raw), why)
+    return outermost[0]
 
 
 def fields(item, *kinds):
@@ -296,7 +293,7 @@ def fields(item, *kinds):
 
 def variant(item):
     """A choice: `[number, fields]`."""
-    need(isinstance(item, list) and not isinstance(item, Open) and len(item) == 2, "malformed choice")
+    need(isinstance(item, list) and len(item) == 2, "malformed choice")
     need(type(item[0]) is int and item[0] in (0, 1), "malformed choice")
     return item
 
@@ -322,8 +319,8 @@ def hashes(path):
 def check_voucher(policy, voucher, entry):
     """Cluster and replica of a voucher, and whether it says that the command is decided."""
     head, signature, records = fields(voucher, 112, 64, list)
-    cluster, group, _, replica, _, position, count, zero = struct.unpack(">16s4sIIIQII", head[:48])
-    need(zero == 0 and group == entry[36:40], "a journal of another group")
+    cluster, group, epoch, replica, _, position, count, zero = struct.unpack(">16s4s4sIIQII", head[:48])
+    need(zero == 0 and (group, epoch) == (entry[36:40], entry[4:8]), "a journal of another group or epoch")
     key = policy.witnesses.get(f"r{replica}")
     need(key and key.holds(b"entangle/journal-head/v1\n" + head, signature), "a journal signature does not hold")
     need(1 <= len(records) <= RECORDS_MAX, "too many records, or none")
@@ -401,7 +398,8 @@ def check_side(entry, raw):
     if readable is not None:
         salt, bucket, key, detail = fields(decode(readable, "malformed side record"), 32, str, str, list)
         check_name(entry, salt, bucket, key)
-        _, length, digest = fields(detail, str, (U64,), (32,))
+        _, length, digest = fields(detail, object, (U64,), (32,))
+        need(len(detail) <= 15 or isinstance(detail[15], bool), "malformed side record")
         told = f"{bucket}/{key}", length, digest
     need(predecessor is None or len(predecessor) in (0, 28), "malformed predecessor")
     return told

@@ -133,7 +133,8 @@ pub(crate) fn of_fact(fact: &Fact) -> (Hash, SideRecord) {
         detail,
         shortened: cut_bucket || cut_key || cut_detail,
     };
-    let body = minicbor::to_vec(&readable).expect("encoding into a vector cannot fail");
+    let mut body = Vec::with_capacity(256);
+    minicbor::encode(&readable, &mut body).expect("encoding into a vector cannot fail");
     let predecessor = fact.detail.predecessor.map_or_else(Vec::new, |order| order.to_bytes().to_vec());
     let readable = Part::Open { salt: derived_salt(b"entangle/salt/readable/v1\n", fact), body };
     let predecessor = Part::Open { salt: derived_salt(b"entangle/salt/predecessor/v1\n", fact), body: predecessor };

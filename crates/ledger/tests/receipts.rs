@@ -216,6 +216,8 @@ fn a_false_outcome_is_refused() {
     assert_eq!(bad.verify(&policy(1, 1)), Err(CommitError::Statement(1)));
     let bad = CommitReceipt { entry: Entry { group: GroupId(2), ..entry }.to_bytes(), ..good.clone() };
     assert_eq!(bad.verify(&policy(1, 1)), Err(CommitError::Mixed));
+    let bad = CommitReceipt { entry: Entry { epoch: Epoch(99), ..entry }.to_bytes(), ..good.clone() };
+    assert_eq!(bad.verify(&policy(1, 1)), Err(CommitError::Mixed));
     let bad = CommitReceipt { vouchers: Vec::new(), ..good.clone() };
     assert_eq!(bad.verify(&policy(1, 1)), Err(CommitError::Count));
     let mut bad = good;

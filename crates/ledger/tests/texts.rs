@@ -333,7 +333,7 @@ fn side_records_that_are_refused() {
     assert!(matches!(opens(&one, &other), Err(OpenError::Digest)));
     assert!(matches!(opens(&Entry { name: two.name, ..one }, &side), Err(OpenError::Name)));
     let bytes = side.to_bytes();
-    assert!(matches!(SideRecord::from_bytes(&[&bytes[..], &[0]].concat()), Err(SideError::Trailing(1))));
+    assert!(matches!(SideRecord::from_bytes(&[&bytes[..], &[0]].concat()), Err(SideError::Malformed(_))));
     assert!(matches!(SideRecord::from_bytes(&vec![0; SIDE_LEN_MAX + 1]), Err(SideError::TooLong(_))));
     let mut newer = bytes;
     newer[1] = 2;

@@ -109,8 +109,8 @@ pub enum CommitError {
     /// A record of another command, of a kind that vouches for nothing, or with a timestamp that contradicts the entry.
     #[error("a record of replica {0} does not vouch for this command at this order key")]
     Record(u32),
-    /// Batches of different clusters or groups, or of another group than the entry.
-    #[error("the journals belong to different clusters or groups")]
+    /// Batches of different clusters, or of another group or epoch than the entry.
+    #[error("the journals belong to different clusters, groups or epochs")]
     Mixed,
     /// No record says that the timestamp is decided.
     #[error("no record says that the command is committed")]
@@ -154,7 +154,7 @@ impl CommitReceipt {
         let mut decided = false;
         for voucher in &self.vouchers {
             let head = Head::from_bytes(&voucher.head)?;
-            if head.group != entry.group() || *cluster.get_or_insert(head.cluster) != head.cluster {
+            if head.place != (entry.group(), entry.epoch()) || *cluster.get_or_insert(head.cluster) != head.cluster {
                 return Err(CommitError::Mixed);
             }
             let key = policy.replica(head.replica).ok_or(CommitError::Replica(head.replica))?;
@@ -237,7 +237,8 @@ impl Voucher {
 /// What a batch head says that matters here.
 struct Head {
     cluster: [u8; 16],
-    group: u32,
+    /// Group and epoch.
+    place: (u32, u32),
     replica: u32,
     position: u64,
     count: u32,
@@ -253,7 +254,7 @@ impl Head {
         }
         Ok(Self {
             cluster: array(&bytes[..16]),
-            group: u32::from_be_bytes(array(&bytes[16..20])),
+            place: (u32::from_be_bytes(array(&bytes[16..20])), u32::from_be_bytes(array(&bytes[20..24]))),
             replica: u32::from_be_bytes(array(&bytes[24..28])),
             position: u64::from_be_bytes(array(&bytes[32..40])),
             count: u32::from_be_bytes(array(&bytes[40..44])),

@@ -10,7 +10,7 @@ use crate::commit::{CommitError, CommitReceipt, Committed};
 use crate::entry::{Entry, EntryError};
 use crate::policy::Policy;
 use crate::proof::{ProofCheckError, ProofTextError, TlogProof};
-use crate::side::{NameOpening, OpenError, Opened, SideError, SideRecord};
+use crate::side::{NameOpening, OpenError, Opened, SideError, SideRecord, decode_all};
 
 /// Bytes of a receipt, either level, in binary form.
 pub const RECEIPT_LEN_MAX: usize = 64 * 1024;
@@ -70,9 +70,6 @@ pub enum ReceiptError {
     /// Not the CBOR of a receipt.
     #[error("malformed receipt: {0}")]
     Malformed(#[from] minicbor::decode::Error),
-    /// Bytes are left after the receipt.
-    #[error("{0} bytes are left over after the receipt")]
-    Trailing(usize),
     /// The proof of inclusion is malformed.
     #[error("malformed proof of inclusion: {0}")]
     Proof(#[from] ProofTextError),
@@ -153,7 +150,8 @@ impl Receipt {
         };
         let side = self.side.as_ref().map(SideRecord::to_bytes);
         let wire = Wire { version: Self::VERSION, proof, name: self.name, side };
-        let bytes = minicbor::to_vec(wire).expect("encoding into a vector cannot fail");
+        let mut bytes = Vec::with_capacity(2048);
+        minicbor::encode(wire, &mut bytes).expect("encoding into a vector cannot fail");
         if bytes.len() > RECEIPT_LEN_MAX { Err(ReceiptError::TooLong(bytes.len())) } else { Ok(bytes) }
     }
 
@@ -169,11 +167,7 @@ impl Receipt {
         if version != Self::VERSION {
             return Err(ReceiptError::Version(version));
         }
-        let mut decoder = minicbor::Decoder::new(bytes);
-        let wire: Wire = decoder.decode()?;
-        if decoder.position() != bytes.len() {
-            return Err(ReceiptError::Trailing(bytes.len() - decoder.position()));
-        }
+        let wire: Wire = decode_all(bytes)?;
         let proof = match wire.proof {
             WireProof::Commit(receipt) => Proof::Commit(receipt),
             WireProof::Included(text) => Proof::Included(TlogProof::from_bytes(&text)?),

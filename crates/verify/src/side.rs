@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use minicbor::decode::Error;
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
 
@@ -109,10 +110,7 @@ pub enum SideError {
     Version(u8),
     /// Not the CBOR of a side record.
     #[error("malformed side record: {0}")]
-    Malformed(#[from] minicbor::decode::Error),
-    /// Bytes are left after the record or after its readable part.
-    #[error("{0} bytes are left over")]
-    Trailing(usize),
+    Malformed(#[from] Error),
     /// The predecessor is not an order key, or stands in the readable part.
     #[error("malformed predecessor")]
     Predecessor,
@@ -213,7 +211,7 @@ impl SideRecord {
         }
         let mut readable = None;
         if let Some(body) = self.readable() {
-            let Readable { salt, bucket, key, content } = decode_all(body)?;
+            let Readable { salt, bucket, key, content } = decode_all(body).map_err(SideError::from)?;
             let opening = NameOpening { salt, bucket, key };
             opening.check(name)?;
             readable = Some((opening, content));
@@ -266,12 +264,19 @@ pub fn name_commitment(salt: &[u8; 32], bucket: &str, key: &str) -> Hash {
         .into()
 }
 
-/// Decodes CBOR that must take up all of `bytes`.
-pub fn decode_all<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, SideError> {
+/// Decodes CBOR that must take up all of `bytes`, and has only such items as `docs/formats/receipt.md` allows.
+pub fn decode_all<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
     let mut decoder = minicbor::Decoder::new(bytes);
-    let value = decoder.decode()?;
-    match bytes.len() - decoder.position() {
-        0 => Ok(value),
-        left => Err(SideError::Trailing(left)),
+    // Every head is looked at first: where minicbor skips a field, it takes a break for an item.
+    while let Some(head) = bytes.get(decoder.position()) {
+        match (head >> 5, head & 31) {
+            (0..=3, 0..=27) | (7, 20..=22) => decoder.skip()?,
+            (4, 0..=27) => _ = decoder.array()?,
+            (5, 0..=27) => _ = decoder.map()?,
+            _ => return Err(Error::message("an item of a kind that has no place here").at(decoder.position())),
+        }
     }
+    decoder.set_position(0);
+    let value = decoder.decode()?;
+    if decoder.position() == bytes.len() { Ok(value) } else { Err(Error::message("bytes are left over")) }
 }
