@@ -26,6 +26,8 @@ pub const REFUSED_BODY_LEN_MAX: u64 = 16 * 1024 * 1024;
 pub const REFUSED_BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a byte after which the rest of a refused body is not waited for.
 pub const REFUSED_BODY_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Long bodies that come at once by presigned URLs or without a signature. The other places stay for those who have an access key.
+pub const STRANGERS_BODIES_MAX: usize = types::limits::BODIES_MAX / 2;
 /// Bytes of all long bodies that were read to be sent and wait for their clients to take them; who finds no room waits, and gets `SlowDown`.
 pub const SENDING_LEN_MAX: usize = 2 * 1024 * 1024 * 1024;
 /// Bytes that one of them holds: the chunk that is sent, and the next one.

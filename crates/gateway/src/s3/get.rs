@@ -13,7 +13,7 @@ use s3s::dto::{
     TimestampFormat,
 };
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use types::command::{VersionSelector, Versioning};
 use types::limits::{LIST_PAGE_MAX, PARTS_MAX};
@@ -89,7 +89,8 @@ impl Frontend {
             set_checksum!(output, checksum.algorithm, checksums::text(checksum, row.parts));
             output.checksum_type = Some(checksums::kind(checksum.kind));
         }
-        output.body = Some(self.blob(&object, selection.bytes).await?);
+        let has_key = context.preflight.is_signed_by_key && context.claim()?.key.is_some();
+        output.body = Some(self.blob(&object, selection.bytes, has_key).await?);
         Ok(S3Response::with_headers(output, order_header(row.order)))
     }
 
@@ -226,29 +227,31 @@ impl Frontend {
         Ok(versioned.then(|| object.row.version_text()))
     }
 
-    async fn blob(&self, object: &Arc<CachedObject>, bytes: Bytes<u64>) -> S3Result<StreamingBlob> {
+    async fn blob(&self, object: &Arc<CachedObject>, bytes: Bytes<u64>, has_key: bool) -> S3Result<StreamingBlob> {
         if let Some(inline) = object.inline()
             && let (Ok(start), Ok(end)) = (usize::try_from(bytes.start), usize::try_from(bytes.end))
             && end <= inline.len()
         {
             return Ok(StreamingBlob::from(Body::from(inline.slice(start..end))));
         }
-        let room = self.room_to_send(object.row.len).await?;
+        let len = object.row.len;
+        let share = if has_key { None } else { Some(room_to_send(&self.sending_to_strangers, len).await?) };
+        let room = (share, room_to_send(&self.sending, len).await?);
         let pieces = self.node.body(object, bytes).map(move |piece| {
             let _held = &room;
             piece.map(http_body::Frame::data)
         });
         Ok(StreamingBlob::from(Body::http_body_unsync(http_body_util::StreamBody::new(pieces))))
     }
+}
 
-    /// Room for what is read of a body and not sent yet. Clients that take their answers slowly hold it, so it is bounded for all of them.
-    async fn room_to_send(&self, len: u64) -> S3Result<OwnedSemaphorePermit> {
-        let held = u32::try_from(len).unwrap_or(u32::MAX).min(SENT_HELD_LEN);
-        let room = Arc::clone(&self.sending).acquire_many_owned(held);
-        match timeout(SEND_ROOM_TIMEOUT, room).await {
-            Ok(Ok(room)) => Ok(room),
-            Ok(Err(_)) | Err(_) => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
-        }
+/// Room for what is read of a body and not sent yet. Clients that take their answers slowly hold it, so it is bounded for all of them.
+async fn room_to_send(rooms: &Arc<Semaphore>, len: u64) -> S3Result<OwnedSemaphorePermit> {
+    let held = u32::try_from(len).unwrap_or(u32::MAX).min(SENT_HELD_LEN);
+    let room = Arc::clone(rooms).acquire_many_owned(held);
+    match timeout(SEND_ROOM_TIMEOUT, room).await {
+        Ok(Ok(room)) => Ok(room),
+        Ok(Err(_)) | Err(_) => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
     }
 }
 

@@ -50,7 +50,7 @@ use crate::access::{Claim, Rules};
 use crate::config::GatewayConfig;
 use crate::context::RequestContext;
 use crate::error;
-use crate::limits::{JUDGEMENTS_MAX, LIFECYCLES_KEPT_LEN_MAX, RULES_KEPT_LEN_MAX};
+use crate::limits::{JUDGEMENTS_MAX, LIFECYCLES_KEPT_LEN_MAX, RULES_KEPT_LEN_MAX, SENT_HELD_LEN, STRANGERS_BODIES_MAX};
 use crate::preflight::Invocation;
 pub(crate) use admission::Door;
 use admission::Publishes;
@@ -79,6 +79,10 @@ pub(crate) struct Frontend {
     scheme: &'static str,
     /// For what is read of bodies and not sent yet: a permit for each byte.
     sending: Arc<Semaphore>,
+    /// The part of that which *strangers* may hold: those who come with a presigned URL, or without a signature.
+    sending_to_strangers: Arc<Semaphore>,
+    /// For the long bodies that strangers send: a permit for each.
+    strangers_bodies: Arc<Semaphore>,
 }
 
 /// What an operation that writes knows of its request beside its input.
@@ -132,6 +136,8 @@ impl Frontend {
             owner: owner.into(),
             scheme: if config.tls.is_some() { "https" } else { "http" },
             sending: Arc::new(Semaphore::new(config.sending_len_max)),
+            sending_to_strangers: Arc::new(Semaphore::new((config.sending_len_max / 2).max(SENT_HELD_LEN as usize))),
+            strangers_bodies: Arc::new(Semaphore::new(STRANGERS_BODIES_MAX)),
         }
     }
 

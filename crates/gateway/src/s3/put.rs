@@ -4,7 +4,7 @@ use s3s::dto::{PutObjectInput, PutObjectOutput};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use types::attributes::Attributes;
 use types::command::PutObject;
-use types::limits::PUT_LEN_MAX;
+use types::limits::{INLINE_BODY_LEN_MAX, PUT_LEN_MAX};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::{Op, Outcome};
 
@@ -80,6 +80,9 @@ impl Frontend {
             return Err(s3_error!(EntityTooLarge));
         }
         let expected = Expected::of(&call.headers, preflight, default)?;
+        let has_key = preflight.is_signed_by_key && secret.is_some();
+        let place = (!has_key && len > INLINE_BODY_LEN_MAX as u64).then(|| self.strangers_bodies.try_acquire());
+        let _place = place.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
         let sink = Sink::new(&self.node, len, expected.wanted(), is_encrypted).map_err(|error| error::write(&error))?;
         let payload = Payload::new(&call.context, self.body_idle, len, secret);
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;

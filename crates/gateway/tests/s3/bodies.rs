@@ -3,7 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use types::limits::BODIES_MAX;
 
 use crate::client::{Payload, read_answer};
 use crate::server::Server;
@@ -188,5 +189,42 @@ async fn the_documents_of_all_requests_share_one_room() {
     // Many short tags are more than a document of that length.
     let tags = format!("<Delete>{}</Delete>", "<Object/>".repeat(1_000));
     delete(&tags).send().await.expect_error(503, "SlowDown");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_holds_a_url_leaves_room_for_those_who_have_a_key() {
+    let server = Server::start_with(|config| config.sending_len_max = 16 << 20).await;
+    let client = server.client();
+    client.put("/bkt").send().await.expect_status(200);
+    let begin = async |wire: &[u8]| {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(64 * 1024).unwrap();
+        let mut stream = socket.connect(server.address).await.unwrap();
+        stream.write_all(wire).await.unwrap();
+        stream
+    };
+    let (len, mut stalled, mut let_in) = (1 << 20, Vec::new(), 0);
+    let upload = client.put("/bkt/slow").body(vec![0; len]).into_presigned_wire(600, &[("expect", "100-continue")]);
+    for _ in 0..BODIES_MAX {
+        let (mut stream, mut status) = (begin(&upload[..upload.len() - len]).await, [0; 12]);
+        stream.read_exact(&mut status).await.unwrap();
+        if &status == b"HTTP/1.1 100" {
+            let_in += 1;
+            stalled.push(stream);
+        }
+    }
+    assert_eq!(let_in, BODIES_MAX / 2);
+    client.put("/bkt/large").body(vec![1; 24 << 20]).send().await.expect_status(200);
+
+    let download = client.get("/bkt/large").into_presigned_wire(600, &[]);
+    let mut first = begin(&download).await;
+    first.read_u8().await.unwrap();
+    let second = begin(&download).await;
+    // By the second time the others have taken what they can get.
+    for _ in 0..2 {
+        client.get("/bkt/large").send().await.expect_status(200);
+    }
+    drop((stalled, first, second));
     server.stop().await;
 }
