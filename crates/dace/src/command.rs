@@ -1,12 +1,12 @@
 //! The commands that a replica knows, and how far each has come.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use types::{CommandId, Incarnation, ReplicaId, SlotSet, Timestamp};
 
 use crate::config::Member;
+use crate::id_map::IdMap;
 use crate::index::Place;
 use crate::settled::ids_of;
 
@@ -206,7 +206,7 @@ pub(crate) fn bit(member: Member) -> u64 {
 /// The known commands, by id.
 #[derive(Clone)]
 pub(crate) struct Commands {
-    known: BTreeMap<CommandId, Known>,
+    known: IdMap<Known>,
     n: usize,
     /// Own commands that are not executed, and the bytes of their bodies.
     in_flight: usize,
@@ -217,25 +217,25 @@ pub(crate) struct Commands {
 
 impl Commands {
     pub(crate) fn new(n: usize) -> Self {
-        Self { known: BTreeMap::new(), n, in_flight: 0, in_flight_len: 0, last: None }
+        Self { known: IdMap::new(), n, in_flight: 0, in_flight_len: 0, last: None }
     }
 
     pub(crate) fn at(&self, id: CommandId) -> Option<&Known> {
-        self.known.get(&id)
+        self.known.get(id)
     }
 
     pub(crate) fn at_mut(&mut self, id: CommandId) -> Option<&mut Known> {
-        self.known.get_mut(&id)
+        self.known.get_mut(id)
     }
 
     /// The command, known from now on.
     pub(crate) fn entry(&mut self, id: CommandId) -> &mut Known {
         let n = self.n;
-        self.known.entry(id).or_insert_with(|| Known::new(n))
+        self.known.get_or_insert_with(id, || Known::new(n))
     }
 
     pub(crate) fn remove(&mut self, id: CommandId) -> Option<Known> {
-        self.known.remove(&id)
+        self.known.remove(id)
     }
 
     /// The last incarnation of a replica of which a command is known here.
@@ -244,7 +244,7 @@ impl Commands {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (CommandId, &Known)> {
-        self.known.iter().map(|(id, known)| (*id, known))
+        self.known.range(..)
     }
 
     /// Number of known commands.
@@ -264,7 +264,7 @@ impl Commands {
 
     /// An own command was proposed, or is to be executed again.
     pub(crate) fn enters_flight(&mut self, id: CommandId) {
-        let Some(known) = self.known.get_mut(&id) else { return };
+        let Some(known) = self.known.get_mut(id) else { return };
         let len = known.payload.as_ref().map_or(0, |payload| payload.body.len());
         if known.flying.replace(len).is_none() {
             self.in_flight += 1;

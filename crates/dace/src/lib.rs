@@ -38,6 +38,7 @@ mod epoch;
 mod execute;
 mod floors;
 mod grant;
+mod id_map;
 mod index;
 mod journal;
 mod lease;

@@ -60,6 +60,8 @@ pub(crate) struct Reads {
     last: u64,
     /// By the number of the round, which answers name.
     open: BTreeMap<u64, Read>,
+    /// The rounds that an execution may bring nearer to their end. The others wait for a message, and across regions they are thousands.
+    watched: BTreeSet<u64>,
 }
 
 impl Reads {
@@ -77,6 +79,7 @@ impl Reads {
 
     /// No read of this epoch is answered any more: those that wait.
     pub(crate) fn end(&mut self) -> Vec<u64> {
+        self.watched.clear();
         std::mem::take(&mut self.open).into_values().map(|open| open.read).collect()
     }
 
@@ -124,6 +127,9 @@ impl Core {
         let round = self.reads.last;
         let (pending, watermark) = self.answer(&open.slots);
         let by = self.hello().expect("a replica that reads has opened its incarnation");
+        if !pending.is_empty() || self.read_quorum() <= 1 {
+            self.reads.watched.insert(round);
+        }
         let own = Reply { by, pending: pending.into_iter().collect(), watermark };
         open.replies = BTreeMap::from([(self.me, own)]);
         open.rounds += 1;
@@ -212,18 +218,24 @@ impl Core {
             let Some(open) = self.reads.open.get_mut(&read) else { return };
             let reply = Reply { by, pending: pending.into_iter().collect(), watermark };
             open.replies.insert(member, reply);
+            self.reads.watched.insert(read);
         }
+    }
+
+    fn read_quorum(&self) -> usize {
+        self.config.majority() - usize::from(self.mutates(Mutant::SmallReadQuorum))
     }
 
     /// Puts out the reads for which a majority of the replies is executed here.
     pub(crate) fn finish_reads(&mut self) {
-        if self.reads.open.is_empty() || !(self.has_state() || self.may_execute()) {
+        if self.reads.watched.is_empty() || !(self.has_state() || self.may_execute()) {
             return;
         }
-        let needed = self.config.majority() - usize::from(self.mutates(Mutant::SmallReadQuorum));
+        let needed = self.read_quorum();
         let mut open = std::mem::take(&mut self.reads.open);
         let mut finished = Vec::new();
-        for (round, open) in &mut open {
+        for round in &self.reads.watched {
+            let open = open.get_mut(round).expect("only open rounds are watched");
             let mut satisfied = 0;
             for (member, reply) in &mut open.replies {
                 // Only as far as the first that is missing: this is asked after every record, and a reply may name all
@@ -241,6 +253,9 @@ impl Core {
             if satisfied >= needed {
                 finished.push(*round);
             }
+        }
+        for round in &finished {
+            self.reads.watched.remove(round);
         }
         let finished: Vec<Read> = finished.iter().filter_map(|round| open.remove(round)).collect();
         self.reads.open = open;

@@ -309,8 +309,7 @@ impl Replica {
 
     /// Takes what the cores put out, the oldest first: what an epoch executes comes before what the next one does.
     fn collect(&mut self) {
-        let epochs: Vec<Epoch> = self.served.keys().copied().collect();
-        for epoch in epochs {
+        while let Some((&epoch, _)) = self.served.iter().find(|(_, served)| !served.core.outputs.is_empty()) {
             while let Some(output) = self.served.get_mut(&epoch).and_then(|served| served.core.poll_output()) {
                 match output {
                     Output::Ended { entry, next } => self.handle_ended(epoch, entry, next),
