@@ -166,6 +166,15 @@ impl Collector for NodeCollector {
         counter("reads_leased", "Reads answered under a lease, without a message", None, counters.leased_reads)?;
         counter("reads_quorum", "Reads for which a quorum was asked", None, counters.quorum_reads)?;
         counter("writes_forwarded", "Writes that the home of their zone coordinated", None, counters.forwarded_writes)?;
+        let writes = &counters.writes;
+        counter("writes_coordinated", "Writes of its own clients that this member has decided", None, writes.count)?;
+        counter("writes_slow_path", "Those that took a second round trip", None, writes.slow)?;
+        counter("writes_unstable", "Those that were decided and waited to be stable", None, writes.unstable)?;
+        counter("write_propose_microseconds", "Their time until they were proposed", None, writes.propose_us)?;
+        counter("write_quorum_microseconds", "From then until they were decided", None, writes.quorum_us)?;
+        counter("write_commit_microseconds", "From then until that was durable", None, writes.commit_us)?;
+        counter("write_stability_microseconds", "From then until they were stable", None, writes.stability_us)?;
+        counter("write_ack_microseconds", "From then until their answers were ready", None, writes.ack_us)?;
         counter("suspicions", "Times that another node was taken for failed", None, counters.suspicions)?;
         counter("false_suspicions", "Suspected nodes heard again on the same link", None, counters.false_suspicions)?;
         counter("expired_versions", "Versions removed for the lifecycle", None, counters.expired_versions)?;

@@ -1,6 +1,12 @@
 //! Counters that the node keeps of itself; the gateway shows them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use parking_lot::Mutex;
+
+use crate::write::course::Course;
+pub use crate::write::course::WriteSteps;
 
 /// Counters since the start. All rise only.
 #[derive(Debug, Default)]
@@ -23,6 +29,7 @@ pub struct Metrics {
     expired_uploads: AtomicU64,
     expiries_refused: AtomicU64,
     contradictions: AtomicU64,
+    writes: Mutex<WriteSteps>,
 }
 
 /// The counters at one instant.
@@ -64,11 +71,17 @@ pub struct MetricsSnapshot {
     pub expiries_refused: u64,
     /// How often a witness said that this log contradicts what it has cosigned.
     pub contradictions: u64,
+    /// Where the time of writes went.
+    pub writes: WriteSteps,
 }
 
 impl Metrics {
     pub(crate) fn executed(&self, count: usize) {
         self.executed.fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn written(&self, began: Instant, course: &Course) {
+        self.writes.lock().add(began, course, Instant::now());
     }
 
     pub(crate) fn sealed(&self, size: u64) {
@@ -154,6 +167,7 @@ impl Metrics {
             expired_uploads: read(&self.expired_uploads),
             expiries_refused: read(&self.expiries_refused),
             contradictions: read(&self.contradictions),
+            writes: *self.writes.lock(),
         }
     }
 }

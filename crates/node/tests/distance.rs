@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use cluster::Group;
 use common::{create_bucket, put};
+use node::metrics::WriteSteps;
 use node::{Change, Node};
 use types::ReplicaId;
 
@@ -78,4 +79,22 @@ async fn a_member_that_starts_again_serves_after_a_few_round_trips() {
     assert!(ready < 3 * TRIP, "{ready:?}");
     assert!(done < 3 * TRIP, "what is asked of a node that is ready is done at once: {done:?}");
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_steps_of_a_write_show_where_its_time_went() {
+    let group = Group::start(3, 1, TRIP / 8).await;
+    create_bucket(group.node(1), "photos").await;
+    let steps = || group.node(1).status().counters.writes;
+    let (before, began) = (steps(), Instant::now());
+    for round in 0..10 {
+        put(group.node(1), "photos", &format!("cat {round}"), b"1").await;
+    }
+    let (took, after) = (began.elapsed(), steps());
+    let count = u32::try_from(after.count - before.count).unwrap();
+    let all_us = |of: WriteSteps| of.propose_us + of.quorum_us + of.commit_us + of.stability_us + of.ack_us;
+    assert!((5..=10).contains(&count), "{after:?}");
+    assert!(Duration::from_micros(after.quorum_us - before.quorum_us) >= TRIP / 4 * count, "{after:?}");
+    assert!(Duration::from_micros(all_us(after) - all_us(before)) <= took, "nothing counts twice: {after:?}");
+    assert!(after.slow - before.slow < 5 && after.unstable - before.unstable < 5, "nobody else writes: {after:?}");
 }

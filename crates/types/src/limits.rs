@@ -174,7 +174,10 @@ pub const PEER_TAIL_LEN_MAX: usize = 32 * 1024 * 1024;
 /// Signed heads of batches that are kept in memory for peers that read along: a receipt goes without those that are gone.
 pub const PEER_SEALS_MAX: usize = 512;
 /// Frames of one peer that wait for the core's loop; then that peer's link is not read from.
-pub const PEER_FRAMES_MAX: usize = 64;
+/// Each read without a lease is a question and an answer, so there is room for thousands.
+pub const PEER_FRAMES_MAX: usize = 4096;
+/// Bytes of them: a long frame takes the room of several.
+pub const PEER_FRAMES_LEN_MAX: usize = 2 * PEER_FRAME_LEN_MAX;
 
 /// Heads of the log that a node has signed and keeps until a quorum has: those of some 10 s of writes.
 pub const HEADS_KEPT_MAX: usize = 1024;

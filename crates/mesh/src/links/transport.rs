@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls_pki_types::CertificateDer;
@@ -18,6 +19,12 @@ const UNI_STREAMS_MAX: u32 = 2;
 const EXTRA_STREAMS_MAX: u32 = 2;
 /// Bytes of probes that wait to be sent or read: a few hundred of them.
 const DATAGRAM_BUFFER_LEN: usize = 16 * 1024;
+/// Bytes that the socket holds while the process has no core. What does not fit is lost, which the sender takes for congestion: across
+/// an ocean it is slow for many seconds then.
+const SOCKET_BUFFER_LEN: usize = 4 * 1024 * 1024;
+/// Bytes that may be under way on a link that has carried little so far. The window grows only while it is full, so with the usual ten
+/// packets a burst of some dozen small writes waits for round trips of slow start. Loss makes it smaller as ever.
+const INITIAL_WINDOW_LEN: u64 = 256 * 1024;
 
 /// What a round trip is taken for before it was measured. The usual third of a second means that a first packet that was lost is
 /// missed after a second; what is sent again too early on a longer path does no harm.
@@ -30,8 +37,11 @@ const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
     let streams = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX;
     let idle_timeout = IdleTimeout::try_from(idle_timeout).unwrap_or(IdleTimeout::from(VarInt::from_u32(3000)));
+    let mut congestion = CubicConfig::default();
+    congestion.initial_window(INITIAL_WINDOW_LEN);
     let mut transport = TransportConfig::default();
     transport
+        .congestion_controller_factory(Arc::new(congestion))
         .initial_rtt(INITIAL_ROUND_TRIP)
         .max_idle_timeout(Some(idle_timeout))
         .max_concurrent_bidi_streams(VarInt::from_u32(MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX))
@@ -67,6 +77,10 @@ pub(super) fn server_config(tls: QuicServerConfig, idle_timeout: Duration) -> Se
 /// The library's endpoint on a socket of ours.
 pub(super) fn endpoint(address: SocketAddr, server: Option<ServerConfig>) -> std::io::Result<quinn::Endpoint> {
     let socket = std::net::UdpSocket::bind(address)?;
+    // The system gives no more than it allows (Linux: `net.core.rmem_max`), and links work with less, too.
+    let buffers = socket2::SockRef::from(&socket);
+    let _ = buffers.set_recv_buffer_size(SOCKET_BUFFER_LEN);
+    let _ = buffers.set_send_buffer_size(SOCKET_BUFFER_LEN);
     quinn::Endpoint::new(EndpointConfig::default(), server, socket, Arc::new(quinn::TokioRuntime))
 }
 

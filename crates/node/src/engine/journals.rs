@@ -22,7 +22,7 @@ pub(crate) struct EpochJournal {
     pub(crate) writer: Arc<Writer>,
     /// What peers read of it.
     pub(crate) tail: Arc<Tail>,
-    /// What the writer's queue had no room for; bounded by what the core lets be in flight.
+    /// What this turn of the loop has said, and what the writer's queue had no room for; bounded by what the core lets be in flight.
     backlog: VecDeque<Append>,
     /// Appended and durable position of the last beat.
     pub(crate) told: (u64, u64),
@@ -43,16 +43,11 @@ impl EpochJournal {
     }
 
     /// Gives the writer what its queue has room for; the rest follows when something was flushed.
-    pub(crate) fn append_backlog(&mut self) -> Result<(), String> {
-        while let Some(append) = self.backlog.pop_front() {
-            match self.writer.append(append) {
-                Ok(()) => {}
-                Err(Refused::Full(append)) => {
-                    self.backlog.push_front(append);
-                    return Ok(());
-                }
-                Err(refused) => return Err(refused.to_string()),
-            }
+    fn append_backlog(&mut self) -> Result<(), String> {
+        match self.writer.append_all(core::iter::from_fn(|| self.backlog.pop_front())) {
+            Ok(()) => {}
+            Err(Refused::Full(append)) => self.backlog.push_front(append),
+            Err(refused) => return Err(refused.to_string()),
         }
         Ok(())
     }
@@ -126,6 +121,12 @@ pub(crate) struct Journals {
 }
 
 impl Journals {
+    /// Hands to the writers what was queued. Once for a turn of the loop, and not record by record: each flush costs a signature here,
+    /// a message to every peer, and a check of that signature there.
+    pub(crate) fn write(&mut self) -> Result<(), String> {
+        self.by_epoch.values_mut().try_for_each(EpochJournal::append_backlog)
+    }
+
     /// The newest.
     pub(crate) fn newest(&mut self) -> Option<&mut EpochJournal> {
         self.by_epoch.values_mut().next_back()

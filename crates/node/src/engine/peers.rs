@@ -422,6 +422,7 @@ impl Loop {
         if clock::now().mono_ns < self.neighbours.told_ns + BEAT_IDLE_NS {
             return Ok(());
         }
+        self.journals.write()?;
         self.tell_peers()
     }
 

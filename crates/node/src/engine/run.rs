@@ -131,6 +131,7 @@ impl Loop {
         let mut events = Vec::new();
         let mut ends_at: Option<Instant> = None;
         self.drain(None)?;
+        self.journals.write()?;
         while !ends_at.is_some_and(|at| self.waiting.is_empty() || at <= Instant::now()) {
             let patience = self.patience();
             self.inbox.take(&mut submitted, &mut events, patience);
@@ -166,11 +167,13 @@ impl Loop {
             }
             self.replica.handle_tick(clock::now());
             self.drain(None)?;
+            self.journals.write()?;
             self.look_after_peers()?;
-            self.forget();
             self.tell_followers();
             self.note_alone();
-            self.append_heads_due()?;
+            self.append_heads_due();
+            self.journals.write()?;
+            self.forget();
         }
         Ok(())
     }
@@ -194,12 +197,12 @@ impl Loop {
     }
 
     /// Heads that no record came along with go alone.
-    fn append_heads_due(&mut self) -> Result<(), String> {
+    fn append_heads_due(&mut self) {
         if self.heads_due_ns.is_none_or(|due| clock::now().mono_ns < due) {
-            return Ok(());
+            return;
         }
-        let Some(epoch) = self.journals.newest().map(|newest| newest.membership.epoch) else { return Ok(()) };
-        self.queue(Drained { epoch, ..Drained::default() })
+        let Some(epoch) = self.journals.newest().map(|newest| newest.membership.epoch) else { return };
+        self.queue(Drained { epoch, ..Drained::default() });
     }
 
     /// How long to wait for something before the replica wants to hear of the time.
@@ -340,7 +343,7 @@ impl Loop {
             }
             self.tell_sealing(SealingMessage::HeadsDurable(flushed.latest));
         }
-        self.journals.by_epoch.get_mut(&epoch).map_or(Ok(()), |journal| journal.append_backlog())
+        Ok(())
     }
 
     /// Does everything that the replica wants done. `flushed`: the batch that made it possible, over which a lone
@@ -352,8 +355,8 @@ impl Loop {
             let is_alone = self.is_alone();
             while let Some(step) = self.replica.poll_step().map_err(|error: ApplyError| error.to_string())? {
                 match step {
-                    Step::Append(epoch, record) => self.said(&mut drained, epoch, record)?,
-                    Step::Keep(epoch, kept) => self.kept(&mut drained, epoch, &kept)?,
+                    Step::Append(epoch, record) => self.said(&mut drained, epoch, record),
+                    Step::Keep(epoch, kept) => self.kept(&mut drained, epoch, &kept),
                     Step::Executed(done, _) => {
                         self.notes_zones(&done);
                         self.passed(done.id);
@@ -394,7 +397,7 @@ impl Loop {
                     Step::Removed => return Err(REMOVED.to_owned()),
                 }
             }
-            self.flush_drained(&mut drained)?;
+            self.flush_drained(&mut drained);
             self.shared.metrics.executed(executed.len());
             let are_some = !executed.is_empty();
             self.waiting.executed(executed, flushed, is_alone);
@@ -446,7 +449,8 @@ impl Loop {
     }
 
     fn closed(&mut self, drained: &mut Drained, epoch: Epoch) -> Result<(), String> {
-        self.flush_drained(drained)?;
+        self.flush_drained(drained);
+        self.journals.write()?;
         self.neighbours.end(epoch);
         let void = self.voided.iter().map(|(id, _)| *id).collect();
         self.waiting.close(epoch, &void);
@@ -463,43 +467,43 @@ impl Loop {
     }
 
     /// A record to be said: to the journal, in pieces that fit a flush, and to the peers.
-    fn said(&mut self, drained: &mut Drained, epoch: Epoch, record: dace::Record) -> Result<(), String> {
+    fn said(&mut self, drained: &mut Drained, epoch: Epoch, record: dace::Record) {
         self.waiting.said(&record);
         if let Some(journal) = self.journals.by_epoch.get(&epoch).filter(|journal| journal.membership.members.len() > 1)
         {
             journal.tail.push(record.clone());
         }
-        self.switch(drained, epoch)?;
+        self.switch(drained, epoch);
         drained.len += record.body.len();
         drained.said.push(Record { header: record.header, salt: record.salt, body: record.body });
         let is_full = drained.said.len() >= BATCH_RECORDS_MAX / 2 || drained.len > BATCH_LEN_MAX / 4;
-        if is_full { self.flush_drained(drained) } else { Ok(()) }
+        if is_full {
+            self.flush_drained(drained);
+        }
     }
 
     /// The own copy of a peer's command: it shares the flush of the record behind it, which vouches for it.
-    fn kept(&mut self, drained: &mut Drained, epoch: Epoch, kept: &dace::Kept) -> Result<(), String> {
-        self.switch(drained, epoch)?;
+    fn kept(&mut self, drained: &mut Drained, epoch: Epoch, kept: &dace::Kept) {
+        self.switch(drained, epoch);
         drained.len += kept.body.len();
         let bytes = [&kept.header.to_bytes()[..], &kept.salt, &kept.body].concat();
         drained.kept.push(Kept { group: self.shared.group, kind: KeptKind::COMMAND, bytes: bytes.into() });
-        Ok(())
     }
 
     /// What is gathered goes to one journal.
-    fn switch(&mut self, drained: &mut Drained, epoch: Epoch) -> Result<(), String> {
+    fn switch(&mut self, drained: &mut Drained, epoch: Epoch) {
         if drained.epoch != epoch {
-            self.flush_drained(drained)?;
+            self.flush_drained(drained);
             drained.epoch = epoch;
         }
-        Ok(())
     }
 
-    fn flush_drained(&mut self, drained: &mut Drained) -> Result<(), String> {
+    fn flush_drained(&mut self, drained: &mut Drained) {
         if drained.said.is_empty() && drained.kept.is_empty() {
-            return Ok(());
+            return;
         }
         let epoch = drained.epoch;
-        self.queue(core::mem::replace(drained, Drained { epoch, ..Drained::default() }))
+        self.queue(core::mem::replace(drained, Drained { epoch, ..Drained::default() }));
     }
 
     /// Whether heads may go to the newest journal: those before them do not lie in another one's queue.
@@ -508,7 +512,7 @@ impl Loop {
         count == 0 || self.journals.newest().is_some_and(|newest| newest.membership.epoch == epoch)
     }
 
-    fn queue(&mut self, drained: Drained) -> Result<(), String> {
+    fn queue(&mut self, drained: Drained) {
         let Drained { epoch, said, mut kept, .. } = drained;
         let is_newest = self.journals.newest().is_some_and(|newest| newest.membership.epoch == epoch);
         if is_newest && self.heads_may_go() {
@@ -518,13 +522,12 @@ impl Loop {
             kept.append(&mut self.heads);
         }
         if said.is_empty() && kept.is_empty() {
-            return Ok(());
+            return;
         }
         let incarnation = self.replica.consensus().core(epoch).map(|core| core.status().incarnation);
         let incarnation = incarnation.unwrap_or_default();
-        let Some(journal) = self.journals.by_epoch.get_mut(&epoch) else { return Ok(()) };
+        let Some(journal) = self.journals.by_epoch.get_mut(&epoch) else { return };
         journal.queue(Append { group: self.shared.group, incarnation, said, kept });
-        journal.append_backlog()
     }
 
     /// The state at `cut` is durable here.

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Instant;
 
 use ledger::receipt::VOUCHERS_MAX;
 use store::journal::Flushed;
-use types::journal::RecordKind;
+use types::journal::{RecordHeader, RecordKind};
 use types::{CommandId, Epoch};
 
 use crate::error::WriteError;
 use crate::peer::seals::PeerBatch;
 use crate::write::ack::{Answer, AnswerBatch};
 use crate::write::apply::Executed;
+use crate::write::course::Course;
 use crate::write::propose::Asker;
 
 /// Flushes remembered: an answer whose commit is older has no receipt.
@@ -20,15 +22,30 @@ const FLUSHES_MAX: usize = 512;
 struct Waits {
     epoch: Epoch,
     reply: Asker,
-    /// Where this replica says that the command is decided.
-    commit: Option<u64>,
+    proposed: Instant,
+    commit: Option<Commit>,
     executed: Option<Arc<Executed>>,
     /// Batches in which other members speak of it.
     vouchers: Vec<Arc<PeerBatch>>,
 }
 
-/// The last flushes of a journal, by their last position.
-type Flushes = VecDeque<(u64, Arc<Flushed>)>;
+/// Where and when this replica says that a command is decided.
+#[derive(Clone, Copy)]
+struct Commit {
+    position: u64,
+    ballot: u64,
+    at: Instant,
+}
+
+struct Flush {
+    /// Its last position.
+    last: u64,
+    flushed: Arc<Flushed>,
+    at: Instant,
+}
+
+/// The last flushes of a journal.
+type Flushes = VecDeque<Flush>;
 
 /// See the file's documentation. Bounded by what the core lets be in flight.
 #[derive(Default)]
@@ -41,7 +58,8 @@ pub(crate) struct Waiting {
 
 impl Waiting {
     pub(crate) fn insert(&mut self, epoch: Epoch, id: CommandId, reply: Asker) {
-        self.clients.insert(id, Waits { epoch, reply, commit: None, executed: None, vouchers: Vec::new() });
+        let proposed = Instant::now();
+        self.clients.insert(id, Waits { epoch, reply, proposed, commit: None, executed: None, vouchers: Vec::new() });
     }
 
     /// A command came to nothing with its epoch, and goes on under another id.
@@ -69,7 +87,7 @@ impl Waiting {
         let done =
             self.clients.values().filter(|waits| waits.epoch == epoch).filter_map(|waits| waits.executed.clone());
         let done = done.collect();
-        self.answer(done, None);
+        self.answer(done, None, |_| None);
         for (_, waits) in self.clients.extract_if(|id, waits| waits.epoch == epoch && !void.contains(id)) {
             // The receiver may be gone: its client went away.
             let _ = waits.reply.send(Err(WriteError::TimedOut));
@@ -89,7 +107,8 @@ impl Waiting {
         if record.header.kind == RecordKind::Commit
             && let Some(waits) = self.clients.get_mut(&record.header.id)
         {
-            waits.commit = Some(record.header.position);
+            let RecordHeader { position, ballot, .. } = record.header;
+            waits.commit = Some(Commit { position, ballot, at: Instant::now() });
         }
     }
 
@@ -106,7 +125,7 @@ impl Waiting {
     /// Everything of an epoch's journal up to `last` is durable.
     pub(crate) fn flushed(&mut self, epoch: Epoch, last: u64, flushed: &Arc<Flushed>) {
         let flushes = self.flushes.entry(epoch).or_default();
-        flushes.push_back((last, flushed.clone()));
+        flushes.push_back(Flush { last, flushed: flushed.clone(), at: Instant::now() });
         if flushes.len() > FLUSHES_MAX {
             flushes.pop_front();
         }
@@ -116,7 +135,7 @@ impl Waiting {
     /// is durable. Alone, `flushed` decided them all.
     pub(crate) fn executed(&mut self, executed: Vec<Arc<Executed>>, flushed: Option<&Arc<Flushed>>, is_alone: bool) {
         if is_alone && self.executed.is_empty() {
-            return self.answer(executed, flushed.cloned());
+            return self.answer(executed, flushed.cloned(), |_| None);
         }
         for executed in executed {
             if let Some(waits) = self.clients.get_mut(&executed.id) {
@@ -130,25 +149,35 @@ impl Waiting {
         self.executed.retain(|id| {
             let Some(waits) = clients.get(id) else { return false };
             let flushes = by_epoch.get(&waits.epoch).unwrap_or(&none);
-            let durable = flushes.back().map_or(0, |(last, _)| *last);
+            let durable = flushes.back().map_or(0, |flush| flush.last);
             // Decided by another: nothing is waited for.
-            let commit = waits.commit.unwrap_or(0);
+            let commit = waits.commit.map_or(0, |commit| commit.position);
             let Some(executed) = waits.executed.as_ref().filter(|_| commit <= durable) else { return true };
-            let flush = flushes.partition_point(|(last, _)| *last < commit);
+            let flush = flushes.partition_point(|flush| flush.last < commit);
             let is_there = commit > 0 && (flush > 0 || flushes.len() < FLUSHES_MAX);
-            let last = flushes.get(flush).filter(|_| is_there).map_or(0, |(last, _)| *last);
+            let last = flushes.get(flush).filter(|_| is_there).map_or(0, |flush| flush.last);
             ready.entry((waits.epoch, last)).or_default().push(executed.clone());
             false
         });
         for ((epoch, last), executed) in ready {
             let flushes = self.flushes.get(&epoch).unwrap_or(&none);
-            let flush = flushes.binary_search_by_key(&last, |(last, _)| *last).ok();
-            let flushed = flush.map(|flush| flushes[flush].1.clone());
-            self.answer(executed, flushed);
+            let flush = flushes.binary_search_by_key(&last, |flush| flush.last).ok().map(|at| &flushes[at]);
+            let (over, durable) = flush.map(|flush| (flush.flushed.clone(), flush.at)).unzip();
+            // What is answered on another occasion than the flush of its commit has waited for something else.
+            let stable = (over.as_ref().map(Arc::as_ptr) != flushed.map(Arc::as_ptr)).then(Instant::now);
+            self.answer(executed, over, |waits| {
+                let Commit { ballot, at: decided, .. } = waits.commit?;
+                Some(Course { proposed: waits.proposed, decided, durable: durable?, stable, is_slow: ballot > 0 })
+            });
         }
     }
 
-    fn answer(&mut self, executed: Vec<Arc<Executed>>, flushed: Option<Arc<Flushed>>) {
+    fn answer(
+        &mut self,
+        executed: Vec<Arc<Executed>>,
+        flushed: Option<Arc<Flushed>>,
+        course: impl Fn(&Waits) -> Option<Course>,
+    ) {
         let mut replies: Vec<_> = executed.iter().map(|executed| self.clients.remove(&executed.id)).collect();
         if replies.iter().all(Option::is_none) {
             return;
@@ -160,8 +189,9 @@ impl Waiting {
         let batch = Arc::new(AnswerBatch::new(executed, flushed, vouchers));
         for (index, waits) in replies.into_iter().enumerate() {
             if let Some(waits) = waits {
+                let answer = Answer::new(batch.clone(), index, course(&waits));
                 // The receiver may be gone: its client went away. The write stands all the same.
-                let _ = waits.reply.send(Ok(Answer::new(batch.clone(), index)));
+                let _ = waits.reply.send(Ok(answer));
             }
         }
     }

@@ -41,7 +41,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::ReplicaId;
-use types::limits::PEER_FRAMES_MAX;
+use types::limits::{PEER_FRAMES_LEN_MAX, PEER_FRAMES_MAX};
 
 pub use wire::FrameError;
 
@@ -146,7 +146,7 @@ impl Peers {
         }
         let frame = self.frame_of(peer, bytes)?;
         // Never closed.
-        if let Ok(permit) = self.room(peer).acquire_owned().await {
+        if let Ok(permit) = self.room(peer).acquire_many_owned(places(bytes)).await {
             self.tell(peer, Heard::Frame(Box::new(frame), permit));
         }
         Ok(())
@@ -155,7 +155,7 @@ impl Peers {
     /// A frame came on the urgent lane. Dropped when too many wait.
     pub fn urgent(&self, peer: ReplicaId, bytes: &[u8]) -> Result<(), FrameError> {
         let frame = self.frame_of(peer, bytes)?;
-        if let Ok(permit) = self.room(peer).try_acquire_owned() {
+        if let Ok(permit) = self.room(peer).try_acquire_many_owned(places(bytes)) {
             self.tell(peer, Heard::Frame(Box::new(frame), permit));
         }
         Ok(())
@@ -229,5 +229,38 @@ impl Peers {
 
     fn tell(&self, peer: ReplicaId, heard: Heard) {
         self.inbox.tell(Event::Peer(peer, heard));
+    }
+}
+
+/// How much of a peer's room a frame takes.
+fn places(frame: &[u8]) -> u32 {
+    u32::try_from(frame.len().div_ceil(PEER_FRAMES_LEN_MAX / PEER_FRAMES_MAX))
+        .expect("a frame that was read is bounded")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use types::{Epoch, SlotSet};
+
+    use super::*;
+
+    /// How many of so many urgent frames come to a loop that was busy meanwhile.
+    fn heard(frame: &Frame, count: usize) -> usize {
+        let inbox = Inbox::new(1);
+        let (peers, bytes) = (Peers::new(inbox.clone()), frame.to_bytes());
+        (0..count).for_each(|_| peers.urgent(ReplicaId(2), &bytes).unwrap());
+        let mut events = Vec::new();
+        inbox.take(&mut Vec::new(), &mut events, None);
+        events.len()
+    }
+
+    #[test]
+    fn the_questions_of_many_readers_are_not_dropped_and_what_waits_is_bounded() {
+        let question = Frame::Message(Epoch(1), dace::Message::Ask { read: 1, slots: SlotSet::All });
+        assert_eq!(heard(&question, 1000), 1000);
+        assert_eq!(heard(&question, 2 * PEER_FRAMES_MAX), PEER_FRAMES_MAX);
+        let long = Frame::Refused { session: 1, reason: "x".repeat(60_000) };
+        assert!(heard(&long, 1000) <= PEER_FRAMES_LEN_MAX / 60_000);
     }
 }

@@ -13,6 +13,7 @@ use types::limits::{PEER_FRAME_LEN_MAX, SLOTS};
 use types::{CommandId, Epoch, Incarnation, Slot, SlotSet, Timestamp};
 
 use super::seals::Seal;
+use super::tail::len_of;
 use crate::heads::SignedHead;
 
 /// The version byte that opens every frame.
@@ -240,7 +241,11 @@ struct WirePlace(#[n(0)] Timestamp, #[n(1)] CommandId);
 impl Frame {
     /// The frame's bytes.
     pub(crate) fn to_bytes(&self) -> Bytes {
-        encode(&match self {
+        let len = match self {
+            Self::Piece(piece) => piece.records.iter().map(len_of).sum::<usize>() + size_of_val(&piece.seals[..]),
+            _ => 0,
+        };
+        let wire = match self {
             Self::Hello { epoch, entry, session, hello } => Wire::Hello(*epoch, *entry, *session, (*hello).into()),
             Self::Want { session, position } => Wire::Want(*session, *position),
             Self::Piece(piece) => Wire::Piece(piece.into()),
@@ -256,7 +261,8 @@ impl Frame {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
             }
-        })
+        };
+        encode(&wire, len)
     }
 
     /// The inverse of [`Frame::to_bytes`].
@@ -294,8 +300,10 @@ impl Frame {
     }
 }
 
-fn encode(wire: &Wire) -> Bytes {
-    let mut out = vec![VERSION];
+/// `records_len`: about how many bytes of it are records and their seals.
+fn encode(wire: &Wire, records_len: usize) -> Bytes {
+    let mut out = Vec::with_capacity(records_len + 256);
+    out.push(VERSION);
     minicbor::encode(wire, &mut out).expect("writing to a vector cannot fail");
     out.into()
 }

@@ -14,6 +14,7 @@ use types::{Op, OrderKey, Outcome};
 
 use super::accept::Wait;
 use super::apply::Executed;
+use super::course::Course;
 use crate::config::Engine;
 use crate::error::WriteError;
 use crate::heads::Quorum;
@@ -90,11 +91,12 @@ impl AnswerBatch {
 pub(crate) struct Answer {
     batch: Arc<AnswerBatch>,
     index: usize,
+    pub(crate) course: Option<Course>,
 }
 
 impl Answer {
-    pub(crate) fn new(batch: Arc<AnswerBatch>, index: usize) -> Self {
-        Self { batch, index }
+    pub(crate) fn new(batch: Arc<AnswerBatch>, index: usize, course: Option<Course>) -> Self {
+        Self { batch, index, course }
     }
 
     fn executed(&self) -> &Executed {

@@ -15,11 +15,14 @@ pub(crate) mod accept;
 pub(crate) mod ack;
 pub(crate) mod apply;
 pub(crate) mod commit;
+pub(crate) mod course;
 pub(crate) mod forward;
 pub(crate) mod place;
 pub(crate) mod propose;
 pub(crate) mod renew;
 pub(crate) mod seal;
+
+use std::time::Instant;
 
 use types::{Outcome, Refusal};
 
@@ -31,14 +34,14 @@ use ack::Written;
 /// One write, from request to receipt. `apply` runs in the core's loop between `propose` and `commit`,
 /// `seal` behind the answer.
 pub(crate) async fn write(shared: &Shared, request: WriteRequest) -> Result<Written, WriteError> {
-    let wait = request.wait;
+    let (wait, began) = (request.wait, Instant::now());
     shared.ready_soon().await?;
     let accepted = accept::accept(shared, request)?;
     let bodies = renew::Named::of(shared, &accepted.command.op);
     bodies.renew().await?;
     // Shared with the core, not copied.
     let body = accepted.submission.body.clone();
-    let written = write_accepted(shared, accepted, wait).await?;
+    let written = write_accepted(shared, accepted, wait, began).await?;
     bodies.renew().await.map_err(|error| {
         tracing::warn!(%error, "a large object is written, and the new members do not all have it");
         WriteError::TimedOut
@@ -52,7 +55,12 @@ pub(crate) async fn write(shared: &Shared, request: WriteRequest) -> Result<Writ
     Ok(written)
 }
 
-async fn write_accepted(shared: &Shared, accepted: Accepted, wait: Wait) -> Result<Written, WriteError> {
+async fn write_accepted(
+    shared: &Shared,
+    accepted: Accepted,
+    wait: Wait,
+    began: Instant,
+) -> Result<Written, WriteError> {
     if let Some(home) = forward::home(shared, &accepted.command)
         && let Some(written) = forward::forward(shared, home, &accepted).await?
     {
@@ -64,5 +72,10 @@ async fn write_accepted(shared: &Shared, accepted: Accepted, wait: Wait) -> Resu
     }
     let answered = propose::propose(shared, accepted)?;
     let answer = commit::commit(shared, answered).await?;
-    ack::ack(shared, answer, wait).await
+    let course = answer.course;
+    let written = ack::ack(shared, answer, wait).await?;
+    if let Some(course) = course {
+        shared.metrics.written(began, &course);
+    }
+    Ok(written)
 }

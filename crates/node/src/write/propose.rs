@@ -25,9 +25,9 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
-    /// Answers. The answer comes back if nobody waits for it any more.
-    pub(crate) fn send(self, answer: Result<Answer, WriteError>) -> Result<(), Result<Answer, WriteError>> {
-        self.answer.send(answer)
+    /// Answers. An error if nobody waits for it any more.
+    pub(crate) fn send(self, answer: Result<Answer, WriteError>) -> Result<(), ()> {
+        self.answer.send(answer).map_err(drop)
     }
 
     /// Whether nobody waits any more.

@@ -278,6 +278,8 @@ impl<S: State + ?Sized> Sealer<S> {
         self.fold(&newest)?;
         self.stale_retries.retain(|key| !newest.contains_key(&(Table::Retry, key.clone())));
         let mut writes: Vec<Write> = newest.into_values().collect();
+        // Only these are in the overlay.
+        let executed = writes.clone();
         let mut items = Vec::new();
         let first = self.frontier.size();
         self.commands += block.executed.len() as u64;
@@ -287,7 +289,6 @@ impl<S: State + ?Sized> Sealer<S> {
                 writes.push(Write { table: Table::Ledger, key: row_key(index), value: Some(row_value(item)) });
             }
         }
-        let changed = writes.len();
         for index in self.stale_rows.clone() {
             writes.push(Write { table: Table::Ledger, key: row_key(index), value: None });
         }
@@ -295,16 +296,15 @@ impl<S: State + ?Sized> Sealer<S> {
             writes.push(Write { table: Table::Retry, key, value: None });
         }
         self.cut = block.cut;
-        self.state.apply(StateBatch { writes: writes.clone(), applied: self.marker().to_bytes() })?;
-        crate::faults::pass("state_sealed");
         self.note_changes(&writes);
+        self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
+        crate::faults::pass("state_sealed");
         self.stale_rows = 0..0;
         if !items.is_empty() {
             self.log.append(first, &items)?;
         }
         crate::faults::pass("log_sealed");
-        writes.truncate(changed);
-        self.overlay.sealed(block.cut, &writes);
+        self.overlay.sealed(block.cut, &executed);
         Ok(self.head())
     }
 

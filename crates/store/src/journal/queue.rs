@@ -98,27 +98,19 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn push(&self, append: Append, len: usize) -> Result<(), Refused> {
+    /// Queues appends, each with its length, up to the first that is refused. The thread sees them all at once.
+    pub(super) fn push_all(
+        &self,
+        mut appends: impl Iterator<Item = Result<(Append, usize), Refused>>,
+    ) -> Result<(), Refused> {
         let mut state = self.state.lock();
-        if state.is_stopping || state.has_failed {
-            return Err(Refused::Stopped(append));
-        }
-        let is_empty = state.appends.is_empty();
-        if !is_empty && (state.appends.len() >= APPENDS_MAX || state.len + len > QUEUE_LEN_MAX) {
-            return Err(Refused::Full(append));
-        }
-        let was_gathered = state.is_gathered();
-        state.len += len;
-        state.records += append.said.len();
-        state.appends.push_back((append, len));
-        if is_empty {
-            state.oldest = Some(Instant::now());
-        }
-        if is_empty || (state.is_gathered() && !was_gathered) {
+        let (was_empty, was_gathered) = (state.appends.is_empty(), state.is_gathered());
+        let pushed = appends.try_for_each(|append| append.and_then(|(append, len)| state.push(append, len)));
+        if !state.appends.is_empty() && (was_empty || (state.is_gathered() && !was_gathered)) {
             drop(state);
             self.wake.notify_one();
         }
-        Ok(())
+        pushed
     }
 
     /// Queues a control; after the end it is dropped, which its sender sees as no reply.
@@ -226,6 +218,21 @@ impl Queue {
 }
 
 impl State {
+    fn push(&mut self, append: Append, len: usize) -> Result<(), Refused> {
+        if self.is_stopping || self.has_failed {
+            return Err(Refused::Stopped(append));
+        }
+        if self.appends.is_empty() {
+            self.oldest = Some(Instant::now());
+        } else if self.appends.len() >= APPENDS_MAX || self.len + len > QUEUE_LEN_MAX {
+            return Err(Refused::Full(append));
+        }
+        self.len += len;
+        self.records += append.said.len();
+        self.appends.push_back((append, len));
+        Ok(())
+    }
+
     /// Whether there is no reason to wait for more.
     fn is_gathered(&self) -> bool {
         let is_enough = self.gathering.is_none_or(|gathering| self.records >= gathering.before + gathering.awaited);
@@ -306,7 +313,7 @@ mod tests {
     fn push(queue: &Queue, records: usize) {
         let said = vec![record(); records];
         let append = Append { group: GroupId(1), incarnation: Incarnation(1), said, kept: Vec::new() };
-        assert!(queue.push(append, 1).is_ok());
+        assert!(queue.push_all([Ok((append, 1))].into_iter()).is_ok());
     }
 
     fn waits(queue: &Queue) -> bool {

@@ -150,11 +150,16 @@ impl Writer {
 
     /// Queues an append; never waits. Appends become durable in the order in which they are queued.
     pub fn append(&self, append: Append) -> Result<(), Refused> {
-        let len = append.frame_len();
-        if len + super::layout::ALIGN > self.append_len_max || append.said.len() > BATCH_RECORDS_MAX {
-            return Err(Refused::TooLarge(append));
-        }
-        self.queue.push(append, len)
+        self.append_all([append])
+    }
+
+    /// Queues several, so that an idle writer does not begin a flush with the first alone. Takes none behind one that is refused.
+    pub fn append_all(&self, appends: impl IntoIterator<Item = Append>) -> Result<(), Refused> {
+        self.queue.push_all(appends.into_iter().map(|append| {
+            let len = append.frame_len();
+            let fits = len + super::layout::ALIGN <= self.append_len_max && append.said.len() <= BATCH_RECORDS_MAX;
+            if fits { Ok((append, len)) } else { Err(Refused::TooLarge(append)) }
+        }))
     }
 
     /// Replaces a group's records below the base by it. Waits until that is done. See [`Journal::trim`].

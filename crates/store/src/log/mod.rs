@@ -180,7 +180,7 @@ impl LogFiles {
         if rows.is_empty() {
             return Ok(());
         }
-        let mut buffers = Buffers::default();
+        let mut buffers = Buffers::with_room_for(rows);
         let mut side_len = writer.side_len;
         for row in rows {
             side_len += buffers.put(row, side_len);
@@ -327,7 +327,6 @@ fn level_name(level: usize) -> String {
 }
 
 /// Rows as they go to the files.
-#[derive(Default)]
 struct Buffers {
     entries: Vec<u8>,
     leaves: Vec<u8>,
@@ -336,6 +335,15 @@ struct Buffers {
 }
 
 impl Buffers {
+    fn with_room_for(rows: &[LogRow]) -> Self {
+        Self {
+            entries: Vec::with_capacity(rows.len() * ENTRY_LEN),
+            leaves: Vec::with_capacity(rows.len() * HASH_LEN),
+            side: Vec::with_capacity(rows.iter().map(|row| 4 + row.side.len()).sum()),
+            index: Vec::with_capacity(rows.len() * 8),
+        }
+    }
+
     /// Adds a row whose side record starts at `side_start`; returns its length in `side`.
     fn put(&mut self, row: &LogRow, side_start: u64) -> u64 {
         self.entries.extend_from_slice(&row.entry);

@@ -191,7 +191,9 @@ impl Op {
 impl Command {
     /// The encoded command, or the error that it is over [`COMMAND_LEN_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, CodecError> {
-        let bytes = minicbor::to_vec(self).expect("encoding into a vector cannot fail");
+        // Room for a small object: growing to that in steps costs as much as the encoding.
+        let mut bytes = Vec::with_capacity(2048);
+        minicbor::encode(self, &mut bytes).expect("encoding into a vector cannot fail");
         if bytes.len() > COMMAND_LEN_MAX {
             return Err(CodecError::TooLong(bytes.len()));
         }

@@ -129,7 +129,7 @@ impl Machine {
         let batch = Arc::new(AnswerBatch::new(executed, None, vouchers));
         for (index, asker) in askers.into_iter().enumerate() {
             // The receiver may be gone: its client went away. The write stands all the same.
-            let _ = asker.send(Ok(Answer::new(batch.clone(), index)));
+            let _ = asker.send(Ok(Answer::new(batch.clone(), index, None)));
         }
         if are_some {
             crate::faults::pass("answered");
