@@ -196,8 +196,7 @@ def main():
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     rows = list(judge(report))
-    lines = [f"{report['date']}, commit {report['commit']}, {report['cores']} cores ({report['cpu']}), {report['system']},"]
-    lines += [f"load average {report['load'][0]} at the start. `{report['command'].strip()}`", "", "| | measured | bound | |", "| --- | ---: | ---: | --- |"]
+    lines = [regions.heading(report), "| | measured | bound | |", "| --- | ---: | ---: | --- |"]
     lines += [f"| {what} | {value} | {bound} | {'' if not bound else 'pass' if passes else 'FAIL'} |" for what, value, bound, passes in rows]
     print("\n".join(lines))
     if options.out:

@@ -72,6 +72,8 @@ def until(what, ask, seconds=60):
 class Store:
     """Nodes of one kind in a folder, which may have been used before."""
 
+    api, variables = "s3", {}
+
     def __init__(self, folder, nodes):
         self.folder, self.nodes, self.processes = folder, nodes, []
         folder.mkdir(parents=True, exist_ok=True)
@@ -85,7 +87,7 @@ class Store:
     def run(self, at, command, **variables):
         log = open(self.folder / f"{at}.log", "ab")
         self.processes.append(
-            subprocess.Popen(command, env={**ENVIRONMENT, **variables}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            subprocess.Popen(command, env=ENVIRONMENT | self.variables | variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         )
         log.close()
 
@@ -111,7 +113,7 @@ class Store:
 
     def load(self, options, seconds=None, run=None, at=0):
         """All clients ask one node, for so long, or once in all."""
-        command = [BINARIES / "entangle", "bench", "--json", "--endpoint", f"http://127.0.0.1:{self.ports[at]}", *options]
+        command = [BINARIES / "entangle", "bench", "--json", "--api", self.api, "--endpoint", f"http://127.0.0.1:{self.ports[at]}", *options]
         # A listing may take longer than a warm-up and the time behind it: then nothing would be measured.
         command += ["--warm-up", "0.3" if seconds and "list" not in options else "0"]
         command += ["--seconds", str(seconds)] if seconds else ["--requests", "1"]
@@ -127,14 +129,15 @@ class Entangle(Store):
     name = "Entangle"
     durable = "every write is flushed at a majority of the nodes before it is acknowledged"
 
+    @property
+    def remote(self):
+        return ["--endpoint", f"http://127.0.0.1:{self.ports[0]}"]
+
+    def ask(self, *command):
+        return subprocess.run([BINARIES / "entangle", *command], env=ENVIRONMENT | CREDENTIALS, capture_output=True, text=True, check=True).stdout
+
     def start(self):
-        binary, first = BINARIES / "entangle", self.folder / "0"
-        remote = ["--endpoint", f"http://127.0.0.1:{self.ports[0]}"]
-
-        def ask(*command):
-            done = subprocess.run([binary, *command], env={**ENVIRONMENT, **CREDENTIALS}, capture_output=True, text=True, check=True)
-            return done.stdout
-
+        binary, first, ask, remote = BINARIES / "entangle", self.folder / "0", self.ask, self.remote
         for at in range(self.nodes):
             command = [binary, "serve", "--data", self.folder / str(at), "--s3", f"127.0.0.1:{self.ports[at]}", "--admin", "off"]
             if self.nodes > 1 and self.is_new:

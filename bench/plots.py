@@ -10,7 +10,14 @@ matplotlib.use("svg")
 import matplotlib.pyplot as pyplot  # noqa: E402
 
 # Each system has one colour in all pictures; told apart without colours, too.
-STYLES = {"dace": ("#0072b2", "-"), "dace-leases": ("#56b4e9", "--"), "etcd": ("#d55e00", "-.")}
+STYLES = {
+    "dace": ("#0072b2", "-"),
+    "dace-leases": ("#56b4e9", "--"),
+    "dace-f2": ("#000000", (0, (3, 1, 1, 1, 1, 1))),
+    "raft": ("#009e73", (0, (5, 1))),
+    "raft-worst": ("#cc79a7", (0, (1, 1))),
+    "etcd": ("#d55e00", "-."),
+}
 LIMIT = {"color": "#888888", "linewidth": 1, "linestyle": ":"}
 
 

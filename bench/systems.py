@@ -25,20 +25,31 @@ def worst_leader(wan):
 
 
 class Dace(regions.Entangle):
-    """Entangle as it comes: nobody leads."""
+    """Entangle: nobody leads. One member may fail, also of five: then the fast quorum is the nearest majority."""
 
-    leader = None
+    leader, faults_of_five, leases = None, 1, None
+
+    def __init__(self, wan, binaries, folder, options):
+        faults = self.faults_of_five if len(wan.regions) == 5 else None
+        super().__init__(wan, binaries, folder, argparse.Namespace(**{**vars(options), "faults": faults, "leases": self.leases}))
+
+
+class DaceTwoFaults(Dace):
+    """... two of five may fail, as it comes and as with Raft: the fast quorum has four members."""
+
+    faults_of_five = None
 
 
 class DaceLeases(Dace):
     """... and every region holds the read lease of all keys."""
 
-    def __init__(self, wan, binaries, folder, options):
-        super().__init__(wan, binaries, folder, argparse.Namespace(**{**vars(options), "leases": "everyone"}))
+    leases = "everyone"
 
 
 class Raft(Dace):
     """Entangle with openraft in place of its own consensus."""
+
+    faults_of_five = None
 
     def __init__(self, wan, binaries, folder, options, choose=best_leader):
         super().__init__(wan, binaries, folder, options)
@@ -109,4 +120,4 @@ class Etcd:
         regions.end(self.processes)
 
 
-SYSTEMS = {"dace": Dace, "dace-leases": DaceLeases, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}
+SYSTEMS = {"dace": Dace, "dace-f2": DaceTwoFaults, "dace-leases": DaceLeases, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}

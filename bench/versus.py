@@ -28,12 +28,18 @@ LOADS = {
     "five keys": ("update", {"objects": 5, "pick": "uniform", "shared": True}),
     "reads of five keys": ("get=90,update=10", {"objects": 5, "pick": "uniform", "shared": True}),
 }
+# Where the time of a write goes, by the metrics of its coordinator (docs/metrics.md): percent of the writes, and ms in the mean.
+STEPS = {
+    "slow path %": ("writes_slow_path", 100),
+    "waited for stability %": ("writes_unstable", 100),
+    **{step: (f"write_{step}_microseconds", 0.001) for step in ("propose", "quorum", "commit", "stability", "ack")},
+}
 SWEEP, KILL = "sweep", "kill"
 EVERYTHING = [*LOADS, SWEEP, KILL]
 # Writes a second that every region asks for, step by step.
-SWEEP_RATES = [10, 40, 160, 320, 640, 1280]
+SWEEP_RATES = [40, 160, 320, 640, 1280]
 # Seconds before a node is killed, and after it; requests a second of every region meanwhile.
-BEFORE, AFTER, KILL_RATE = 4, 16, 20
+BEFORE, AFTER, KILL_RATE = 2, 10, 20
 # Of the time line through the kill.
 STEP_MS = 100
 
@@ -41,13 +47,18 @@ STEP_MS = 100
 def load(system, name, options, **more):
     """The reports of one load, by region."""
     op, details = LOADS[name]
-    details = {**details, "clients": 16, "rate": options.rate, "size": "1KiB", "warm_up": 2, "seconds": options.seconds, **more}
+    details = {**details, "clients": 32, "rate": options.rate, "size": "1KiB", "warm_up": 1, "seconds": options.seconds, **more}
     if details.pop("shared", False):
         # The first one writes the objects that all find there.
         details["run"] = time.time_ns() // 1000
         regions.bench(system, system.wan.regions[0], "get", objects=details["objects"], run=details["run"], requests=1, warm_up=0)()
-    reports = regions.everywhere(system, op, log="load", **details)
+    counted = lambda: {region: system.metrics(region) if isinstance(system, Dace) else {} for region in system.wan.regions}
+    before, reports, after = counted(), regions.everywhere(system, op, log="load", **details), counted()
     for region, report in reports.items():
+        rose = lambda name: after[region].get(f"entangle_{name}_total", 0) - before[region].get(f"entangle_{name}_total", 0)
+        if writes := rose("writes_coordinated"):
+            report["steps"] = {step: rose(metric) * scale / writes for step, (metric, scale) in STEPS.items()}
+            report["steps"]["a flush"] = rose("journal_flush_microseconds") / rose("journal_flushes") / 1000
         log = options.out / f"load-{region}.csv"
         took = sorted(ended - due for due, ended in answered(log))
         report["percentiles_ms"] = [took[min(len(took) - 1, len(took) * percent // 100)] / 1000 for percent in range(101)]
@@ -89,7 +100,8 @@ def fail_over(system, options):
     ended = {region: sorted(end for _, end in answered(log)) for region, log in logs.items()}
     for log in logs.values():
         log.unlink()
-    gaps = {region: max(b - a for a, b in itertools.pairwise(ends)) / 1000 for region, ends in ended.items()}
+    # A halt that outlasts the load counts, too.
+    gaps = {region: max(b - a for a, b in itertools.pairwise([*ends, (BEFORE + AFTER) * 1e6])) / 1000 for region, ends in ended.items()}
     return {"victim": victim, "gap_ms": gaps, "step_ms": STEP_MS, "answers": {region: per_step(ends) for region, ends in ended.items()}}
 
 
@@ -122,9 +134,12 @@ def show(out, result):
     places, systems = list(result["limits"]), result["systems"]
     print(f"### {result['set']}\n", file=out)
     led = [f"`{name}` in {one['leader']}" for name, one in systems.items() if one["leader"]]
-    print("Milliseconds, p50 / p99." + (f" Leaders: {', '.join(led)}." if led else "") + "\n", file=out)
+    print("Milliseconds, p50 / p99; the limit is the round trip to the nearest majority." + (f" Leaders: {', '.join(led)}." if led else "") + "\n", file=out)
     for load_name in dict.fromkeys(name for one in systems.values() for name in one["loads"] if name not in (SWEEP, KILL)):
         by = {name: one["loads"][load_name] for name, one in systems.items() if load_name in one["loads"]}
+        if load_name.startswith("reads"):
+            # Without the writes among them.
+            by = {name: {place: one | one["by_op"]["get"] for place, one in of.items()} for name, of in by.items()}
         rows = []
         for place in places:
             figures = [f"{regions.ms(of[place]['p50_us'])} / {regions.ms(of[place]['p99_us'])}" for of in by.values()]
@@ -134,10 +149,17 @@ def show(out, result):
         rows[-1] += [regions.ms(mean(of)) for of in by.values()]
         if "dace" in by:
             rows.append(["*times `dace`*", "", *(f"{mean(of) / mean(by['dace']):.2f}" for of in by.values())])
+        rows.append(["*mean*", "", *(regions.ms(statistics.mean(of[place]["mean_us"] for place in places)) for of in by.values())])
+        rows.append(["*highest p99.9*", "", *(regions.ms(max(of[place]["p999_us"] for place in places)) for of in by.values())])
+        rows.append(["*requests*", "", *(sum(of[place]["requests"] for place in places) for of in by.values())])
         failed = [sum(sum(of[place]["errors"].values()) for place in places) for of in by.values()]
         if any(failed):
             rows.append(["*failed*", "", *failed])
         regions.table(out, [load_name, "limit", *(f"`{name}`" for name in by)], rows)
+        steps = {place: one["steps"] for place, one in by.get("dace", {}).items() if "steps" in one}
+        if steps and not load_name.startswith("reads"):
+            rows = [[place, *(f"{figure:.1f}" for figure in one.values())] for place, one in steps.items()]
+            regions.table(out, [f"{load_name}: steps of `dace`", *STEPS, "a flush"], rows)
     swept = {name: one["loads"][SWEEP] for name, one in systems.items() if SWEEP in one["loads"]}
     if swept:
         step = lambda one: f"{one['per_second']:,.0f}/s, {one['p50_ms']:.0f} / {one['p99_ms']:.0f}"
@@ -164,7 +186,6 @@ def arguments():
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", help="where the nodes keep their data: on the disk that is to be measured")
     parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep tables and JSON here")
     options = parser.parse_args(sys.argv[2:])
-    options.faults = options.leases = None
     return options
 
 
@@ -181,26 +202,29 @@ def main():
     options.out.mkdir(parents=True, exist_ok=True)
     # Behind what versus.sh itself gives.
     report = {**regions.machine(), "command": " ".join(["bench/versus.sh", *sys.argv[6:]]), "results": []}
+    report["peers"] = [regions.version(options.etcd / "etcd")]
     try:
         for name in options.sets:
             file, places = regions.SETS[name]
             result = {"set": name, "systems": {}}
             for kind in options.systems:
+                if kind == "dace-f2" and len(places) < 5:
+                    continue
                 regions.say(f"-- {name}: {kind}")
                 place = folder / f"{name}-{kind}"
                 place.mkdir()
                 with regions.Wan(options.wan, regions.matrix(file), places, place) as wan:
-                    result.setdefault("limits", regions.limits(wan, wan.check(), (len(places) - 1) // 2, None))
+                    if "limits" not in result:
+                        result["limits"] = regions.limits(wan, wan.check(), 1, None)
                     system = SYSTEMS[kind](wan, binaries, place, options)
                     result["systems"][kind] = regions.measured(system, place, lambda system: measure(system, options))
                 shutil.rmtree(place, ignore_errors=True)
             report["results"].append(result)
+            (options.out / "versus.json").write_text(json.dumps(report, indent=1))
         with open(options.out / "versus.md", "w") as out:
-            print(f"{report['date']}, commit {report['commit']}, {report['cores']} cores ({report['cpu']}), {report['system']},", file=out)
-            print(f"load average {report['load'][0]} at the start. `{report['command']}`\n", file=out)
+            print(regions.heading(report), file=out)
             for result in report["results"]:
                 show(out, result)
-        (options.out / "versus.json").write_text(json.dumps(report, indent=1))
         # versus.sh has said so if matplotlib is missing.
         with contextlib.suppress(ImportError):
             import plots

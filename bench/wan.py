@@ -421,6 +421,21 @@ def machine():
     }
 
 
+def version(program):
+    """What a program says that it is, without its list of features."""
+    said = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
+    return said.splitlines()[0].split(" [")[0]
+
+
+def heading(report):
+    """When, where and how something was measured."""
+    beside = "".join(f" {peer}." for peer in report.get("peers", []))
+    return (
+        f"{report['date']}, commit {report['commit']}, {report['cores']} cores ({report['cpu']}), {report['system']},\n"
+        f"load average {report['load'][0]} at the start.{beside} `{report['command'].strip()}`\n"
+    )
+
+
 def arguments():
     parser = argparse.ArgumentParser(prog="bench/wan.sh", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sets", nargs="*", default=list(SETS), choices=[*SETS, []], help=f"which networks: {', '.join(SETS)}")
