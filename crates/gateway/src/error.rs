@@ -105,7 +105,7 @@ pub(crate) fn write(error: &WriteError) -> S3Error {
         WriteError::DiskFull { .. } | WriteError::NotReady(_) | WriteError::NoQuorum { .. } => {
             S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string()))
         }
-        WriteError::Outdated { .. } | WriteError::NoWitnesses => {
+        WriteError::Outdated { .. } | WriteError::NoWitnesses | WriteError::NoErasure => {
             S3Error::with_message(S3ErrorCode::NotImplemented, sentence(&error.to_string()))
         }
         // No 5xx, at which clients write again by themselves.

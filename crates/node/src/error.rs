@@ -69,7 +69,8 @@ pub enum StartError {
     },
     /// The folder was filled with another engine.
     #[error(
-        "{path} was filled with the engine {engine}; start it with `--engine {engine}`, or give --data a new folder"
+        "{path} was filled with the engine {engine}; serve it with `--engine {engine}`, or give --data a new folder (backups, checks and \
+         rescues are of the engine dace alone)"
     )]
     Engine {
         /// The folder.
@@ -139,6 +140,9 @@ pub enum WriteError {
     /// The answer is to wait for witnesses, and none are asked. Nothing was proposed.
     #[error("no witness is asked to cosign this ledger; name some with --witness, or do not wait for them")]
     NoWitnesses,
+    /// The engine `raft` would never complete an erasure. Nothing was proposed.
+    #[error("nothing can be erased with `--engine raft`; delete the object instead")]
+    NoErasure,
     /// The node is shutting down. Nothing was proposed.
     #[error("the node is stopping; send the request to another one, or again when it is back")]
     Stopping,

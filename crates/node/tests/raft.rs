@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use cluster::{Group, within};
 use common::{bytes, create_bucket, if_absent, put, put_if, put_op};
-use node::{Change, Engine, Node, NodeConfig, StartError, Wait, WriteRequest};
-use types::command::Condition;
-use types::{Outcome, ReplicaId};
+use node::{Change, Engine, Node, NodeConfig, StartError, Wait, WriteError, WriteRequest};
+use types::command::{Condition, Erase};
+use types::{Op, Outcome, ReplicaId};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -174,13 +174,19 @@ async fn all_stop_and_start_again_and_one_comes_back_from_behind_the_log() {
         group.start_node(replica);
     }
     group.is_ready(1).await;
-    // Several stored states later the log does not lead to the third any more.
-    for round in 0..60u64 {
-        put(group.node(1), "photos", &format!("long {round}"), &bytes(round, 120_000)).await;
+    // Several stored states later the log does not lead to the third any more. It is purged in the background: maybe not yet.
+    for absence in 1.. {
+        for round in 0..60u64 {
+            put(group.node(1), "photos", &format!("long {round}"), &bytes(absence + round, 120_000)).await;
+        }
+        group.start_node(3);
+        group.is_ready(3).await;
+        assert_eq!(read(group.node(3), "long 59").await, Some(bytes(absence + 59, 120_000)));
+        if group.node(3).status().counters.installed_states > 0 || absence == 5 {
+            break;
+        }
+        group.stop_node(3).await;
     }
-    group.start_node(3);
-    group.is_ready(3).await;
-    assert_eq!(read(group.node(3), "long 59").await, Some(bytes(59, 120_000)));
     assert_eq!(read(group.node(3), "0/0").await, Some(bytes(0, 500)));
     assert!(group.node(3).status().counters.installed_states > 0, "it has the state of the leader");
     put(group.node(3), "photos", "after", b"2").await;
@@ -247,4 +253,17 @@ async fn a_folder_stays_with_the_engine_that_filled_it() {
         assert!(node.bucket("photos").unwrap().is_some(), "a lone node has everything when it has started");
         node.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn its_keys_serve_one_folder_and_it_begins_no_erasure() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = NodeConfig { engine: Engine::Raft { leader: None }, ..common::config(&folder) };
+    let node = Node::start(config.clone()).unwrap();
+    assert!(Node::start(NodeConfig { data: folder.path().join("other"), ..config }).is_err());
+    create_bucket(&node, "photos").await;
+    let op = Op::Erase(Erase { bucket: "photos".to_owned(), key: "cat".to_owned(), told: None });
+    let request = WriteRequest { principal: String::new(), request: None, op, wait: Wait::Commit, judged: Vec::new() };
+    assert!(matches!(node.write(request).await, Err(WriteError::NoErasure)));
+    node.shutdown().await;
 }

@@ -106,7 +106,7 @@ pub struct PeerAccount {
 #[derive(Clone)]
 pub struct Peers {
     inbox: Arc<Inbox<Submitted, Event>>,
-    rooms: Arc<Mutex<BTreeMap<ReplicaId, Arc<Semaphore>>>>,
+    rooms: Arc<Mutex<BTreeMap<ReplicaId, Room>>>,
     links: Arc<Mutex<BTreeMap<ReplicaId, Arc<dyn Link>>>>,
     node: Arc<OnceLock<Weak<Shared>>>,
     accounts: Arc<Mutex<Vec<PeerAccount>>>,
@@ -118,8 +118,8 @@ impl Peers {
     }
 
     /// Room in the queue of a peer. There are as many as the cluster has nodes: whoever carries frames knows the peer's name.
-    fn room(&self, peer: ReplicaId) -> Arc<Semaphore> {
-        self.rooms.lock().entry(peer).or_insert_with(|| Arc::new(Semaphore::new(PEER_FRAMES_MAX))).clone()
+    fn room(&self, peer: ReplicaId) -> Room {
+        self.rooms.lock().entry(peer).or_insert_with(Room::new).clone()
     }
 
     /// A link to a peer is up.
@@ -141,12 +141,17 @@ impl Peers {
         if bytes.first() == Some(&crate::engine::raft::VERSION) {
             // What comes before the node runs is asked again.
             let node = self.node.get().and_then(Weak::upgrade);
+            if node.as_ref().is_some_and(|node| node.config.engine == crate::Engine::Dace) {
+                return Err(FrameError::Malformed(
+                    "it runs the engine raft, and this node dace; all need the same".to_owned(),
+                ));
+            }
             let engine = node.and_then(|node| node.raft.get().cloned());
             return if let Some(engine) = engine { engine.hear(peer, bytes).await } else { Ok(()) };
         }
         let frame = self.frame_of(peer, bytes)?;
         // Never closed.
-        if let Ok(permit) = self.room(peer).acquire_many_owned(places(bytes)).await {
+        if let Ok(permit) = self.room(peer).ordered.acquire_many_owned(places(bytes)).await {
             self.tell(peer, Heard::Frame(Box::new(frame), permit));
         }
         Ok(())
@@ -155,7 +160,7 @@ impl Peers {
     /// A frame came on the urgent lane. Dropped when too many wait.
     pub fn urgent(&self, peer: ReplicaId, bytes: &[u8]) -> Result<(), FrameError> {
         let frame = self.frame_of(peer, bytes)?;
-        if let Ok(permit) = self.room(peer).try_acquire_many_owned(places(bytes)) {
+        if let Ok(permit) = self.room(peer).urgent.try_acquire_many_owned(places(bytes)) {
             self.tell(peer, Heard::Frame(Box::new(frame), permit));
         }
         Ok(())
@@ -229,6 +234,20 @@ impl Peers {
 
     fn tell(&self, peer: ReplicaId, heard: Heard) {
         self.inbox.tell(Event::Peer(peer, heard));
+    }
+}
+
+/// For the frames of a peer that wait for the loop. Each lane has its own: a journal that is caught up with takes all that it gets.
+#[derive(Clone)]
+struct Room {
+    ordered: Arc<Semaphore>,
+    urgent: Arc<Semaphore>,
+}
+
+impl Room {
+    fn new() -> Self {
+        let lane = || Arc::new(Semaphore::new(PEER_FRAMES_MAX));
+        Self { ordered: lane(), urgent: lane() }
     }
 }
 

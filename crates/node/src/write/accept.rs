@@ -7,6 +7,7 @@ use types::limits::{COMMAND_LEN_MAX, OVERLAY_LEN_MAX};
 use types::transaction::Operation;
 use types::{Command, Op};
 
+use crate::config::Engine;
 use crate::error::WriteError;
 use crate::keys::random;
 use crate::node::Shared;
@@ -71,6 +72,9 @@ pub(crate) fn accept(shared: &Shared, request: WriteRequest) -> Result<Accepted,
     shared.ready()?;
     if request.wait == Wait::Witnessed && (!shared.config.ledger || shared.config.witnesses.is_empty()) {
         return Err(WriteError::NoWitnesses);
+    }
+    if matches!(request.op, Op::Erase(_)) && shared.config.engine != Engine::Dace {
+        return Err(WriteError::NoErasure);
     }
     if !frees_space(&request.op) {
         shared.has_space()?;

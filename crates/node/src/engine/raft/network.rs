@@ -24,8 +24,8 @@ use super::wire::{Answer, Append, Call, Frame, ask_for_vote};
 use super::{Snapshot, Types, Vote};
 use crate::node::Shared;
 
-/// Requests to one member that wait for their answers.
-const PIPELINED_MAX: usize = 64;
+/// Requests to one member that wait for their answers: more than there are in a round trip around the world.
+const PIPELINED_MAX: usize = 1024;
 /// A call that nobody answers for so long is given up. Links that break are noticed at once, so this is for peers that hang.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A state takes longer.

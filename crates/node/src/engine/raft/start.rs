@@ -43,7 +43,7 @@ const LONE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Opens the folder, recovers and runs.
 pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<Node, StartError> {
-    let (folder, _) = DataFolder::open_of_any(&config.data, true)?;
+    let (mut folder, _) = DataFolder::open_of_any(&config.data, true)?;
     let folders = EpochFolders::new(folder.root());
     let is_others = folders.has_first()? || !folders.list()?.is_empty() || folders.over()? > Epoch(0);
     if is_others {
@@ -51,10 +51,23 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     }
     let unused = !folder.raft().exists();
     let keys = Keys::open(&config.keys, unused && config.group.is_none())?;
+    folder.claim(&config.keys)?;
     let cluster = cluster_id(&folder, unused, config.group.as_ref().map(|group| group.cluster))?;
     let vault = open_vault(&folder, unused, config.reserve_len)?;
     let io = |source| StartError::Io { path: config.data.clone(), source };
     folder.state_folder().remove_others().map_err(io)?;
+    let ledger_disk = open_disk(folder.ledger())?;
+    let stored = open_stored(ledger_disk, &folder.state(), config.state_cache_len, config.ledger)?;
+    let Stored { state, log, overlay, sealer } = stored;
+    if unused && sealer.cut() > types::Timestamp::ZERO {
+        return Err(StartError::Journal(
+            "there is a state and no journal of either engine; mount the disk that has it".to_owned(),
+        ));
+    }
+    tracing::warn!(
+        "the engine raft is for measurements: there is no backup, rescue or erasure with it, and a member that starts from an \
+         older copy of its folder is not noticed"
+    );
     DirBuilder::new().recursive(true).mode(0o700).create(folder.raft()).map_err(io)?;
     let group = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
     let options = JournalOptions::new(group.cluster, group.replica);
@@ -63,9 +76,6 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     if let Some(torn) = &report.torn {
         tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
     }
-    let ledger_disk = open_disk(folder.ledger())?;
-    let stored = open_stored(ledger_disk, &folder.state(), config.state_cache_len, config.ledger)?;
-    let Stored { state, log, overlay, sealer } = stored;
     let restored = Restored::open(&mut journal, group.replica, sealer.cut())?;
     let present = stored_membership(state.as_ref()).map_err(StartError::State)?;
     let first = first(&group, catalog::LOGIC_VERSION);
