@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures everything that can be measured on this machine, and ends with the tables: some two hours on a machine that does nothing else.
 #
-#   bench/run.sh                    all of: node versus wan ledger peers
+#   bench/run.sh                    all of: node versus saturation wan ledger peers
 #   bench/run.sh node versus        some; each is a script of that name beside this one, which has more to choose from
 #   BENCH_RESULTS=DIR bench/run.sh  keeps tables, JSON and pictures there; default: bench-results
 #
@@ -12,13 +12,13 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 results=${BENCH_RESULTS:-bench-results}
 mkdir -p "$results"
 results=$(cd "$results" && pwd)
-(($#)) || set -- node versus wan ledger peers
+(($#)) || set -- node versus saturation wan ledger peers
 
 measure() {
     case $1 in
     node | peers) bash "bench/$1.sh" ;;
-    versus | wan | ledger) bash "bench/$1.sh" --out "$results" ;;
-    *) echo "no such measurement: $1; there are node, versus, wan, ledger and peers" >&2 && return 2 ;;
+    versus | saturation | wan | ledger) bash "bench/$1.sh" --out "$results" ;;
+    *) echo "no such measurement: $1; there are node, versus, saturation, wan, ledger and peers" >&2 && return 2 ;;
     esac
 }
 
