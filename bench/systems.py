@@ -65,7 +65,7 @@ class Raft(Dace):
         regions.until(f"{self.leader} leads", 60, lambda: self.leads() == self.wan.regions.index(self.leader) + 1)
 
     def leads(self):
-        return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"]["leader"]
+        return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"].get("leader")
 
 
 class RaftWorst(Raft):
