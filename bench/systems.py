@@ -65,7 +65,9 @@ class Raft(Dace):
         regions.until(f"{self.leader} leads", 60, lambda: self.leads() == self.wan.regions.index(self.leader) + 1)
 
     def leads(self):
-        return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"].get("leader")
+        # While one hands over to the next nobody leads, and nobody is ready.
+        with contextlib.suppress(SystemExit):
+            return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"].get("leader")
 
 
 class RaftWorst(Raft):

@@ -207,6 +207,7 @@ def main():
         for name in options.sets:
             file, places = regions.SETS[name]
             result = {"set": name, "systems": {}}
+            report["results"].append(result)
             for kind in options.systems:
                 if kind == "dace-f2" and len(places) < 5:
                     continue
@@ -219,8 +220,8 @@ def main():
                     system = SYSTEMS[kind](wan, binaries, place, options)
                     result["systems"][kind] = regions.measured(system, place, lambda system: measure(system, options))
                 shutil.rmtree(place, ignore_errors=True)
-            report["results"].append(result)
-            (options.out / "versus.json").write_text(json.dumps(report, indent=1))
+                # What was measured stays, whatever becomes of the next one.
+                (options.out / "versus.json").write_text(json.dumps(report, indent=1))
         with open(options.out / "versus.md", "w") as out:
             print(regions.heading(report), file=out)
             for result in report["results"]:

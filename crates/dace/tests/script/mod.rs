@@ -251,6 +251,7 @@ fn said(record: &Record) -> String {
         }
         RecordKind::Enter => format!("{position} enter {id} t={t}"),
         RecordKind::Have => format!("{position} have {id} t={t}"),
+        RecordKind::Entry | RecordKind::Vote => unreachable!("they are of the other engine"),
     }
 }
 

@@ -371,14 +371,8 @@ mod tests {
         assert!(!waits(&queue));
         queue.gather(2, SLOW);
         assert!(waits(&queue));
-        assert!(
-            queue
-                .push(
-                    Append { group: GroupId(1), incarnation: Incarnation(1), said: vec![], kept: vec![] },
-                    GATHER_LEN_MAX
-                )
-                .is_ok()
-        );
+        let long = Append { group: GroupId(1), incarnation: Incarnation(1), said: vec![], kept: vec![] };
+        assert!(queue.push_all([Ok((long, GATHER_LEN_MAX))].into_iter()).is_ok());
         assert!(!waits(&queue));
 
         let queue = Queue::default();
