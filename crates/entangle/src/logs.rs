@@ -74,11 +74,11 @@ mod tests {
     #[test]
     fn a_filter_that_lets_nothing_through_hears_nothing_of_dependencies_either() {
         let said = |filter: &str| quiet(filter).map(|directive| directive.to_string()).collect::<Vec<_>>();
-        assert_eq!(said("info"), ["s3s=off", "fjall=warn", "lsm_tree=warn"]);
-        assert_eq!(said("error,node=debug"), ["s3s=off", "fjall=error", "lsm_tree=error"]);
+        assert_eq!(said("info"), ["s3s=off", "fjall=warn", "lsm_tree=warn", "openraft=error"]);
+        assert_eq!(said("error,node=debug"), ["s3s=off", "fjall=error", "lsm_tree=error", "openraft=error"]);
         for silent in ["off", "node=debug", " off , node=debug"] {
-            assert_eq!(said(silent), ["s3s=off", "fjall=off", "lsm_tree=off"], "{silent:?}");
+            assert_eq!(said(silent), ["s3s=off", "fjall=off", "lsm_tree=off", "openraft=off"], "{silent:?}");
         }
-        assert_eq!(said("info,fjall=trace"), ["s3s=off", "lsm_tree=warn"]);
+        assert_eq!(said("info,fjall=trace"), ["s3s=off", "lsm_tree=warn", "openraft=error"]);
     }
 }

@@ -97,4 +97,5 @@ async fn the_steps_of_a_write_show_where_its_time_went() {
     assert!(Duration::from_micros(after.quorum_us - before.quorum_us) >= TRIP / 4 * count, "{after:?}");
     assert!(Duration::from_micros(all_us(after) - all_us(before)) <= took, "nothing counts twice: {after:?}");
     assert!(after.slow - before.slow < 5 && after.unstable - before.unstable < 5, "nobody else writes: {after:?}");
+    group.stop().await;
 }
