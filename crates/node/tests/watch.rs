@@ -109,7 +109,8 @@ type Places = Arc<Vec<RwLock<Option<Node>>>>;
 async fn write_on(node: Node, number: usize, stop: Arc<AtomicBool>) -> Vec<OrderKey> {
     let mut orders = Vec::new();
     for round in 0.. {
-        if stop.load(Ordering::SeqCst) {
+        // Enough to be told of, however slow the machine is.
+        if round >= 50 && stop.load(Ordering::SeqCst) {
             break;
         }
         let key = format!("{number}/{}", round % 5);
