@@ -125,7 +125,7 @@ fn a_set_reserved_byte_or_an_unknown_version_is_refused() {
         bytes[at] = 1;
         assert!(BatchHead::from_bytes(&bytes).is_err());
     }
-    for (at, value) in [(0, 0), (0, 2), (1, 0), (1, 15)] {
+    for (at, value) in [(0, 0), (0, 2), (1, 0), (1, 17)] {
         let mut bytes = header().to_bytes();
         bytes[at] = value;
         assert!(RecordHeader::from_bytes(&bytes).is_err());
