@@ -210,12 +210,15 @@ STORES = [Entangle, Garage, GarageFlushed]
 def fill(folder, counts):
     """Writes what is read and listed."""
     for nodes in counts:
-        for kind in STORES:
+        for kind in (Entangle, Garage):
             with kind(folder / f"{kind.__name__}-{nodes}", nodes) as store:
                 for row in FILLED:
                     began = time.monotonic()
                     store.load(LOADS[row], run=RUN)
                     say(f"  {kind.name}, {nodes} nodes, {row}: ready after {time.monotonic() - began:.0f} s")
+        # The same files: to write them with a flush for each takes many minutes.
+        shutil.copytree(folder / f"{Garage.__name__}-{nodes}", folder / f"{GarageFlushed.__name__}-{nodes}")
+    os.sync()
 
 
 def measure(folder, counts, rounds, seconds):
