@@ -14,7 +14,8 @@ skip() {
 folder=$(mktemp -d -t entangle-ledger-XXXXXX)
 trap 'rm -rf "$folder"' EXIT
 
-"${CARGO:-cargo}" build --quiet -p verify -p ledger --example judge --example log
+# As `cargo test --workspace` builds them, so that nothing is built a second time.
+"${CARGO:-cargo}" build --quiet --profile test --workspace --example judge --example log --bin entangle
 built=${CARGO_TARGET_DIR:-target}/debug/examples
 "$built/log" "$folder/log"
 
@@ -53,7 +54,6 @@ else
 fi
 
 # Every write is flushed before it is answered.
-"${CARGO:-cargo}" build --quiet -p entangle
 python3 -B tests/ledger/flush.py "${CARGO_TARGET_DIR:-target}/debug/entangle" || {
     [[ $? == 77 ]] || exit 1
     skip "strace cannot be had here: that writes are flushed before they are answered was not looked at"
