@@ -227,6 +227,17 @@ fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
 }
 
 impl Shared {
+    /// See [`Node::departed`].
+    pub(crate) fn departed(&self) -> Result<BTreeSet<ReplicaId>, ReadError> {
+        let Some(row) = self.read(|rows| query::epoch(rows))? else { return Ok(BTreeSet::new()) };
+        let stated = Membership::from_bytes(&row.membership)
+            .ok_or_else(|| ReadError("the state holds an epoch that cannot be read".to_owned()))?;
+        // An epoch may stand in the state a moment before it is made known: who enters with it has not left.
+        let known = self.membership();
+        let newest: &Membership = if stated.epoch > known.epoch { &stated } else { &known };
+        Ok(row.ever.into_iter().filter(|node| !newest.has(*node)).collect())
+    }
+
     /// Founders and the nodes of the directory, with their keys, by number.
     fn known_members(&self) -> Vec<Member> {
         let mut members: Vec<Member> = self.genesis.members.clone();
@@ -295,9 +306,7 @@ impl Node {
 
     /// The nodes that were members once and are none any more, as far as the state here tells.
     pub fn departed(&self) -> Result<BTreeSet<ReplicaId>, ReadError> {
-        let membership = self.membership();
-        let ever = self.shared.read(|rows| query::epoch(rows))?.map(|row| row.ever).unwrap_or_default();
-        Ok(ever.into_iter().filter(|node| !membership.has(*node)).collect())
+        self.shared.departed()
     }
 
     /// Adds a node to the directory, or replaces what stands there of it; durable when it returns.

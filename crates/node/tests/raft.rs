@@ -13,6 +13,7 @@ use std::time::Duration;
 use cluster::{Group, within};
 use common::{bytes, create_bucket, if_absent, put, put_if, put_op};
 use node::{Change, Engine, Node, NodeConfig, StartError, Wait, WriteError, WriteRequest};
+use tracing::{Event, Metadata, Subscriber, span};
 use types::command::{Condition, Erase};
 use types::{Op, Outcome, ReplicaId};
 
@@ -234,6 +235,53 @@ async fn one_node_becomes_three_and_each_can_be_replaced() {
     let members: Vec<u32> = group.node(5).membership().members.iter().map(|member| member.0).collect();
     group.have_one_ledger_of(&members).await;
     group.stop().await;
+}
+
+/// A log that is slow to say that an epoch begins, on threads of one name. The state has the epoch then, and it is not made known yet.
+struct SlowLog(Arc<AtomicU64>);
+
+const SLOW_THREADS: &str = "slow log";
+
+impl Subscriber for SlowLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.target().ends_with("raft::machine") && metadata.fields().field("epoch").is_some()
+    }
+
+    fn event(&self, _: &Event<'_>) {
+        if std::thread::current().name() == Some(SLOW_THREADS) {
+            self.0.fetch_add(1, Ordering::SeqCst);
+            // The loop looks several times meanwhile.
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(400)));
+        }
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[test]
+fn a_node_that_is_added_does_not_take_itself_for_removed() {
+    let delays = Arc::new(AtomicU64::new(0));
+    tracing::subscriber::set_global_default(SlowLog(delays.clone())).unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().thread_name(SLOW_THREADS).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let group = start(3, 1, None, Duration::ZERO).await;
+        create_bucket(group.node(1), "photos").await;
+        for node in 2..=3 {
+            assert_eq!(group.node(1).put_node("", group.entry_of(node)).await.unwrap(), Outcome::Done);
+            group.node(1).change(Change::Add(ReplicaId(node))).await.unwrap();
+            group.is_ready(node).await;
+            put(group.node(node), "photos", "cat", b"a cat").await;
+        }
+        group.stop().await;
+    });
+    assert!(delays.load(Ordering::SeqCst) > 0, "no epoch was held up");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,11 +24,10 @@ struct Told(#[n(0)] Vec<PutNode>);
 /// The directory without those that have left.
 pub(crate) fn answer(shared: &Shared) -> Result<Bytes, String> {
     let membership = shared.membership();
-    let (nodes, epoch) = shared.read(|rows| (query::nodes(rows), query::epoch(rows)));
-    let ever = epoch.map_err(|error| error.to_string())?.map(|row| row.ever).unwrap_or_default();
-    let nodes = nodes.map_err(|error| error.to_string())?.into_iter().map(|row| row.node);
-    let is_there = |node: &PutNode| membership.has(node.member.replica) || !ever.contains(&node.member.replica);
-    let mut nodes: Vec<PutNode> = nodes.filter(is_there).collect();
+    let departed = shared.departed().map_err(|error| error.to_string())?;
+    let rows = shared.read(|rows| query::nodes(rows)).map_err(|error| error.to_string())?;
+    let is_there = |node: &PutNode| !departed.contains(&node.member.replica);
+    let mut nodes: Vec<PutNode> = rows.into_iter().map(|row| row.node).filter(is_there).collect();
     nodes.sort_by_key(|node| (!membership.has(node.member.replica), core::cmp::Reverse(node.member.replica)));
     nodes.truncate(NODES_MAX);
     Ok(encode(&Told(nodes)))

@@ -313,8 +313,8 @@ impl Loop {
         if membership.has(self.shared.replica) {
             return Ok(false);
         }
-        let epoch = self.shared.read(|rows| catalog::query::epoch(rows)).map_err(|error| error.to_string())?;
-        if !epoch.is_some_and(|row| row.ever.contains(&self.shared.replica)) {
+        let departed = self.shared.departed().map_err(|error| error.to_string())?;
+        if !departed.contains(&self.shared.replica) {
             return Ok(false);
         }
         let leads = leading.is_some_and(|leading| leading.leader == self.shared.replica);
