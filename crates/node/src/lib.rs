@@ -36,6 +36,7 @@ mod rounds;
 mod space;
 mod start;
 mod status;
+mod threads;
 pub mod verify;
 pub mod watch;
 mod witnesses;

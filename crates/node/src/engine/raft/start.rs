@@ -29,7 +29,7 @@ use crate::epochs::EpochFolders;
 use crate::error::StartError;
 use crate::folder::DataFolder;
 use crate::keys::Keys;
-use crate::node::{Node, PanicWatch, Shared};
+use crate::node::{Node, Shared};
 use crate::read::leased::Leased;
 use crate::recover::{Stored, kept_head, open_stored};
 use crate::replica::Sealer;
@@ -37,6 +37,7 @@ use crate::replica::overlay::Layered;
 use crate::start::{
     Opened, alone, cluster_id, first, genesis, open_disk, open_vault, opens_secrets, share, sign_first,
 };
+use crate::threads::PanicWatch;
 
 /// How long a lone node has to take work.
 const LONE_PATIENCE: Duration = Duration::from_secs(30);
