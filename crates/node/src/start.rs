@@ -51,7 +51,6 @@ use crate::replica::Replica;
 use crate::replica::overlay::{Layered, Overlay};
 use crate::rounds::Rounds;
 use crate::space::Space;
-use crate::threads::PanicWatch;
 use crate::witnesses::Witnesses;
 use crate::write::renew::Placed;
 use crate::write::seal::{Head, Sealer};
@@ -360,7 +359,6 @@ fn spawn(
     sealer: Sealer<FjallState>,
     (signed, has_started): (Option<Head>, bool),
 ) -> Result<(), StartError> {
-    let failed = |source| StartError::Io { path: shared.config.data.clone(), source };
     let inbox = shared.inbox.clone();
     let opener = Opener {
         folders: EpochFolders::new(&shared.config.data),
@@ -423,18 +421,6 @@ fn spawn(
         stored: Timestamp::ZERO,
         forget_due_ns: 0,
     };
-    let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
-    let mut threads = shared.threads.lock();
-    let (loop_watch, sealer_watch) = (PanicWatch(shared.clone()), PanicWatch(shared.clone()));
-    let run_loop = move || {
-        let _watch = loop_watch;
-        loops.run();
-    };
-    let run_sealer = move || {
-        let _watch = sealer_watch;
-        seals.run();
-    };
-    threads.push(thread("loop").spawn(run_loop).map_err(failed)?);
-    threads.push(thread("sealer").spawn(run_sealer).map_err(failed)?);
-    Ok(())
+    shared.spawn_thread("loop", move || loops.run())?;
+    shared.spawn_thread("sealer", move || seals.run())
 }

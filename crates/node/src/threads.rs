@@ -2,11 +2,46 @@
 
 use std::sync::Arc;
 
-use crate::engine::Event;
+use crate::engine::{Event, REMOVED};
+use crate::error::{StartError, WriteError};
 use crate::node::Shared;
 
+impl Shared {
+    /// Starts one of them. The node fails if it panics, and waits for it when it is shut down.
+    pub(crate) fn spawn_thread(
+        self: &Arc<Self>,
+        name: &str,
+        run: impl FnOnce() + Send + 'static,
+    ) -> Result<(), StartError> {
+        let watch = PanicWatch(self.clone());
+        let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let _watch = watch;
+            run();
+        });
+        let thread = spawned.map_err(|source| StartError::Io { path: self.config.data.clone(), source })?;
+        self.threads.lock().push(thread);
+        Ok(())
+    }
+
+    /// The loop has ended, in order or for a reason: closes its inbox, and refuses what is left there. Gives the error for all others
+    /// who wait.
+    pub(crate) fn end_loop(&self, served: Result<(), String>) -> WriteError {
+        if let Err(reason) = served {
+            if reason != REMOVED {
+                tracing::error!(%reason, "the node stops");
+            }
+            self.fail(&reason);
+        }
+        let end = self.running().err().unwrap_or(WriteError::Stopping);
+        for submitted in self.inbox.close() {
+            submitted.refuse(end.clone());
+        }
+        end
+    }
+}
+
 /// Held by a thread that the node cannot do without: if it panics, the node has failed, and says so to whoever waits.
-pub(crate) struct PanicWatch(pub(crate) Arc<Shared>);
+struct PanicWatch(Arc<Shared>);
 
 impl Drop for PanicWatch {
     fn drop(&mut self) {
@@ -28,7 +63,7 @@ mod tests {
     use types::{Op, Outcome};
 
     use super::*;
-    use crate::{Node, NodeConfig, Wait, WriteError, WriteRequest, Written};
+    use crate::{Node, NodeConfig, Wait, WriteRequest, Written};
 
     const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -99,16 +99,8 @@ const LAST_WRITES_WITHIN: Duration = Duration::from_secs(5);
 impl Loop {
     /// Runs until it is told to stop and nothing is in flight, or until something fails for good.
     pub(crate) fn run(mut self) {
-        if let Err(reason) = self.serve() {
-            if reason != REMOVED {
-                tracing::error!(%reason, "the node stops");
-            }
-            self.shared.fail(&reason);
-        }
-        let end = self.shared.running().err().unwrap_or(WriteError::Stopping);
-        for submitted in self.inbox.close() {
-            submitted.refuse(end.clone());
-        }
+        let served = self.serve();
+        let end = self.shared.end_loop(served);
         self.inbox.forget_events();
         for (_, reading) in self.reads.drain() {
             Submitted::Read(reading).refuse(end.clone());

@@ -93,16 +93,8 @@ pub(super) struct Due {
 impl Loop {
     /// Runs until it is told to stop and everybody is answered, or until something fails for good.
     pub(super) fn run(mut self) {
-        if let Err(reason) = self.serve() {
-            if reason != REMOVED {
-                tracing::error!(%reason, "the node stops");
-            }
-            self.shared.fail(&reason);
-        }
-        let end = self.shared.running().err().unwrap_or(WriteError::Stopping);
-        for submitted in self.inbox.close() {
-            submitted.refuse(end.clone());
-        }
+        let served = self.serve();
+        let end = self.shared.end_loop(served);
         let engine = &self.engine;
         engine.proposals.end(&end, &WriteError::TimedOut);
         // Whatever it says: it has ended.

@@ -37,7 +37,6 @@ use crate::replica::overlay::Layered;
 use crate::start::{
     Opened, alone, cluster_id, first, genesis, open_disk, open_vault, opens_secrets, share, sign_first,
 };
-use crate::threads::PanicWatch;
 
 /// How long a lone node has to take work.
 const LONE_PATIENCE: Duration = Duration::from_secs(30);
@@ -223,21 +222,8 @@ fn spawn(
         is_catching_up: false,
         leaves_ns: None,
     };
-    let failed = |source| StartError::Io { path: shared.config.data.clone(), source };
-    let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
-    let (loop_watch, sealer_watch) = (PanicWatch(shared.clone()), PanicWatch(shared.clone()));
-    let mut threads = shared.threads.lock();
-    let run_loop = move || {
-        let _watch = loop_watch;
-        loops.run();
-    };
-    let run_sealer = move || {
-        let _watch = sealer_watch;
-        seals.run();
-    };
-    threads.push(thread("loop").spawn(run_loop).map_err(failed)?);
-    threads.push(thread("sealer").spawn(run_sealer).map_err(failed)?);
-    Ok(())
+    shared.spawn_thread("loop", move || loops.run())?;
+    shared.spawn_thread("sealer", move || seals.run())
 }
 
 /// A lone node takes work when it is started, as with the other engine.
