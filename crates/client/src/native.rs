@@ -97,6 +97,11 @@ impl Client {
         self.read(Request::new(Method::GET, format!("{ROOT}/policy"))).await
     }
 
+    /// The first handover that leads beyond an epoch; refused with 404 if the node has none.
+    pub async fn handover_after(&self, epoch: u32) -> Result<Bytes, Error> {
+        self.read(Request::new(Method::GET, format!("{ROOT}/handover/{epoch}"))).await
+    }
+
     /// All access keys, without their secrets.
     pub async fn access_keys(&self) -> Result<Vec<AccessKey>, Error> {
         let answer = self.json(Request::new(Method::GET, format!("{ROOT}/keys"))).await?;

@@ -349,6 +349,9 @@ pub(crate) struct LedgerPolicyArgs {
     /// Write the policy to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
+    /// Do not take the node's word: go from this policy, which you trust, through every change of the members since
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from: Option<PathBuf>,
     /// Have it accept only what so many of the witnesses outside the cluster have cosigned, too
     #[arg(long, value_name = "COUNT")]
     pub(crate) witnesses: Option<usize>,

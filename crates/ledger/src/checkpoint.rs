@@ -83,6 +83,12 @@ impl SignedCheckpoint {
     pub fn note(&self) -> &Note {
         &self.note
     }
+
+    /// Whether it bears a signature of this key that holds.
+    #[must_use]
+    pub fn is_signed_by(&self, key: &note::VerifierKey) -> bool {
+        self.note.signatures().iter().any(|line| key.is_of(line) && key.check(self.note.text(), line).is_ok())
+    }
 }
 
 impl fmt::Display for SignedCheckpoint {

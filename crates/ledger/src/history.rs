@@ -81,9 +81,7 @@ impl HistoryFile {
 
     /// The text form.
     pub fn to_text(&self) -> Result<String, ReceiptError> {
-        let sections = self.receipts.iter().map(|receipt| Ok(Section::of_bytes(RECEIPT, &receipt.to_bytes()?)));
-        let sections: Vec<Section> = sections.collect::<Result<_, ReceiptError>>()?;
-        Ok(FORM.write("Verify with: entangle receipt verify FILE --policy POLICY", sections))
+        FORM.write_receipts(&self.receipts)
     }
 
     /// Checks every receipt, and that each is of the change that the one before it in the file follows.

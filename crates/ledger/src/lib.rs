@@ -17,6 +17,7 @@ pub mod entry;
 pub mod evidence;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod handover;
 pub mod history;
 pub mod note;
 pub mod place;
@@ -44,6 +45,7 @@ pub use block::{Block, Cut};
 pub use checkpoint::{Checkpoint, SignedCheckpoint};
 pub use entry::Entry;
 pub use evidence::Evidence;
+pub use handover::Handover;
 pub use history::HistoryFile;
 pub use place::PlaceFile;
 pub use policy::Policy;

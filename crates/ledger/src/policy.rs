@@ -73,6 +73,37 @@ pub fn asking_witnesses(policy: &Policy, count: usize) -> Option<Policy> {
     Policy::from_bytes(text.as_bytes()).ok()
 }
 
+/// The epoch of a policy, and the name of the group of its members; `None` unless it has one such group.
+#[must_use]
+pub fn epoch_of(policy: &Policy) -> Option<(Epoch, String)> {
+    let text = policy.to_string();
+    let mut groups = text.lines().filter_map(|line| {
+        let (name, _) = line.strip_prefix("group ")?.split_once(' ')?;
+        let epoch = if name == "members" { 1 } else { name.strip_prefix("epoch-")?.parse().ok()? };
+        Some((Epoch(epoch), name.to_owned()))
+    });
+    groups.next().filter(|_| groups.next().is_none())
+}
+
+/// The members of `next` in place of those of `before`, whose other witnesses, groups and quorum stay.
+pub(crate) fn with_rules_of(next: &Policy, before: &Policy) -> Result<Policy, PolicyError> {
+    let ((_, new), (_, old)) = epoch_of(next).zip(epoch_of(before)).ok_or(PolicyError::Quorum)?;
+    let mut text = next.to_string().replace(&format!("quorum {new}\n"), "");
+    for line in before.to_string().lines() {
+        let words: Vec<&str> = line.split(' ').map(|word| if word == old { &new } else { word }).collect();
+        let is_of_members = match words[..] {
+            ["log", ..] => true,
+            ["witness", name, ..] => name.strip_prefix('r').is_some_and(|number| number.parse::<u32>().is_ok()),
+            ["group", name, ..] => name == new,
+            _ => false,
+        };
+        if !is_of_members {
+            text.push_str(&format!("{}\n", words.join(" ")));
+        }
+    }
+    Policy::from_bytes(text.as_bytes())
+}
+
 fn of_some(
     origin: &str,
     members: &[Member],

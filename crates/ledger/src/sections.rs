@@ -5,6 +5,8 @@ use core::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::receipt::{Receipt, ReceiptError};
+
 /// What stands before a line that begins with a dash.
 const ESCAPE: &str = "- ";
 /// Characters of base64 on a line.
@@ -118,6 +120,13 @@ impl Form {
             }
         }
         if sections.is_empty() { Err(SectionError::Count(0)) } else { Ok(sections) }
+    }
+
+    /// A text of nothing but receipts.
+    pub(crate) fn write_receipts(&self, receipts: &[Receipt]) -> Result<String, ReceiptError> {
+        let sections = receipts.iter().map(|receipt| Ok(Section::of_bytes(RECEIPT, &receipt.to_bytes()?)));
+        let sections: Vec<Section> = sections.collect::<Result<_, ReceiptError>>()?;
+        Ok(self.write("Verify with: entangle receipt verify FILE --policy POLICY", sections))
     }
 
     /// The inverse of [`Form::read`], with a comment that says what to do with the text.

@@ -7,20 +7,22 @@ use common::{TestSigner, check, fact, fenced, members, order};
 use ledger::block::build;
 use ledger::checkpoint::{Checkpoint, SignedCheckpoint, origin_of};
 use ledger::evidence::{Acquittal, Breach, Evidence, Part};
+use ledger::handover::{Handover, HandoverError};
 use ledger::history::{HistoryError, HistoryFile};
 use ledger::note::{KeyKind, VerifierKey};
 use ledger::place::{Place, PlaceFile};
-use ledger::policy::{of_group, with_witnesses};
+use ledger::policy::{WITNESSED, asking, of_group, with_witnesses};
 use ledger::proof::TlogProof;
 use ledger::receipt::{BatchProver, CommitReceipt, Proof, Receipt, Speaker, Statements, Voucher};
 use ledger::side::SideRecord;
 use ledger::tree::{SmallTree, root_of};
 use ledger::{Block, Cut, Entry, Frontier, Policy};
 use proptest::prelude::*;
+use types::command::{BeginEpoch, Member, PutNode};
 use types::fact::{Fact, FactKind, FactOutcome};
 use types::journal::{BatchHead, RecordHeader, RecordKind};
 use types::sign::Signer as _;
-use types::{ClusterId, CommandId, Epoch, GroupId, Incarnation, OrderKey, ReplicaId, Timestamp};
+use types::{ClusterId, Command, CommandId, Epoch, GroupId, Incarnation, Op, OrderKey, ReplicaId, Timestamp};
 
 const DOCUMENT: &str = "../../docs/formats/evidence.md";
 const CLUSTER: ClusterId = ClusterId([0xc1; 16]);
@@ -476,4 +478,80 @@ fn blocks(facts: &[Fact], steps: &[(u64, bool)]) -> Vec<Block> {
         blocks.push(block);
     }
     blocks
+}
+
+/// A node is put into the directory with this outcome, and nodes 1, 2 and 4 become the members.
+fn handover(member: Member, outcome: FactOutcome, by: &[u8]) -> Handover {
+    let of = |kind, at, op| {
+        let command =
+            Command { salt: [1; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+        let mut fact = fact(kind, order(at, at, 0), "");
+        fact.detail.configuration = Some(command.to_bytes().unwrap());
+        fact
+    };
+    let node = Op::PutNode(PutNode { member, region: String::new(), mesh: String::new(), label: String::new() });
+    let epoch = Op::BeginEpoch(BeginEpoch { membership: Vec::new(), members: [1, 2, 4].map(ReplicaId).to_vec() });
+    let block = log(&[Fact { outcome, ..of(FactKind::NodePut, 1, node) }, of(FactKind::EpochBegin, 2, epoch)]);
+    let receipt = |index: usize| Receipt {
+        side: Some(SideRecord::from_bytes(&block.sides[index]).unwrap()),
+        ..Receipt::new(Proof::Included(proof(&block, index, by)))
+    };
+    Handover { receipts: vec![receipt(1), receipt(0)] }
+}
+
+fn to_the_fourth(by: &[u8]) -> Handover {
+    handover(members(4).remove(3), FactOutcome::Applied, by)
+}
+
+#[test]
+fn only_a_majority_of_the_members_hands_over() {
+    let good = to_the_fourth(&[4, 1, 2]);
+    check(DOCUMENT, "handover", &good.to_text().unwrap());
+    let (epoch, next) =
+        Handover::from_bytes(fenced(DOCUMENT, "handover").as_bytes()).unwrap().follow(&policy()).unwrap();
+    check(DOCUMENT, "handover-policy", &next.to_string());
+    assert_eq!(epoch, Epoch(2));
+    assert!(matches!(good.follow(&next), Err(HandoverError::Old(_))));
+    let elsewhere = of_group("elsewhere.example/log", &members(3), 2).unwrap();
+    assert!(matches!(good.follow(&elsewhere), Err(HandoverError::Foreign)));
+
+    let refusal = |handover: Handover| handover.follow(&policy()).unwrap_err();
+    assert!(matches!(refusal(to_the_fourth(&[4, 1])), HandoverError::Quorum(_)), "one thief, and a node of his own");
+    assert!(matches!(refusal(to_the_fourth(&[1, 3])), HandoverError::Verify(..)), "too few of the new members");
+    let refused = handover(members(4).remove(3), FactOutcome::Refused, &[1, 2]);
+    assert!(matches!(refusal(refused), HandoverError::Misplaced(2)));
+    let other_key = |replica| Member { replica: ReplicaId(replica), ..members(5).remove(4) };
+    assert!(matches!(refusal(handover(other_key(2), FactOutcome::Applied, &[1, 2])), HandoverError::Key(ReplicaId(2))));
+    assert!(matches!(refusal(Handover { receipts: good.receipts[..1].to_vec() }), HandoverError::Key(ReplicaId(4))));
+    // The true beginning of the epoch, and the newcomer's key out of a log that the thief has made up.
+    let mut mixed = handover(other_key(4), FactOutcome::Applied, &[1, 5]);
+    mixed.receipts[0] = to_the_fourth(&[1, 2]).receipts.remove(0);
+    assert!(matches!(refusal(mixed), HandoverError::Misplaced(2)));
+}
+
+#[test]
+fn no_changed_byte_of_a_handover_gives_other_members() {
+    let good = to_the_fourth(&[1, 2]);
+    let (trusted, next) = (policy(), good.follow(&policy()).unwrap());
+    for (number, receipt) in good.receipts.iter().enumerate() {
+        let bytes = receipt.to_bytes().unwrap();
+        for at in 0..bytes.len() {
+            let (mut bytes, mut changed) = (bytes.clone(), good.clone());
+            bytes[at] ^= 1;
+            let Ok(receipt) = Receipt::from_bytes(&bytes) else { continue };
+            changed.receipts[number] = receipt;
+            assert!(changed.follow(&trusted).ok().is_none_or(|other| other == next), "byte {at} of receipt {number}");
+        }
+    }
+}
+
+#[test]
+fn new_members_are_held_to_the_same_witnesses() {
+    let key = VerifierKey::new("witness.example", KeyKind::Cosignature, &TestSigner::new(9).public_key()).unwrap();
+    let strict = |policy: &Policy| {
+        asking(&with_witnesses(policy, &[(key.clone(), "https://witness.example".to_owned())], 1).unwrap(), WITNESSED)
+            .unwrap()
+    };
+    let follow = |trusted: &Policy| to_the_fourth(&[1, 2]).follow(trusted).unwrap().1;
+    assert_eq!(follow(&strict(&policy())), strict(&follow(&policy())));
 }

@@ -15,6 +15,8 @@ pub(crate) const FORMAT: &str = "entangle-data-v1\n";
 
 /// The folder in it for what convicts other nodes; there once there is something (`docs/operations.md`).
 pub(crate) const EVIDENCE: &str = "evidence";
+/// What leads from the policy of one epoch to that of the next.
+pub(crate) const HANDOVERS: &str = "handovers";
 
 /// The folders in it.
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];

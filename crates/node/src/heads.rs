@@ -5,6 +5,7 @@
 //! those before it, so that a lost message, or a member that is away, costs nothing but that signature.
 
 mod accusations;
+pub(crate) mod handovers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -110,6 +111,8 @@ pub(crate) struct Heads {
     certified: Option<(u64, Epoch)>,
     /// What outside witnesses are asked to cosign, if there are any.
     pub(crate) rounds: Option<Rounds>,
+    recent: handovers::Recent,
+    handovers: handovers::Held,
 }
 
 impl Heads {
@@ -126,6 +129,8 @@ impl Heads {
             to_tell: VecDeque::new(),
             certified: None,
             rounds: None,
+            recent: handovers::Recent::default(),
+            handovers: handovers::Held::new(),
         }
     }
 
@@ -145,7 +150,9 @@ impl Heads {
         if let Some(rounds) = &mut self.rounds {
             rounds.form(head, signature);
         }
-        self.to_tell.push_back(SignedHead { size: head.size, root: head.root, signature });
+        let said = SignedHead { size: head.size, root: head.root, signature };
+        self.recent.hear(self.own, std::slice::from_ref(&said));
+        self.to_tell.push_back(said);
         if self.to_tell.len() > HEADS_TOLD_MAX {
             self.to_tell.pop_front();
         }
@@ -296,8 +303,13 @@ impl Shared {
 
     /// Another member has signed these heads, which rise.
     pub(crate) fn hear_heads(&self, from: ReplicaId, signed: &[SignedHead]) {
+        if from == self.replica {
+            return;
+        }
+        // Who has just left still counts for the handover.
+        self.heads.lock().recent.hear(from, signed);
         let membership = self.membership();
-        if !membership.has(from) || from == self.replica {
+        if !membership.has(from) {
             return;
         }
         let Some(key) = self.verifier(from) else { return };

@@ -130,6 +130,7 @@ pub(crate) struct Shared {
     /// Those that not enough members have signed yet, and the newest that a quorum has.
     pub(crate) heads: Mutex<Heads>,
     pub(crate) certified: watch::Sender<Certified>,
+    pub(crate) writing_handover: Mutex<()>,
     /// What witnesses outside the cluster have cosigned.
     pub(crate) witnesses: Witnesses,
     /// The newest changes, for watchers, and who they are.

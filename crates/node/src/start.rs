@@ -273,6 +273,7 @@ pub(crate) fn share(
     let shared = Arc::new(Shared {
         published: watch::Sender::new(Head::default()),
         heads: Mutex::new(heads),
+        writing_handover: Mutex::default(),
         certified: watch::Sender::new(Certified::default()),
         witnesses: Witnesses::new(&config.witnesses),
         keys,

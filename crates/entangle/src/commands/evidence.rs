@@ -6,7 +6,7 @@ use ledger::evidence::{Acquittal, Convicted, Part};
 use ledger::history::CHANGES_MAX;
 use ledger::place::Place;
 use ledger::receipt::Receipt;
-use ledger::{Evidence, HistoryFile, PlaceFile, Policy, ReceiptFile, side};
+use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, side};
 use serde_json::{Value, json};
 use types::OrderKey;
 
@@ -70,6 +70,8 @@ type Shown = Result<(String, Value), String>;
 pub(super) fn shown(bytes: &[u8], policy: &Policy) -> Option<Shown> {
     if PlaceFile::is_one(bytes) {
         Some(place(bytes, policy))
+    } else if Handover::is_one(bytes) {
+        Some(hands_over(bytes, policy))
     } else if HistoryFile::is_one(bytes) {
         Some(changes(bytes, policy))
     } else {
@@ -112,6 +114,13 @@ fn changes(bytes: &[u8], policy: &Policy) -> Shown {
     let limits =
         "The order of these changes is proved; that the first is the newest is the word of the node that was asked.";
     Ok((format!("{}\n{limits}", lines.join("\n")), json))
+}
+
+fn hands_over(bytes: &[u8], policy: &Policy) -> Shown {
+    let followed = Handover::from_bytes(bytes).and_then(|handover| handover.follow(policy));
+    let (epoch, next) = followed.map_err(|error| error.to_string())?;
+    let json = json!({ "verified": true, "level": "handover", "epoch": epoch.0, "next_policy": next.to_string() });
+    Ok((format!("The members have handed over to those of epoch {epoch}, whose policy is:\n{next}"), json))
 }
 
 fn convicts(bytes: &[u8], policy: &Policy) -> Shown {

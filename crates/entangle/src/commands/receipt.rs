@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use ledger::history::HISTORY_LEN_MAX;
 use ledger::policy::{WITNESSED, asking};
 use ledger::receipt::{Level, Receipt, Verified};
-use ledger::{Policy, ReceiptFile};
+use ledger::{Handover, Policy, ReceiptFile};
 use serde_json::{Value, json};
 
 use super::evidence;
@@ -72,18 +72,26 @@ pub(super) fn run_verify(
         ))
         .into());
     }
+    if args.witnessed && Handover::is_one(&bytes) {
+        return Err(Failure::usage("witnesses do not cosign handovers; leave --witnessed out").into());
+    }
     let must_be_witnessed = args.witnessed || strict.as_ref() == Some(&policy);
     let asked = strict.filter(|_| args.witnessed);
     if let Some(shown) = evidence::shown(&bytes, asked.as_ref().unwrap_or(&policy)) {
         return Ok(evidence::report(shown, (&args.file, &path), console));
     }
-    let checked = check(&bytes, &policy).map(|verified| (is_witnessed(&bytes, &verified, &policy), verified));
+    let checked = check(&bytes, &policy).and_then(|verified| {
+        let is_witnessed = is_witnessed(&bytes, &verified, &policy);
+        let lack = match &verified.level {
+            _ if must_be_witnessed && !is_witnessed => "too few of the witnesses have cosigned it".to_owned(),
+            Level::Commit { has_quorum: false, vouched_by, .. } => {
+                format!("fewer than the quorum of the policy vouch for it ({})", vouched_by.join(", "))
+            }
+            _ => return Ok((is_witnessed, verified)),
+        };
+        Err(format!("it holds, but {lack}; `entangle receipt upgrade` fetches a better proof"))
+    });
     let (exit, text, result) = match checked {
-        Ok((false, _)) if must_be_witnessed => {
-            let reason = "it holds, but too few of the witnesses have cosigned it; `entangle receipt upgrade` fetches a better proof";
-            let text = format!("{} {reason}.", console.style.bad("Not verified:"));
-            (Exit::Unverified, text, json!({ "verified": false, "reason": reason }))
-        }
         Ok((is_witnessed, verified)) => {
             let sentence = verified.sentence();
             let mut result = describe(&verified, &sentence);

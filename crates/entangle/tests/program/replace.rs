@@ -10,7 +10,7 @@ use mesh::links::identity::Authority;
 use types::ReplicaId;
 
 use crate::cluster::{change, founded, join, read_at, token_of};
-use crate::support::{Place, Serving};
+use crate::support::{Ended, Place, Serving};
 
 /// Writes one object after the other at nodes in turn, and tries once more at the next.
 struct Load {
@@ -77,12 +77,42 @@ async fn ready(place: &Place, node: &Serving) {
     }
 }
 
+/// From the policy `pinned` to that of a node, into `followed`.
+fn follow(place: &Place, node: &Serving, keys: &str) -> Ended {
+    place.run(&[
+        "ledger",
+        "policy",
+        "--from",
+        "pinned",
+        "--out",
+        "followed",
+        "--endpoint",
+        node.endpoint(),
+        "--keys",
+        keys,
+    ])
+}
+
+/// Until a node can show that.
+async fn follows(place: &Place, node: &Serving) {
+    let began = Instant::now();
+    loop {
+        let ran = follow(place, node, "data-keys");
+        if ran.code == 0 {
+            return;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "{}", ran.err);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_is_replaced_in_turn_under_load_and_later_ones_take_nodes_in() {
     let place = Place::new();
     let first = founded(&place);
     first.client().create_bucket("photos").await.unwrap();
     first.client().put_object("photos", "cat", "a cat").await.unwrap();
+    std::fs::copy(place.path("data-keys/policy"), place.path("pinned")).unwrap();
     let (second, third) = (join(&place, "second", "data"), join(&place, "third", "second"));
     change(&place, &first, &["add", "second"]);
     change(&place, &second, &["add", "third"]);
@@ -91,6 +121,7 @@ async fn each_node_is_replaced_in_turn_under_load_and_later_ones_take_nodes_in()
     let clients =
         |nodes: &[&Serving]| nodes.iter().map(|node| node.client_with(&place, "data-keys")).collect::<Vec<_>>();
     let load = Load::begin(clients(&[&first, &second, &third]));
+    follows(&place, &second).await;
     // The founder is lost: its machine is gone, and with it the authority that was made there.
     first.kill();
     std::fs::rename(place.path("data-keys"), place.path("lost-keys")).unwrap();
@@ -100,12 +131,14 @@ async fn each_node_is_replaced_in_turn_under_load_and_later_ones_take_nodes_in()
     change(&place, &second, &["replace", "first", "fourth"]);
     ready(&place, &fourth).await;
     load.at(clients(&[&second, &third, &fourth])).await;
+    follows(&place, &fourth).await;
     // The second one is replaced while it runs, with a token of the one that came last.
     let fifth = join(&place, "fifth", "fourth");
     change(&place, &third, &["replace", "second", "fifth"]);
     assert_eq!(second.ended(), 0, "whoever is removed ends by itself");
     ready(&place, &fifth).await;
     load.at(clients(&[&third, &fourth, &fifth])).await;
+    follows(&place, &fifth).await;
     third.kill();
     let sixth = join(&place, "sixth", "fifth");
     let replaced = change(&place, &fourth, &["replace", "third", "sixth"]);
@@ -123,6 +156,14 @@ async fn each_node_is_replaced_in_turn_under_load_and_later_ones_take_nodes_in()
         let key = format!("object-{number}");
         assert_eq!(read_at(&place, &seventh, &key).await, key.as_bytes());
     }
+    // Nobody is left whom the first policy knows, nor anybody who has met the founder.
+    follows(&place, &seventh).await;
+    let receipt = seventh.client_with(&place, "data-keys").receipt("photos", "cat", None).await.unwrap();
+    std::fs::write(place.path("receipt"), receipt).unwrap();
+    let verify = |policy| place.run(&["receipt", "verify", "receipt", "--policy", policy]).code;
+    assert_eq!((verify("followed"), verify("pinned")), (0, 3));
+    let stranger = place.serve(&["--data", "stranger"]);
+    assert_eq!(follow(&place, &stranger, "stranger-keys").code, 3, "that is another cluster");
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ use s3s::route::S3Route;
 use s3s::service::S3Service;
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use tokio::sync::watch::Receiver;
+use types::Epoch;
 
 use crate::access::Claim;
 use crate::auth::Secrets;
@@ -51,6 +52,7 @@ enum Route<'a> {
     Checkpoint,
     Tile(&'a str),
     Policy,
+    Handover(Epoch),
     Receipt(&'a str),
     Proof(&'a str),
     Place(&'a str),
@@ -83,6 +85,7 @@ impl<'a> Route<'a> {
             _ if rest.starts_with("tile/") => Self::Tile(rest),
             _ => match rest.split_once('/') {
                 Some(("receipt", object)) => Self::Receipt(object),
+                Some(("handover", after)) => Self::Handover(Epoch(after.parse().ok()?)),
                 Some(("proof", order)) => Self::Proof(order),
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
@@ -98,7 +101,7 @@ impl<'a> Route<'a> {
             Self::Status => "NativeStatus",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
-            Self::Policy => "NativePolicy",
+            Self::Policy | Self::Handover(_) => "NativePolicy",
             Self::Receipt(_) => "NativeReceipt",
             Self::Proof(_) => "NativeProof",
             Self::Place(_) => "NativePlace",
@@ -156,6 +159,9 @@ impl NativeRoutes {
                 Ok(text(checkpoint.to_vec()))
             }
             (Method::GET, Route::Policy) => Ok(text(self.frontend.node.policy().into_bytes())),
+            (Method::GET, Route::Handover(after)) => {
+                self.frontend.node.handover_after(after).map(text).ok_or_else(not_in_ledger)
+            }
             (Method::GET, Route::Tile(path)) => {
                 let tile = self.frontend.node.tile(path).map_err(|error| proof(&error))?;
                 let mut answer = S3Response::new(Body::from(tile));

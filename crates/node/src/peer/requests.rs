@@ -13,6 +13,7 @@ use super::wire::{FrameError, VERSION};
 use super::{Link, learner, nodes, snapshot};
 use crate::engine::Event;
 use crate::erase;
+use crate::heads::handovers;
 use crate::node::Shared;
 use crate::write::forward;
 
@@ -61,6 +62,9 @@ pub(crate) enum Request {
     /// Make what is executed durable now, so that journals can be trimmed. The answer is empty, and comes at once.
     #[n(13)]
     Store,
+    /// A handover that is not among these, or that more have signed ([`handovers::answer`]).
+    #[n(14)]
+    Handover(#[n(0)] handovers::Held),
 }
 
 impl Request {
@@ -109,6 +113,7 @@ pub(crate) async fn answer(shared: &Arc<Shared>, link: Option<&dyn Link>, bytes:
             shared.snapshots.release(number);
             Ok(Bytes::new())
         }
+        Request::Handover(held) => Ok(handovers::answer(shared, &held)),
         Request::Nodes => nodes::answer(shared),
         Request::Erased => Ok(erase::answer(shared)),
         Request::Store => {

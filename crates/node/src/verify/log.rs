@@ -1,10 +1,15 @@
 //! The ledger: every entry, side record, stored hash and block, every signed head, and the state at the end.
 
+use std::path::Path;
+
+use ledger::Handover;
 use ledger::tree::Frontier;
 use ledger::verify::{Defect, Walker};
 use store::log::{LogError, LogFiles};
 
 use super::{Found, Sources, hex};
+use crate::folder::HANDOVERS;
+use crate::heads::handovers;
 use crate::progress::{Phase, Report, Unit};
 
 /// Why a walk ended early.
@@ -80,5 +85,21 @@ fn check_marker(log: &LogFiles, frontier: &[u8], commands: u64, found: &mut Foun
         Ok(_) => found
             .finding("ledger", format!("its first {size} entries do not give the root that the state was sealed with")),
         Err(error) => found.finding("ledger", error),
+    }
+}
+
+/// Whether the handovers of a data folder hold, and are of its log.
+pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found) {
+    let Some(log) = &sources.log else { return };
+    for (epoch, path) in handovers::files(data) {
+        let place = format!("{HANDOVERS}/{epoch}");
+        let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
+        let head = handover.as_ref().and_then(|handover| handover.checkpoint().ok());
+        let weight = handover.and_then(|handover| handovers::weigh(&handover, sources.state.as_ref(), log));
+        if head.is_some_and(|head| head.checkpoint().size > log.len()) {
+            found.note(place, "is of a longer ledger than is here, as after a crash; it was not checked");
+        } else if weight.is_none_or(|(of, _)| of != epoch) {
+            found.finding(place, "does not hold; delete it: at its next start the node fetches it from another member");
+        }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) use chunks::Chunks;
 
 use crate::config::GroupConfig;
 use crate::error::StartError;
-use crate::folder::{DataFolder, EVIDENCE};
+use crate::folder::{DataFolder, EVIDENCE, HANDOVERS};
 use crate::keys::Keys;
 use crate::progress::Report;
 use crate::recover::{Places, Recovered, recover};
@@ -183,6 +183,7 @@ fn verify_parts(
     }
     let digest = guarded(found, "state", |found| rows::check(&sources, found, progress)).flatten();
     guarded(found, "ledger", |found| log::check(&sources, digest, found, progress));
+    guarded(found, HANDOVERS, |found| log::check_handovers(folder.root(), &sources, found));
     guarded(found, "state", |found| rows::check_access_keys(&sources.state, keys, found));
     match Vault::existing(folder.vault()) {
         Ok(vault) => {
@@ -361,7 +362,7 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
 
 /// Notes what is in the folder and is nothing of ours.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: [&str; 12] = [
+    const KNOWN: [&str; 13] = [
         "format",
         "cluster",
         "lock",
@@ -373,6 +374,7 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         "epochs",
         "state.current",
         EVIDENCE,
+        HANDOVERS,
         "erased",
     ];
     let is_state = |name: &str| name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
