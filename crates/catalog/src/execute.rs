@@ -43,7 +43,7 @@ pub fn execute(
     id: CommandId,
     command: &Command,
 ) -> Result<Execution, ReadError> {
-    let mut run = Run { draft: Draft::new(state), timestamp, id, command, facts: Vec::new() };
+    let mut run = Run { draft: Draft::new(state), timestamp, id, command, facts: Vec::with_capacity(1) };
     let outcome = run.outcome()?;
     if command.logic >= LOGIC_WITH_ERASURE {
         run.facts.iter_mut().for_each(|told| fact::keep_source(told, &command.op));

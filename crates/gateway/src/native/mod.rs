@@ -144,9 +144,10 @@ impl NativeRoutes {
         let path = request.uri.path().to_owned();
         let route = Route::of(&path).ok_or_else(no_such_route)?;
         context.set_operation(route.operation());
+        // What is rare and has a large future is boxed: every request would carry and copy the largest.
         match (request.method.clone(), route) {
             (_, Route::Object(object)) => self.object(&context, request, object).await,
-            (Method::POST, Route::Transaction) => self.transact(&context, request).await,
+            (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
             (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.frontend.node, self.links.as_ref())),
             (Method::GET, Route::Checkpoint) => {
@@ -177,16 +178,16 @@ impl NativeRoutes {
             }
             (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
             (Method::GET, Route::Place(order)) => self.place(order).await,
-            (Method::POST, Route::Erasures) => self.erase(&context, request).await,
+            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, request)).await,
             (Method::GET, Route::Erasure(order)) => self.erasure(order).await,
             (Method::GET, Route::Keys) => self.list_keys(),
-            (Method::POST, Route::Keys) => self.add_key(&context, request).await,
+            (Method::POST, Route::Keys) => Box::pin(self.add_key(&context, request)).await,
             (Method::GET, Route::Members) => self.list_members(),
-            (Method::POST, Route::Members) => self.change_members(&context, request).await,
+            (Method::POST, Route::Members) => Box::pin(self.change_members(&context, request)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
-            (Method::POST, Route::Zones) => self.put_zone(&context, request).await,
-            (Method::DELETE, Route::Key(key)) => self.remove_key(&decode(key)?, &request).await,
+            (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
+            (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&decode(key)?, &request)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }
     }

@@ -5,10 +5,16 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Method, Request, Uri, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use s3s::dto::Range;
-use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
+use s3s::dto::{PutObjectInput, Range};
+use s3s::header::{
+    X_AMZ_CHECKSUM_CRC64NVME, X_AMZ_CHECKSUM_TYPE, X_AMZ_OBJECT_SIZE, X_AMZ_SERVER_SIDE_ENCRYPTION, X_AMZ_VERSION_ID,
+};
+use s3s::{Body, S3, S3Error, S3Request, S3Response, S3Result, s3_error};
+use types::limits::KEY_LEN_MAX;
 
 use super::NativeRoutes;
+use super::keys::principal;
+use crate::access::{Action, Claim};
 use crate::context::RequestContext;
 use crate::names::is_bucket_name;
 
@@ -16,6 +22,19 @@ use crate::names::is_bucket_name;
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 /// The parameters that there are, beside `key` and those of a presigned URL. Others turn a request into another operation.
 const PARAMETERS: [&str; 2] = ["versionId", "partNumber"];
+/// Headers that ask for no right, and that `PutObject` does not take from what s3s has read.
+const PLAIN_HEADERS: [&str; 10] = [
+    "accept",
+    "accept-encoding",
+    "authorization",
+    "connection",
+    "content-length",
+    "content-type",
+    "host",
+    "user-agent",
+    "x-amz-content-sha256",
+    "x-amz-date",
+];
 
 impl NativeRoutes {
     /// `object` is `bucket/key` as it stands in the path.
@@ -28,11 +47,45 @@ impl NativeRoutes {
         if !matches!(request.method, Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
             return Err(s3_error!(MethodNotAllowed));
         }
+        if let Some((bucket, key)) = plain_put(&request, object) {
+            return self.put(context, request, bucket, key).await;
+        }
         let uri = address(object, request.uri.query().unwrap_or_default())?;
         if request.credentials.is_none() {
             return Err(s3_error!(AccessDenied));
         }
-        self.pass_on(context, request, uri).await
+        Box::pin(self.pass_on(context, request, uri)).await
+    }
+
+    /// A [`plain_put`] is the same operation, but has nothing that s3s would have to read a second time.
+    async fn put(
+        &self,
+        context: &RequestContext,
+        request: S3Request<Body>,
+        bucket: &str,
+        key: String,
+    ) -> S3Result<S3Response<Body>> {
+        let asker = Claim::by_key(principal(&request), context.about.clone(), false);
+        let claim = asker.to(Action::PutObject, bucket, &key);
+        self.frontend.admit(&claim).await?;
+        context.set_claim(claim);
+        let input = |_| PutObjectInput { bucket: bucket.to_owned(), key, ..PutObjectInput::default() };
+        let S3Response { output, mut headers, .. } = S3::put_object(&self.frontend, request.map_input(input)).await?;
+        let (etag, size) =
+            (output.e_tag.map(|tag| format!("\"{}\"", tag.value())), output.size.map(|len| len.to_string()));
+        for (name, value) in [
+            (header::ETAG, etag.as_deref()),
+            (X_AMZ_OBJECT_SIZE, size.as_deref()),
+            (X_AMZ_VERSION_ID, output.version_id.as_deref()),
+            (X_AMZ_CHECKSUM_CRC64NVME, output.checksum_crc64nvme.as_deref()),
+            (X_AMZ_CHECKSUM_TYPE, output.checksum_type.as_ref().map(|kind| kind.as_str())),
+            (X_AMZ_SERVER_SIDE_ENCRYPTION, output.server_side_encryption.as_ref().map(|kind| kind.as_str())),
+        ] {
+            if let Some(value) = value {
+                headers.insert(name, value.parse().map_err(S3Error::internal_error)?);
+            }
+        }
+        Ok(S3Response::with_headers(Body::empty(), headers))
     }
 
     /// A read of S3 whose `Range` is none goes there once more without it. AWS ignores it; s3s refuses it, and the header may be signed.
@@ -47,7 +100,7 @@ impl NativeRoutes {
         let parameters: Vec<&str> = parameters.collect();
         let target = format!("{}{}?{}", bucket.unwrap_or_default(), request.uri.path(), parameters.join("&"));
         let uri = target.parse().map_err(|_| s3_error!(InvalidURI))?;
-        self.pass_on(context, request, uri).await
+        Box::pin(self.pass_on(context, request, uri)).await
     }
 
     /// A request whose signature, if it has one, is checked, to S3's own operations.
@@ -69,6 +122,18 @@ impl NativeRoutes {
         let (head, body) = answer.into_parts();
         Ok(S3Response { output: body, status: Some(head.status), headers: head.headers, extensions: head.extensions })
     }
+}
+
+/// Bucket and key, if an access key puts an object and asks for nothing else: no condition, no metadata, no checksum of its own.
+fn plain_put<'a>(request: &S3Request<Body>, object: &'a str) -> Option<(&'a str, String)> {
+    let is_plain = |name: &str| PLAIN_HEADERS.contains(&name) || name.starts_with("x-entangle-");
+    let is_put = request.method == Method::PUT && request.credentials.is_some() && request.uri.query().is_none();
+    if !is_put || !request.headers.keys().all(|name| is_plain(name.as_str())) {
+        return None;
+    }
+    let (bucket, key) = object.split_once('/')?;
+    let key = percent_decode_str(key).decode_utf8().ok()?;
+    (is_bucket_name(bucket) && (1..=KEY_LEN_MAX).contains(&key.len())).then(|| (bucket, key.into_owned()))
 }
 
 /// The signature is of the address that the client used.

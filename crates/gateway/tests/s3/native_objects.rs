@@ -218,3 +218,26 @@ async fn what_became_of_a_request_can_be_asked() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plain_put_is_answered_as_by_s3() {
+    const VERSIONED: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    const ENCRYPTED: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256\
+                             </SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+    let (server, client) = Server::with_bucket().await;
+    let answer = async |path: &str| {
+        let answer =
+            client.put(path).header("content-type", "text/plain").body("hello").send().await.expect_status(200);
+        let is_own = |name: &str| name == "date" || name.contains("-id") || name.starts_with("x-entangle-");
+        let told = |name: &str| (name.to_owned(), (!is_own(name)).then(|| answer.header(name).to_owned()));
+        answer.headers.keys().map(|name| told(name)).collect::<std::collections::BTreeMap<_, _>>()
+    };
+    assert_eq!(answer(&native("bkt/a b+ü")).await, answer("/bkt/other").await);
+    assert_eq!(client.get("/bkt/a b+ü").send().await.expect_status(200).header("content-type"), "text/plain");
+    for (part, document) in [("versioning", VERSIONED), ("encryption", ENCRYPTED)] {
+        client.put("/bkt").query(part, "").body(document).send().await.expect_status(200);
+        assert_eq!(answer(&native("bkt/k")).await, answer("/bkt/k").await, "{part}");
+    }
+    client.put(&native("none/k")).body("hello").send().await.expect_error(404, "NoSuchBucket");
+    server.stop().await;
+}

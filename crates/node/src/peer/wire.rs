@@ -6,7 +6,6 @@ use dace::{
     Beat, Claim, Claims, Entry, EpochClaim, Fetched, Hello, Membership, Message, Notice, PeerBase, Record, Standing,
     Vouch, Watermark,
 };
-use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::journal::{BatchHead, RecordHeader};
 use types::limits::{PEER_FRAME_LEN_MAX, SLOTS};
@@ -186,8 +185,8 @@ struct WireRecord {
 struct WireBody {
     #[cbor(n(0), with = "minicbor::bytes")]
     salt: [u8; 32],
-    #[n(1)]
-    bytes: ByteVec,
+    #[cbor(n(1), with = "types::object::cbor_bytes")]
+    bytes: Bytes,
 }
 
 #[derive(Encode, Decode)]
@@ -419,7 +418,7 @@ impl From<WireBeat> for Beat {
 
 impl From<&Record> for WireRecord {
     fn from(record: &Record) -> Self {
-        let body = WireBody { salt: record.salt, bytes: record.body.to_vec().into() };
+        let body = WireBody { salt: record.salt, bytes: record.body.clone() };
         Self { header: record.header.to_bytes(), body: (!record.body.is_empty()).then_some(body) }
     }
 }
@@ -432,7 +431,7 @@ impl TryFrom<WireRecord> for Record {
         let malformed = |reason: &dyn core::fmt::Display| FrameError::Malformed(reason.to_string());
         let header = RecordHeader::from_bytes(&record.header).map_err(|error| malformed(&error))?;
         let (salt, body) = match record.body {
-            Some(body) => (body.salt, Bytes::from(Vec::from(body.bytes))),
+            Some(body) => (body.salt, body.bytes),
             None => ([0; 32], Bytes::new()),
         };
         if !body.is_empty() {
@@ -454,7 +453,7 @@ impl From<&Message> for WireMessage {
                 id: fetched.id,
                 t0: fetched.t0,
                 quorum: fetched.quorum,
-                body: WireBody { salt: fetched.salt, bytes: fetched.body.to_vec().into() },
+                body: WireBody { salt: fetched.salt, bytes: fetched.body.clone() },
                 body_hash: fetched.body_hash,
                 decision: fetched.decision,
             }),
@@ -484,7 +483,7 @@ impl TryFrom<WireMessage> for Message {
                 t0: fetched.t0,
                 quorum: fetched.quorum,
                 salt: fetched.body.salt,
-                body: Bytes::from(Vec::from(fetched.body.bytes)),
+                body: fetched.body.bytes,
                 body_hash: fetched.body_hash,
                 decision: fetched.decision,
             }),

@@ -9,6 +9,7 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use smallvec::SmallVec;
 use types::state::{ReadError, StateRead, Table, Visit, Write};
 use types::{Slot, SlotSet, Timestamp};
 
@@ -16,7 +17,7 @@ use super::backlog::Backlog;
 use super::gate::{Gate, Generation, SharedGeneration};
 
 /// Values of one row, oldest first; `None` is a removal.
-type Versions = Vec<(Timestamp, Option<Bytes>)>;
+type Versions = SmallVec<[(Timestamp, Option<Bytes>); 1]>;
 
 #[derive(Default)]
 struct Rows {
@@ -90,18 +91,18 @@ impl Overlay {
     }
 
     /// Drops what the stored state has now: every write of these at or below `cut`.
-    pub fn sealed(&self, cut: Timestamp, writes: &[Write]) {
+    pub fn sealed<'a>(&self, cut: Timestamp, writes: impl IntoIterator<Item = &'a Write>) {
         let mut guard = self.rows.write();
         let rows = &mut *guard;
         for write in writes {
             let table = &mut rows.tables[index(write.table)];
-            let Some(versions) = table.get_mut(&write.key) else { continue };
+            let Some((key, mut versions)) = table.remove_entry(&write.key) else { continue };
             let keep = versions.partition_point(|(timestamp, _)| *timestamp <= cut);
             for (_, value) in versions.drain(..keep) {
                 rows.len -= row_len(&write.key, value.as_ref());
             }
-            if versions.is_empty() {
-                table.remove(&write.key);
+            if !versions.is_empty() {
+                table.insert(key, versions);
             }
         }
     }

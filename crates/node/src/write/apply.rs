@@ -40,7 +40,10 @@ impl Executed {
         self.entries.get_or_init(|| {
             let entry_of = |fact| {
                 let (entry, side) = Entry::from_fact(fact, self.epoch, group);
-                (entry, side.to_bytes())
+                // Room for a usual one: growing to that in steps costs more than the encoding.
+                let mut bytes = Vec::with_capacity(320);
+                minicbor::encode(&side, &mut bytes).expect("encoding into a vector cannot fail");
+                (entry, bytes)
             };
             self.facts.iter().map(entry_of).collect()
         })

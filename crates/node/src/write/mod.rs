@@ -62,7 +62,7 @@ async fn write_accepted(
     began: Instant,
 ) -> Result<Written, WriteError> {
     if let Some(home) = forward::home(shared, &accepted.command)
-        && let Some(written) = forward::forward(shared, home, &accepted).await?
+        && let Some(written) = Box::pin(forward::forward(shared, home, &accepted)).await?
     {
         ack::wait_for(shared, wait, written.order).await?;
         // Who has waited for the log gets its word, and not that of the home.

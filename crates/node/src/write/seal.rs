@@ -3,7 +3,7 @@
 
 mod word;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -276,10 +276,10 @@ impl<S: State + ?Sized> Sealer<S> {
         assert!(block.cut > self.cut, "cuts rise");
         let newest = newest_writes(block);
         self.fold(&newest)?;
-        self.stale_retries.retain(|key| !newest.contains_key(&(Table::Retry, key.clone())));
-        let mut writes: Vec<Write> = newest.into_values().collect();
-        // Only these are in the overlay.
-        let executed = writes.clone();
+        let is_written = |key: &Bytes| newest.binary_search_by(|write| row_of(write).cmp(&(Table::Retry, key))).is_ok();
+        self.stale_retries.retain(|key| !is_written(key));
+        let mut writes = Vec::with_capacity(newest.len() + block.executed.len() + 1);
+        writes.extend(newest.iter().copied().cloned());
         let mut items = Vec::new();
         let first = self.frontier.size();
         self.commands += block.executed.len() as u64;
@@ -304,7 +304,7 @@ impl<S: State + ?Sized> Sealer<S> {
             self.log.append(first, &items)?;
         }
         crate::faults::pass("log_sealed");
-        self.overlay.sealed(block.cut, &executed);
+        self.overlay.sealed(block.cut, newest);
         Ok(self.head())
     }
 
@@ -386,11 +386,9 @@ impl<S: State + ?Sized> Sealer<S> {
     }
 
     /// Folds what the block changes in the catalog into the state digest.
-    fn fold(&mut self, newest: &BTreeMap<(Table, Bytes), Write>) -> Result<(), SealError> {
-        for ((table, key), write) in newest {
-            if *table != Table::Catalog {
-                continue;
-            }
+    fn fold(&mut self, newest: &[&Write]) -> Result<(), SealError> {
+        for write in newest.iter().filter(|write| write.table == Table::Catalog) {
+            let key = &write.key;
             let old = self.state.get(Table::Catalog, key)?;
             if old == write.value {
                 continue;
@@ -456,15 +454,17 @@ impl<S: State + ?Sized> Sealer<S> {
     }
 }
 
-/// The last write of each row in the block: the order of commands is the order of their timestamps.
-fn newest_writes(block: &Block) -> BTreeMap<(Table, Bytes), Write> {
-    let mut newest = BTreeMap::new();
-    for executed in &block.executed {
-        for write in &executed.writes {
-            newest.insert((write.table, write.key.clone()), write.clone());
-        }
-    }
+/// The last write of each row in the block, in the order of rows: that of commands is the order of their timestamps.
+fn newest_writes(block: &Block) -> Vec<&Write> {
+    let mut newest: Vec<&Write> = block.executed.iter().flat_map(|executed| &executed.writes).rev().collect();
+    // Stable: of the writes of one row the newest stays the first.
+    newest.sort_by_key(|write| row_of(write));
+    newest.dedup_by_key(|write| row_of(write));
     newest
+}
+
+fn row_of(write: &Write) -> (Table, &Bytes) {
+    (write.table, &write.key)
 }
 
 /// The key of an entry's row: its index, big endian.
