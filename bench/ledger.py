@@ -7,6 +7,7 @@ import datetime
 import hashlib
 import hmac
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -20,10 +21,14 @@ import types
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
+import peers  # noqa: E402
+import saturation  # noqa: E402
 import wan as regions  # noqa: E402
 
 SETTINGS = {"on": {}, "off": {"ENTANGLE_BENCH_LEDGER": "off"}}
 SET = "gcp3"
+# At one machine, by the number of nodes.
+CLIENTS = {1: 64, 3: 256}
 # What is allowed: percent of throughput and of the median across regions, ms from the answer to the inclusion proof beyond the way.
 THROUGHPUT_PERCENT, LATENCY_PERCENT, INCLUDED_MS = 5, 1, 15
 # Bytes of receipts, in binary: as designed.
@@ -95,17 +100,20 @@ def probe(wan, region, names):
 
 
 def throughput(options):
-    """Writes a second of a lone node."""
-    # It takes the folder of the binaries from the same place.
-    from node import node
-
-    found = {setting: [] for setting in SETTINGS}
-    for number in range(2 * options.rounds + 1):
-        # Which of the two comes first changes.
-        for setting in sorted(SETTINGS, reverse=number % 2 == 0):
-            with node(**SETTINGS[setting]) as one:
-                found[setting].append(one.load("put", "1KiB", 64, options.seconds)["per_second"])
-    return {setting: statistics.median(rates) for setting, rates in found.items()}
+    """Runs at saturation, by the number of nodes and the setting."""
+    peers.BINARIES = pathlib.Path(options.binaries).resolve()
+    settings, found = {**SETTINGS, "no receipts": {"ENTANGLE_LEDGER_RECEIPTS": "false"}}, {}
+    for number, (nodes, clients) in itertools.product(range(2 * options.rounds + 1), CLIENTS.items()):
+        # Which comes first changes.
+        for setting in sorted(settings, reverse=number % 2 == 0):
+            with tempfile.TemporaryDirectory(prefix="entangle-ledger-", dir=options.folder) as folder:
+                store = peers.Entangle(pathlib.Path(folder), nodes)
+                store.variables = settings[setting]
+                with store:
+                    os.sync()
+                    run = saturation.load(store, "s3", "put", types.SimpleNamespace(clients=clients, seconds=options.seconds))
+            found.setdefault(nodes, {}).setdefault(setting, []).append(run)
+    return found
 
 
 def across(options, folder):
@@ -140,10 +148,16 @@ def across(options, folder):
 
 def judge(report):
     """Rows of what was measured, its bound, and whether it is within."""
-    on, off = (report["throughput"][setting] for setting in ("on", "off"))
-    less = (off - on) / off * 100
-    yield "1 KiB writes a second of a lone node, 64 clients, without", f"{off:,.0f}", "", True
-    yield "... with the ledger", f"{on:,.0f} ({less:+.1f} % less)", f"{THROUGHPUT_PERCENT} % less", less <= THROUGHPUT_PERCENT
+    for nodes, runs in report["throughput"].items():
+        median = lambda setting, name: statistics.median(run[name] for run in runs[setting])
+        figures = lambda setting: f"{median(setting, 'per_second'):,.0f}/s, {median(setting, 'all'):.0f} µs each"
+        yield f"1 KiB PUTs of {CLIENTS[nodes]} clients at {nodes} node{'s' * (nodes > 1)}, without", figures("off"), "", True
+        for setting, what in (("on", "... with the ledger"), ("no receipts", "... with the ledger, without receipts in answers")):
+            # Round by round: the speed of a shared machine drifts.
+            shares = sorted(100 - 100 * run["per_second"] / off["per_second"] for run, off in zip(runs[setting], runs["off"], strict=True))
+            less = statistics.median(shares)
+            said = f"{figures(setting)}: {less:.0f} % less ({shares[0]:.0f} to {shares[-1]:.0f})"
+            yield what, said, f"{THROUGHPUT_PERCENT} % less" * (setting == "on"), setting != "on" or less <= THROUGHPUT_PERCENT
     if across := report.get("across"):
         for region, without in across["latency_ms"]["off"].items():
             latency = across["latency_ms"]["on"][region]
@@ -166,7 +180,7 @@ def main():
     parser = argparse.ArgumentParser(prog="bench/ledger.sh", description=__doc__)
     parser.add_argument("binaries", help=argparse.SUPPRESS)
     parser.add_argument("--wan", default=os.environ.get("ENTANGLE_WAN"), metavar="PROGRAM", help="the emulator; '': leave the regions out")
-    parser.add_argument("--seconds", type=float, default=10, help="of each measurement")
+    parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     parser.add_argument("--rounds", type=int, default=3, help="how often both are measured")
     parser.add_argument("--rate", type=float, default=5, help="requests a second of every region")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", help="where nodes keep their data: on the disk that is to be measured")
@@ -177,8 +191,6 @@ def main():
             regions.needs(options.wan)
         except regions.Unmet as unmet:
             raise SystemExit(f"ledger: {unmet}") from None
-    if options.folder:
-        os.environ["BENCH_FOLDER"] = str(options.folder)
     binary = pathlib.Path(options.binaries).resolve() / "entangle"
     report = {**regions.machine(), "command": "bench/ledger.sh " + " ".join(sys.argv[2:])}
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-ledger-", dir=options.folder))

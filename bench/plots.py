@@ -7,6 +7,7 @@ import sys
 import matplotlib
 
 matplotlib.use("svg")
+matplotlib.rcParams["svg.fonttype"] = "none"
 import matplotlib.pyplot as pyplot  # noqa: E402
 
 # Each system has one colour in all pictures; told apart without colours, too.
@@ -82,8 +83,8 @@ DRAWN = {"latency": ("writes", latency), "throughput": ("sweep", throughput), "k
 def draw_all(folder):
     for result in json.loads((folder / "versus.json").read_text())["results"]:
         for name, (load, draw) in DRAWN.items():
-            if all(load in one["loads"] for one in result["systems"].values()):
-                figure = draw(result)
+            if systems := {system: one for system, one in result["systems"].items() if load in one["loads"]}:
+                figure = draw({**result, "systems": systems})
                 file = folder / f"{result['set']}-{name}.svg"
                 figure.savefig(file, metadata={"Date": None})
                 pyplot.close(figure)

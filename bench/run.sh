@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Measures everything that can be measured on this machine, and ends with the tables: some two hours on a machine that does nothing else.
+# Measures Entangle beside Raft, etcd and Garage, and ends with the tables: about an hour on a machine that does nothing else.
 #
-#   bench/run.sh                    all of: node versus saturation wan ledger peers
-#   bench/run.sh node versus        some; each is a script of that name beside this one, which has more to choose from
+#   bench/run.sh                    versus and saturation
+#   bench/run.sh node ledger        others, of: node versus saturation wan ledger peers; each is a script beside this one
 #   BENCH_RESULTS=DIR bench/run.sh  keeps tables, JSON and pictures there; default: bench-results
 #
-# What needs more than is here (root and TUN, to emulate networks) is left out, and that is said at the end.
+# What needs more than is here (root and TUN, to emulate networks) is left out, and that is said.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 results=${BENCH_RESULTS:-bench-results}
 mkdir -p "$results"
 results=$(cd "$results" && pwd)
-(($#)) || set -- node versus saturation wan ledger peers
+(($#)) || set -- versus saturation
 
 measure() {
     case $1 in

@@ -91,7 +91,7 @@ def processor_us(store):
 def load(store, api, op, options, under=()):
     command = [peers.BINARIES / "entangle", "bench", "--json", "--api", api, "--op", op, "--size", "1KiB", "--objects", 500]
     command += ["--clients", options.clients, "--warm-up", 0]
-    for at in range(NODES):
+    for at in range(store.nodes):
         command += ["--at", f"here=http://127.0.0.1:{store.ports[at]}"]
     run = lambda *words: subprocess.run(list(map(str, words)), env=peers.ENVIRONMENT | peers.CREDENTIALS, stdout=subprocess.PIPE, check=True)
     # A load of its own warms up and writes what is read, so that the processor time is that of the requests that count.

@@ -18,16 +18,22 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 import wan as regions  # noqa: E402
-from systems import SYSTEMS, Dace  # noqa: E402
+from loopback import Loopback  # noqa: E402
+from systems import SYSTEMS, Dace, best_leader  # noqa: E402
 
-# By name: what every region does at once. All have objects of their own, or share so many.
+FIVE_KEYS = {"objects": 5, "pick": "uniform", "shared": True}
+# Milliseconds between two writes of one key, and how many times as long as alone a write then takes in the model of the protocol (f = 1).
+MODEL = {200: 1.1, 50: 1.4, 10: 1.9}
+CONTENDED = {f"five keys at {ms} ms": ms for ms in MODEL}
+# By name: what every region does at once. All have objects of their own, or share so many. `together`: requests a second of all regions.
 LOADS = {
     "writes": ("put", {}),
     "reads": ("get", {"objects": 20}),
-    "zipf": ("update", {"objects": 1000, "pick": "zipf", "shared": True}),
-    "five keys": ("update", {"objects": 5, "pick": "uniform", "shared": True}),
-    "reads of five keys": ("get=90,update=10", {"objects": 5, "pick": "uniform", "shared": True}),
+    "zipf": ("update", {"objects": 1000, "pick": "zipf", "shared": True, "together": 200}),
+    **{name: ("update", {**FIVE_KEYS, "together": 5000 / ms}) for name, ms in CONTENDED.items()},
+    "reads of five keys": ("get=90,update=10", {**FIVE_KEYS, "together": 150}),
 }
+AT_HOME = ", at home"
 # Where the time of a write goes, by the metrics of its coordinator (docs/metrics.md): percent of the writes, and ms in the mean.
 STEPS = {
     "slow path %": ("writes_slow_path", 100),
@@ -36,6 +42,16 @@ STEPS = {
 }
 SWEEP, KILL = "sweep", "kill"
 EVERYTHING = [*LOADS, SWEEP, KILL]
+# Unless loads are named, each system gets those that tell something new of it: to a leader it is all the same which keys are written.
+HOTTEST = list(CONTENDED)[-1]
+USUAL = {
+    "dace": EVERYTHING,
+    "dace-f2": ["writes", "zipf", HOTTEST, KILL],
+    "dace-leases": ["writes", "reads", "reads of five keys", SWEEP, KILL],
+    "raft": ["writes", "reads", HOTTEST, SWEEP, KILL],
+    "raft-worst": ["writes"],
+    "etcd": ["writes", "reads", "zipf", HOTTEST, "reads of five keys", SWEEP, KILL],
+}
 # Writes a second that every region asks for, step by step.
 SWEEP_RATES = [40, 160, 320, 640, 1280]
 # Seconds before a node is killed, and after it; requests a second of every region meanwhile.
@@ -44,14 +60,16 @@ BEFORE, AFTER, KILL_RATE = 2, 10, 20
 STEP_MS = 100
 
 
-def load(system, name, options, **more):
+def load(system, name, options):
     """The reports of one load, by region."""
     op, details = LOADS[name]
-    details = {**details, "clients": 32, "rate": options.rate, "size": "1KiB", "warm_up": 1, "seconds": options.seconds, **more}
+    details = {**details, "clients": 32, "rate": options.rate, "size": "1KiB", "warm_up": 1, "seconds": options.seconds}
+    if together := details.pop("together", None):
+        details |= {"clients": 128, "rate": together / len(system.wan.regions)}
     if details.pop("shared", False):
         # The first one writes the objects that all find there.
         details["run"] = time.time_ns() // 1000
-        regions.bench(system, system.wan.regions[0], "get", objects=details["objects"], run=details["run"], requests=1, warm_up=0)()
+        regions.bench(system, system.wan.regions[0], "get", objects=details["objects"], run=details["run"], clients=64, requests=1, warm_up=0)()
     counted = lambda: {region: system.metrics(region) if isinstance(system, Dace) else {} for region in system.wan.regions}
     before, reports, after = counted(), regions.everywhere(system, op, log="load", **details), counted()
     for region, report in reports.items():
@@ -115,27 +133,46 @@ def per_step(ended):
     return counts
 
 
-def measure(system, options):
-    found = {name: load(system, name, options) for name in options.loads if name in LOADS}
-    if type(system) is Dace and "five keys" in options.loads:
-        home = min(system.wan.regions, key=lambda region: sum(system.wan.matrix[other][region] for other in system.wan.regions))
+def measure(system, loads, options):
+    found = {name: load(system, name, options) for name in loads if name in LOADS}
+    if type(system) is Dace and (shared := [name for name in loads if name == "zipf" or name in CONTENDED]):
+        home = best_leader(system.wan)
         system.ask(home, "cluster", "zone", f"s3://{regions.BUCKET}", "--home", home)
-        found["five keys, at home"] = load(system, "five keys", options)
+        found |= {name + AT_HOME: load(system, name, options) for name in shared}
         system.ask(home, "cluster", "zone", f"s3://{regions.BUCKET}", "--home", "nobody")
-    if SWEEP in options.loads:
+    if SWEEP in loads:
         found[SWEEP] = sweep(system, options)
-    if KILL in options.loads:
+    if KILL in loads:
         found[KILL] = fail_over(system, options)
     return {"leader": system.leader, "loads": found}
+
+
+def show_contention(out, result, limit):
+    """A row for each load of writes and system, all regions together."""
+    rows = []
+    mean = lambda reports: statistics.mean(report["mean_us"] for report in reports.values())
+    for load_name, (name, one), where in itertools.product(["zipf", *CONTENDED], result["systems"].items(), ["", AT_HOME]):
+        if not (of := one["loads"].get(load_name + where)):
+            continue
+        alone, steps = one["loads"].get("writes"), [report["steps"] for report in of.values() if "steps" in report]
+        row = [f"{load_name}: `{name}`{where}", limit, regions.ms(mean(of)), f"{mean(of) / mean(alone):.2f}" if alone else ""]
+        row += [MODEL.get(CONTENDED.get(load_name), "") if name + where == "dace" else ""]
+        row += [regions.ms(max(report[tail] for report in of.values())) for tail in ("p99_us", "p999_us")]
+        row += [f"{statistics.mean(step[share] for step in steps):.0f}" if steps else "" for share in list(STEPS)[:2]]
+        rows.append([*row, sum(report["requests"] for report in of.values()), sum(sum(report["errors"].values()) for report in of.values())])
+    if rows:
+        head = ["contention", "limit", "mean", "times alone", "in the model", "highest p99", "highest p99.9", *list(STEPS)[:2], "requests", "failed"]
+        regions.table(out, head, rows)
 
 
 def show(out, result):
     """Tables of one network."""
     places, systems = list(result["limits"]), result["systems"]
     print(f"### {result['set']}\n", file=out)
+    limit = f"{statistics.mean(one['limit_ms'] for one in result['limits'].values()):.1f}"
     led = [f"`{name}` in {one['leader']}" for name, one in systems.items() if one["leader"]]
     print("Milliseconds, p50 / p99; the limit is the round trip to the nearest majority." + (f" Leaders: {', '.join(led)}." if led else "") + "\n", file=out)
-    for load_name in dict.fromkeys(name for one in systems.values() for name in one["loads"] if name not in (SWEEP, KILL)):
+    for load_name in dict.fromkeys(name for one in systems.values() for name in one["loads"] if name.startswith(("writes", "reads"))):
         by = {name: one["loads"][load_name] for name, one in systems.items() if load_name in one["loads"]}
         if load_name.startswith("reads"):
             # Without the writes among them.
@@ -145,10 +182,13 @@ def show(out, result):
             figures = [f"{regions.ms(of[place]['p50_us'])} / {regions.ms(of[place]['p99_us'])}" for of in by.values()]
             rows.append([place, f"{result['limits'][place]['limit_ms']:.1f}", *figures])
         mean = lambda of: statistics.mean(of[place]["p50_us"] for place in places)
-        rows.append(["*mean of p50*", f"{statistics.mean(one['limit_ms'] for one in result['limits'].values()):.1f}"])
+        rows.append(["*mean of p50*", limit])
         rows[-1] += [regions.ms(mean(of)) for of in by.values()]
         if "dace" in by:
             rows.append(["*times `dace`*", "", *(f"{mean(of) / mean(by['dace']):.2f}" for of in by.values())])
+        if load_name == "writes":
+            is_near = lambda of, place: of[place]["p50_us"] / 1000 <= 1.05 * result["limits"][place]["limit_ms"] + 5
+            rows.append(["*regions within 1.05 x limit + 5*", "", *(sum(is_near(of, place) for place in places) for of in by.values())])
         rows.append(["*mean*", "", *(regions.ms(statistics.mean(of[place]["mean_us"] for place in places)) for of in by.values())])
         rows.append(["*highest p99.9*", "", *(regions.ms(max(of[place]["p999_us"] for place in places)) for of in by.values())])
         rows.append(["*requests*", "", *(sum(of[place]["requests"] for place in places) for of in by.values())])
@@ -160,13 +200,14 @@ def show(out, result):
         if steps and not load_name.startswith("reads"):
             rows = [[place, *(f"{figure:.1f}" for figure in one.values())] for place, one in steps.items()]
             regions.table(out, [f"{load_name}: steps of `dace`", *STEPS, "a flush"], rows)
+    show_contention(out, result, limit)
     swept = {name: one["loads"][SWEEP] for name, one in systems.items() if SWEEP in one["loads"]}
     if swept:
         step = lambda one: f"{one['per_second']:,.0f}/s, {one['p50_ms']:.0f} / {one['p99_ms']:.0f}"
         rows = []
         for number, rate in enumerate(SWEEP_RATES):
-            rows.append([f"{rate * len(places):,}/s", *(step(steps[number]) if number < len(steps) else "" for steps in swept.values())])
-        regions.table(out, ["writes asked for in all regions together", *(f"`{name}`" for name in swept)], rows)
+            rows.append([f"{rate * len(places):,}/s", limit, *(step(steps[number]) if number < len(steps) else "" for steps in swept.values())])
+        regions.table(out, ["writes asked for in all regions together", "limit", *(f"`{name}`" for name in swept)], rows)
     killed = {name: one["loads"][KILL] for name, one in systems.items() if KILL in one["loads"]}
     if killed:
         rows = [[place, *(f"{one['gap_ms'][place]:.0f}" if place in one["gap_ms"] else "killed" for one in killed.values())] for place in places]
@@ -177,15 +218,18 @@ def arguments():
     parser = argparse.ArgumentParser(prog="bench/versus.sh", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sets", nargs="*", default=list(regions.SETS), help=f"which networks: {', '.join(regions.SETS)}")
     parser.add_argument("--systems", type=lambda text: text.split(","), default=list(SYSTEMS), help=f"some of {','.join(SYSTEMS)}")
-    parser.add_argument("--loads", type=lambda text: text.split(","), default=EVERYTHING, help="some of " + ",".join(EVERYTHING))
+    parser.add_argument("--loads", type=lambda text: text.split(","), help="some of " + ",".join(EVERYTHING))
     parser.add_argument("--wan", metavar="PROGRAM", required=True, help="the emulator")
     parser.add_argument("--etcd", type=pathlib.Path, metavar="DIR", required=True, help="where etcd and etcdctl are")
-    parser.add_argument("--seconds", type=float, default=20, help="of each measurement")
-    parser.add_argument("--rate", type=float, default=5, help="requests a second of every region")
+    parser.add_argument("--seconds", type=float, default=15, help="of each measurement")
+    parser.add_argument("--rate", type=float, default=5, help="writes or reads a second of every region, at low load")
     parser.add_argument("--flush-ms", type=int, default=0, help="delay every flush of Entangle by so much")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", help="where the nodes keep their data: on the disk that is to be measured")
     parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep tables and JSON here")
     options = parser.parse_args(sys.argv[2:])
+    for named, known in ((options.sets, regions.SETS), (options.systems, SYSTEMS), (options.loads or [], EVERYTHING)):
+        if unknown := set(named) - set(known):
+            parser.error(f"there is no {', '.join(unknown)}; choose from {', '.join(known)}")
     return options
 
 
@@ -195,14 +239,15 @@ def main():
     try:
         regions.needs(options.wan)
     except regions.Unmet as unmet:
-        raise SystemExit(f"versus: {unmet}") from None
+        regions.say(f"SKIPPED: etcd and the sweep; the rest is delayed by this process, less exactly. The emulator {unmet}")
+        options.wan, options.systems = None, [name for name in options.systems if name != "etcd"]
     binaries = pathlib.Path(sys.argv[1]).resolve()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-versus-", dir=options.folder))
     options.out = (options.out or folder / "out").resolve()
     options.out.mkdir(parents=True, exist_ok=True)
     # Behind what versus.sh itself gives.
     report = {**regions.machine(), "command": " ".join(["bench/versus.sh", *sys.argv[6:]]), "results": []}
-    report["peers"] = [regions.version(options.etcd / "etcd")]
+    report["peers"] = [regions.version(options.etcd / "etcd") if options.wan else "Distances emulated on the loopback"]
     try:
         for name in options.sets:
             file, places = regions.SETS[name]
@@ -214,11 +259,12 @@ def main():
                 regions.say(f"-- {name}: {kind}")
                 place = folder / f"{name}-{kind}"
                 place.mkdir()
-                with regions.Wan(options.wan, regions.matrix(file), places, place) as wan:
+                loads = [name for name in options.loads or USUAL[kind] if options.wan or name != SWEEP]
+                with regions.Wan(options.wan, regions.matrix(file), places, place) if options.wan else Loopback(regions.matrix(file), places) as wan:
                     if "limits" not in result:
                         result["limits"] = regions.limits(wan, wan.check(), 1, None)
                     system = SYSTEMS[kind](wan, binaries, place, options)
-                    result["systems"][kind] = regions.measured(system, place, lambda system: measure(system, options))
+                    result["systems"][kind] = regions.measured(system, place, lambda system: measure(system, loads, options))
                 shutil.rmtree(place, ignore_errors=True)
                 # What was measured stays, whatever becomes of the next one.
                 (options.out / "versus.json").write_text(json.dumps(report, indent=1))

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Measures Entangle beside Raft (openraft in the same program, all else the same) and beside etcd, one after the other in one emulated
-# wide-area network, all regions loaded at once; and how long writes halt when a node is killed. Needs root and TUN; tools.sh says where
-# etcd comes from.
+# wide-area network, all regions loaded at once; and how long writes halt when a node is killed. Without root and TUN etcd is left
+# out (loopback.py); tools.sh says where it comes from.
 #
-#   bench/versus.sh --out results                             three networks, six systems: about an hour
+#   bench/versus.sh --out results                             three networks, six systems: about 40 minutes
 #   bench/versus.sh gcp3 --systems dace,etcd --loads writes,kill --seconds 10
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

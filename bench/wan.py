@@ -113,6 +113,13 @@ class Wan:
     def address(self, region):
         return f"10.77.{self.regions.index(region) + 1}.1"
 
+    # Where other regions reach it.
+    advertised = address
+
+    def local(self, region):
+        """Where a region reaches itself."""
+        return "127.0.0.1"
+
     def check(self):
         """Medians of the round trips as they are measured, by pair."""
         rows = csv.DictReader(self.call("check", "--count", 50, "--interval-ms", 20).splitlines())
@@ -146,7 +153,7 @@ class Wan:
 
     def get(self, region, port, path):
         def act():
-            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
+            connection = http.client.HTTPConnection(self.local(region), port, timeout=5)
             connection.request("GET", path)
             answer = connection.getresponse()
             return answer.status, answer.read().decode()
@@ -226,10 +233,10 @@ class Entangle:
     def start(self):
         first = self.wan.regions[0]
         for region in self.wan.regions:
-            mesh = f"{self.wan.address(region)}:{MESH_PORT}"
-            where = ["--mesh", mesh, "--s3", f"127.0.0.1:{S3_PORT}", "--admin", f"127.0.0.1:{ADMIN_PORT}"]
+            mesh = ["--mesh", f"{self.wan.address(region)}:{MESH_PORT}", "--mesh-advertise", f"{self.wan.advertised(region)}:{MESH_PORT}"]
+            where = [*mesh, "--s3", f"127.0.0.1:{S3_PORT}", "--admin", f"127.0.0.1:{ADMIN_PORT}"]
             if region == first:
-                self.ask(first, "cluster", "init", "--data", first, "--name", first, "--region", first, "--mesh", mesh)
+                self.ask(first, "cluster", "init", "--data", first, "--name", first, "--region", first, "--mesh", mesh[-1])
                 self.serve(region, region, *where)
                 self.until_ready(region)
                 continue
