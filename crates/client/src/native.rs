@@ -97,8 +97,8 @@ impl Client {
         self.read(Request::new(Method::GET, format!("{ROOT}/policy"))).await
     }
 
-    /// The first handover that leads beyond an epoch; refused with 404 if the node has none.
-    pub async fn handover_after(&self, epoch: u32) -> Result<Bytes, Error> {
+    /// The handover to an epoch from the one before; refused with 404 if the node has none.
+    pub async fn handover(&self, epoch: u32) -> Result<Bytes, Error> {
         self.read(Request::new(Method::GET, format!("{ROOT}/handover/{epoch}"))).await
     }
 

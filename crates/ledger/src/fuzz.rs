@@ -106,7 +106,7 @@ pub fn evidence(bytes: &[u8]) {
         assert_eq!(PlaceFile::from_bytes(place.to_text().as_bytes()), Ok(place));
     }
     if let Ok(handover) = crate::Handover::from_bytes(bytes) {
-        let _ = handover.claim(&nobody());
+        let _ = handover.follow(&nobody());
     }
     if let Ok(history) = HistoryFile::from_bytes(bytes) {
         let _ = history.verify(&nobody());

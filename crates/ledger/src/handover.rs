@@ -13,7 +13,7 @@ use crate::entry::Entry;
 use crate::policy::{self, Policy, PolicyError};
 use crate::receipt::{Proof, Receipt, ReceiptError, VerifyError};
 use crate::sections::{Form, RECEIPT, Section, SectionError, TEXT_LEN_MAX};
-use crate::side;
+use crate::side::{self, SideRecord};
 
 /// Bytes of a handover.
 pub const HANDOVER_LEN_MAX: usize = TEXT_LEN_MAX;
@@ -24,7 +24,7 @@ const FORM: Form =
 /// Receipts of inclusion under one checkpoint, with their side records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Handover {
-    /// First that of the beginning of an epoch; then those by which its members came into the directory.
+    /// First that of the beginning of an epoch; then those that put its new members into the directory.
     pub receipts: Vec<Receipt>,
 }
 
@@ -106,20 +106,19 @@ impl Handover {
         Ok((epoch, policy::with_rules_of(&next, trusted)?))
     }
 
-    /// The epoch and the policy that it names, if it holds by that policy. **Anybody can make such a one**: see [`Handover::follow`].
-    /// Founders have no entry in the directory, and their keys are those of `known`.
-    pub fn claim(&self, known: &Policy) -> Result<(Epoch, Policy), HandoverError> {
+    /// The epoch and the policy that it names, if it holds by that policy. Anybody can make such a one.
+    fn claim(&self, known: &Policy) -> Result<(Epoch, Policy), HandoverError> {
         let checkpoint = self.checkpoint()?;
         let origin = &checkpoint.checkpoint().origin;
         if known.logs().is_empty() || known.logs().iter().any(|log| log.key.name() != origin) {
             return Err(HandoverError::Foreign);
         }
         let first = &self.receipts[0];
-        let (epoch, replicas) = beginning(first).ok_or(HandoverError::Misplaced(1))?;
+        let (epoch, replicas) = disclosed(first, epoch_begun).ok_or(HandoverError::Misplaced(1))?;
         let mut members: BTreeMap<_, _> =
             replicas.iter().filter_map(|by| Some((*by, member_in(known, *by)?))).collect();
         for (receipt, number) in self.receipts.iter().zip(1..).skip(1) {
-            let member = newcomer(receipt, origin)
+            let member = disclosed(receipt, node_put)
                 .filter(|member| replicas.contains(&member.replica) && checkpoint_of(receipt) == checkpoint_of(first));
             let member = member.ok_or(HandoverError::Misplaced(number))?;
             if members.entry(member.replica).or_insert_with(|| member.clone()).key != member.key {
@@ -145,30 +144,30 @@ fn checkpoint_of(receipt: &Receipt) -> Option<&str> {
     }
 }
 
-/// Of an entry of this kind that was applied: its epoch, its key and its operation. Not checked against the log.
-fn applied(receipt: &Receipt, kind: FactKind) -> Option<(Epoch, String, Op)> {
-    let Proof::Included(proof) = &receipt.proof else { return None };
-    let entry = Entry::from_bytes(proof.extra.as_deref()?.try_into().ok()?).ok()?;
-    let readable = side::opens(&entry, receipt.side.as_ref()?).ok()?.readable.filter(|readable| !readable.shortened)?;
+/// The epoch that an entry begins, and its members. The entry itself is of the epoch before.
+#[must_use]
+pub fn epoch_begun(entry: &Entry, side: &SideRecord) -> Option<(Epoch, Vec<ReplicaId>)> {
+    let Op::BeginEpoch(begin) = applied(entry, side, FactKind::EpochBegin)? else { return None };
+    Some((Epoch(entry.epoch.0.checked_add(1)?), begin.members))
+}
+
+/// The node whose key an entry confirms. Not by `AdmitNode`: one that is repeated is applied, too, whatever key it names.
+#[must_use]
+pub fn node_put(entry: &Entry, side: &SideRecord) -> Option<Member> {
+    let Op::PutNode(node) = applied(entry, side, FactKind::NodePut)? else { return None };
+    Some(node.member)
+}
+
+fn applied(entry: &Entry, side: &SideRecord, kind: FactKind) -> Option<Op> {
+    let readable = side::opens(entry, side).ok()?.readable.filter(|readable| !readable.shortened)?;
     let command = Command::from_bytes(&readable.detail.configuration?).ok()?;
-    (entry.kind == kind && entry.outcome == FactOutcome::Applied).then_some((entry.epoch, readable.key, command.op))
+    (entry.kind == kind && entry.outcome == FactOutcome::Applied).then_some(command.op)
 }
 
-/// The entry with which an epoch begins is the last one of the epoch before.
-fn beginning(receipt: &Receipt) -> Option<(Epoch, Vec<ReplicaId>)> {
-    let (before, _, Op::BeginEpoch(begin)) = applied(receipt, FactKind::EpochBegin)? else { return None };
-    Some((Epoch(before.0.checked_add(1)?), begin.members))
-}
-
-fn newcomer(receipt: &Receipt, origin: &str) -> Option<Member> {
-    match applied(receipt, FactKind::NodePut)? {
-        (_, _, Op::PutNode(node)) => Some(node.member),
-        (_, number, Op::AdmitNode(node)) => {
-            let (replica, (cluster, _)) = (ReplicaId(number.parse().ok()?), origin.split_once('/')?);
-            Some(Member { replica, name: format!("{cluster}/replica/{replica}"), key: node.key })
-        }
-        _ => None,
-    }
+/// What a receipt of inclusion discloses, not checked against the log.
+fn disclosed<T>(receipt: &Receipt, read: fn(&Entry, &SideRecord) -> Option<T>) -> Option<T> {
+    let Proof::Included(proof) = &receipt.proof else { return None };
+    read(&Entry::from_bytes(proof.extra.as_deref()?.try_into().ok()?).ok()?, receipt.side.as_ref()?)
 }
 
 fn member_in(policy: &Policy, replica: ReplicaId) -> Option<Member> {

@@ -18,7 +18,7 @@ use ledger::side::SideRecord;
 use ledger::tree::{SmallTree, root_of};
 use ledger::{Block, Cut, Entry, Frontier, Policy};
 use proptest::prelude::*;
-use types::command::{BeginEpoch, Member, PutNode};
+use types::command::{AdmitNode, BeginEpoch, Member, PutNode};
 use types::fact::{Fact, FactKind, FactOutcome};
 use types::journal::{BatchHead, RecordHeader, RecordKind};
 use types::sign::Signer as _;
@@ -482,14 +482,18 @@ fn blocks(facts: &[Fact], steps: &[(u64, bool)]) -> Vec<Block> {
 
 /// A node is put into the directory with this outcome, and nodes 1, 2 and 4 become the members.
 fn handover(member: Member, outcome: FactOutcome, by: &[u8]) -> Handover {
+    let node = Op::PutNode(PutNode { member, region: String::new(), mesh: String::new(), label: String::new() });
+    handover_by(node, outcome, by)
+}
+
+fn handover_by(node: Op, outcome: FactOutcome, by: &[u8]) -> Handover {
     let of = |kind, at, op| {
         let command =
             Command { salt: [1; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
-        let mut fact = fact(kind, order(at, at, 0), "");
+        let mut fact = fact(kind, order(at, at, 0), if kind == FactKind::NodePut { "4" } else { "" });
         fact.detail.configuration = Some(command.to_bytes().unwrap());
         fact
     };
-    let node = Op::PutNode(PutNode { member, region: String::new(), mesh: String::new(), label: String::new() });
     let epoch = Op::BeginEpoch(BeginEpoch { membership: Vec::new(), members: [1, 2, 4].map(ReplicaId).to_vec() });
     let block = log(&[Fact { outcome, ..of(FactKind::NodePut, 1, node) }, of(FactKind::EpochBegin, 2, epoch)]);
     let receipt = |index: usize| Receipt {
@@ -523,6 +527,14 @@ fn only_a_majority_of_the_members_hands_over() {
     let other_key = |replica| Member { replica: ReplicaId(replica), ..members(5).remove(4) };
     assert!(matches!(refusal(handover(other_key(2), FactOutcome::Applied, &[1, 2])), HandoverError::Key(ReplicaId(2))));
     assert!(matches!(refusal(Handover { receipts: good.receipts[..1].to_vec() }), HandoverError::Key(ReplicaId(4))));
+    // An admission that is repeated with another key stands in an honest log.
+    let (region, mesh, label) = Default::default();
+    let again =
+        AdmitNode { token: [1; 32], expires_s: 1, identity: [2; 32], key: other_key(4).key, region, mesh, label };
+    assert!(matches!(
+        refusal(handover_by(Op::AdmitNode(again), FactOutcome::Applied, &[1, 2])),
+        HandoverError::Misplaced(2)
+    ));
     // The true beginning of the epoch, and the newcomer's key out of a log that the thief has made up.
     let mut mixed = handover(other_key(4), FactOutcome::Applied, &[1, 5]);
     mixed.receipts[0] = to_the_fourth(&[1, 2]).receipts.remove(0);

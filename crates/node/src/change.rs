@@ -381,6 +381,10 @@ impl Node {
             // What cannot be is refused before anything is fetched for it.
             next(&shared.membership(), change)?;
             learner::await_learned(shared, node).await?;
+            // The handover shows its key by this entry: that of its admission does not (`ledger::handover::node_put`).
+            if let Some(row) = self.nodes()?.into_iter().find(|row| row.node.member.replica == node) {
+                Box::pin(self.put_node("", row.node)).await?;
+            }
         }
         // Others may have changed the members meanwhile.
         let present = shared.membership();

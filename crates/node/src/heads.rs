@@ -112,7 +112,6 @@ pub(crate) struct Heads {
     /// What outside witnesses are asked to cosign, if there are any.
     pub(crate) rounds: Option<Rounds>,
     recent: handovers::Recent,
-    handovers: handovers::Held,
 }
 
 impl Heads {
@@ -130,7 +129,6 @@ impl Heads {
             certified: None,
             rounds: None,
             recent: handovers::Recent::default(),
-            handovers: handovers::Held::new(),
         }
     }
 

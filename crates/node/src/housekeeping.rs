@@ -23,7 +23,7 @@ pub(crate) fn spawn(shared: &Arc<Shared>) {
         crate::collect::sweep(&shared).await;
     }));
     tokio::spawn(crate::peer::bodies::hold_after_changes(Background::of(shared)));
-    tokio::spawn(crate::heads::handovers::look_after(Background::of(shared)));
+    crate::heads::handovers::spawn(shared);
 }
 
 async fn every(period: Duration, background: Background, work: impl AsyncFn(AtWork)) {

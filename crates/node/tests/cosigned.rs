@@ -19,19 +19,22 @@ use types::command::Condition;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A write that is answered once it is in the log, with the proof of that.
-async fn prove(node: &Node, key: &str) -> (Receipt, TlogProof) {
-    let written = within(PATIENCE, async || {
+async fn write(node: &Node, key: &str, wait: Wait) -> node::Written {
+    within(PATIENCE, async || {
         let op = put_op(node, "photos", key, key.as_bytes(), Condition::default()).await;
-        let request =
-            WriteRequest { principal: String::new(), request: None, op, wait: Wait::Included, judged: Vec::new() };
+        let request = WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() };
         match node.write(request).await {
             // On a machine with much else to do, silence is taken for failure now and then.
             Err(WriteError::NoQuorum { .. } | WriteError::NotReady(_)) => None,
             written => Some(written.unwrap()),
         }
     })
-    .await;
+    .await
+}
+
+/// A write that is answered once it is in the log, with the proof of that.
+async fn prove(node: &Node, key: &str) -> (Receipt, TlogProof) {
+    let written = write(node, key, Wait::Included).await;
     let receipt = Receipt::from_bytes(&written.receipt.expect("an answer comes with its receipt")).unwrap();
     let Proof::Included(proof) = receipt.proof.clone() else { panic!("who waits for the log gets its word") };
     (receipt, proof)
@@ -50,7 +53,11 @@ fn signers(receipt: &Receipt, policy: &Policy) -> Result<Vec<String>, String> {
 
 /// A group whose members all say what they sign.
 async fn start(nodes: u32, founders: u32) -> Group {
-    let group = Group::start_with(nodes, founders, u32::from(founders > 2), Duration::from_millis(2)).await;
+    upgraded(Group::start_with(nodes, founders, u32::from(founders > 2), Duration::from_millis(2)).await, founders)
+        .await
+}
+
+async fn upgraded(group: Group, founders: u32) -> Group {
     create_bucket(group.node(1), "photos").await;
     change(group.node(1), Change::Upgrade).await;
     for at in 1..=founders {
@@ -187,4 +194,27 @@ async fn the_receipt_in_the_answer_shows_what_a_majority_has_said() {
         }
     }
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn so_it_does_where_five_write_one_key_and_one_of_them_ends() {
+    for faults in [1, 2] {
+        let mut group = upgraded(Group::start(5, faults, Duration::from_millis(5)).await, 5).await;
+        let policy = policy(group.node(1));
+        for round in 0..10 {
+            if round == 5 {
+                group.stop_node(2).await;
+            }
+            let writes = [1, 3, 4, 5].map(|at| write(group.node(at), "key", Wait::Commit));
+            // A machine that stands still for seconds leaves an answer without any.
+            for receipt in futures::future::join_all(writes).await.into_iter().filter_map(|written| written.receipt) {
+                let level = Receipt::from_bytes(&receipt).unwrap().verify(&policy).unwrap().level;
+                assert!(
+                    !matches!(level, Level::Commit { has_quorum: false, .. }),
+                    "f = {faults}, round {round}: {level:?}"
+                );
+            }
+        }
+        group.stop().await;
+    }
 }

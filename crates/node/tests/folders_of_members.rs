@@ -7,12 +7,12 @@ mod common;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cluster::Group;
+use cluster::{Group, within};
 use common::{bytes, create_bucket, put};
 use node::Change;
 use node::backup::backup;
 use node::verify::{VerifyReport, verify};
-use types::{Outcome, ReplicaId};
+use types::{Epoch, Outcome, ReplicaId};
 
 /// Objects and parts in the vaults, and small ones; epochs that began and ended; members that came and one that went.
 async fn filled() -> Group {
@@ -40,6 +40,9 @@ async fn filled() -> Group {
         put(at, "photos", &format!("large {round}"), &bytes(round, 300_000)).await;
     }
     group.have_one_ledger_of(&[2, 3, 4]).await;
+    for epoch in 2..=4 {
+        within(Duration::from_secs(60), async || group.node(4).handover(Epoch(epoch))).await;
+    }
     for node in 1..=4 {
         group.stop_node(node).await;
     }
@@ -74,6 +77,9 @@ async fn those_of_members_are_verified_with_what_others_hold() {
         assert_eq!(says, report.bodies_elsewhere > 0, "{report:?}");
     }
     assert!(held >= 2 * 25, "each large body is with two members or more: {held}");
+    let handovers = place(&group, 4).0.join("handovers");
+    std::fs::copy(handovers.join("2"), handovers.join("3")).unwrap();
+    assert_eq!(report(&group, 4).findings.iter().map(|finding| &finding.place).collect::<Vec<_>>(), ["handovers/3"]);
     // Whose keys these are not.
     let (data, _) = place(&group, 2);
     let (_, keys) = place(&group, 3);

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use client::Client;
 use ledger::entry::Entry;
 use ledger::policy::{Accepted, asking, asking_witnesses, epoch_of};
+use ledger::receipt::Utc;
 use ledger::tile::{TileKind, TilePath, unbundle};
 use ledger::tree::StoredHash;
 use ledger::verify::{Summary, Walker};
 use ledger::{Handover, Policy, SignedCheckpoint};
 use serde_json::{Value, json};
 
-use super::receipt::{find_policy, write_file};
-use crate::cli::{LedgerCheckpointArgs, LedgerPolicyArgs, LedgerVerifyArgs, PolicyArgs};
+use super::receipt::{find_policy, read_policy, write_file};
+use crate::cli::{LedgerCheckpointArgs, LedgerPolicyArgs, LedgerVerifyArgs};
 use crate::console::{Console, Report, columns, count, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -215,9 +216,9 @@ pub(super) async fn run_checkpoint(args: &LedgerCheckpointArgs, environment: &En
 pub(super) async fn run_policy(args: &LedgerPolicyArgs, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?;
     let mut policy = fetch_policy(&remote).await?;
-    if args.from.is_some() {
-        let (_, trusted) = find_policy(&PolicyArgs { policy: args.from.clone() }, environment)?;
-        policy = follow(&remote, trusted, &policy).await?;
+    let mut trust = "compare it with one from elsewhere before you trust it".to_owned();
+    if let Some(from) = &args.from {
+        (policy, trust) = follow(&remote, read_policy(from, "--from")?, &policy).await?;
     }
     if let Some(count) = args.witnesses {
         policy = asking_witnesses(&policy, count).ok_or_else(|| {
@@ -233,36 +234,17 @@ pub(super) async fn run_policy(args: &LedgerPolicyArgs, environment: &Environmen
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let trust = match &args.from {
-        Some(from) => format!("it follows from {} by what the members have signed", from.display()),
-        None => "compare it with one from elsewhere before you trust it".to_owned(),
-    };
     let sentence = format!("The policy of {} is in {path}; {trust}.", remote.client.endpoint());
     Ok(Report::done(json!({ "file": path, "policy": Value::String(text) }), sentence))
 }
 
-/// Goes from a policy that is trusted to that of the epoch which the node claims to be in.
-async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Result<Policy, Failure> {
-    /// Handovers in a row that may lead nowhere: a later one may have the signatures that they lack.
-    const IN_VAIN_MAX: usize = 16;
+/// Goes from a policy that is trusted to that of the epoch which the node claims to be in. Says, too, which that is and how fresh: a node
+/// can keep quiet about later ones.
+async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Result<(Policy, String), Failure> {
     let no_epoch =
         || Failure::usage("a policy names no epoch; give --from one that `entangle ledger policy` has written");
     let ((mut at, _), (goal, _)) = epoch_of(&trusted).zip(epoch_of(claimed)).ok_or_else(no_epoch)?;
-    let (mut after, mut reasons) = (at.0, Vec::new());
-    while after < goal.0 && reasons.len() < IN_VAIN_MAX {
-        let text = match remote.client.handover_after(after).await {
-            Err(client::Error::Refused(refused)) if refused.status == 404 => break,
-            answer => answer.map_err(|error| remote.failure(&error))?,
-        };
-        match Handover::from_bytes(&text).and_then(|handover| handover.follow(&trusted)) {
-            Ok((epoch, next)) => (at, after, trusted, reasons) = (epoch, epoch.0, next, Vec::new()),
-            Err(reason) => {
-                reasons.push(format!("its next handover does not hold: {reason}"));
-                after += 1;
-            }
-        }
-    }
-    let unverified = |reason: &str| {
+    let unverified = |at, reason: &dyn std::fmt::Display| {
         let said = format!(
             "nothing leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; ask again in a moment, or another member. If none \
              can show it, as after a rescue, fetch the policy without --from and compare it with one from elsewhere",
@@ -270,14 +252,25 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
         );
         Failure { exit: Exit::Unverified, ..Failure::failed(said) }
     };
-    if at < goal {
-        return Err(unverified(reasons.first().map_or("it has no handover", String::as_str)));
+    if goal < at {
+        return Err(unverified(at, &"that is an earlier one"));
+    }
+    while at < goal {
+        let text = remote.client.handover(at.0 + 1).await.map_err(|error| match error {
+            client::Error::Refused(refused) if refused.status == 404 => unverified(at, &"it lacks the next handover"),
+            error => remote.failure(&error),
+        })?;
+        let followed = Handover::from_bytes(&text).and_then(|handover| handover.follow(&trusted));
+        (at, trusted) =
+            followed.map_err(|error| unverified(at, &format!("the next handover does not hold: {error}")))?;
     }
     // Where there was no step to take, nothing has shown yet that the node is of this cluster.
     let members = epoch_of(&trusted).and_then(|(_, group)| asking(&trusted, &group)).ok_or_else(no_epoch)?;
     let checkpoint = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
-    members.check(&checkpoint).map_err(|error| unverified(&error.to_string()))?;
-    Ok(trusted)
+    let accepted = members.check(&checkpoint).map_err(|error| unverified(at, &error))?;
+    let seconds = accepted.cosigned.iter().map(|(_, time)| *time).min().unwrap_or_default();
+    let when = Utc(types::Timestamp(seconds.saturating_mul(1_000_000_000)));
+    Ok((trusted, format!("the policy that you trust leads to it: epoch {at}, whose members still signed at {when}")))
 }
 
 #[cfg(test)]

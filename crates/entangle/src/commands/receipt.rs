@@ -154,12 +154,16 @@ pub(super) fn find_policy(args: &PolicyArgs, environment: &Environment) -> Resul
             )
         })?,
     };
-    let advice = "name the cluster's policy with --policy";
-    let bytes = std::fs::read(&path)
+    read_policy(&path, "--policy").map(|policy| (path, policy))
+}
+
+/// The policy in a file that is named with this flag.
+pub(super) fn read_policy(path: &Path, flag: &str) -> Result<Policy, Failure> {
+    let advice = format!("name the cluster's policy with {flag}");
+    let bytes = std::fs::read(path)
         .map_err(|error| Failure::failed(format!("{} cannot be read: {error}; {advice}", path.display())))?;
-    let policy = Policy::from_bytes(&bytes)
-        .map_err(|error| Failure::failed(format!("{} is no policy: {error}; {advice}", path.display())))?;
-    Ok((path, policy))
+    Policy::from_bytes(&bytes)
+        .map_err(|error| Failure::failed(format!("{} is no policy: {error}; {advice}", path.display())))
 }
 
 fn describe(verified: &Verified, sentence: &str) -> Value {

@@ -83,6 +83,13 @@ async fn the_receipt_in_an_answer_verifies_as_it_came() {
     let other = if receipt.as_bytes()[at] == b'A' { "B" } else { "A" };
     let forged = verify("header", &format!("{}{other}{}", &receipt[..at], &receipt[at + 1..]));
     assert_eq!(forged.code, 3, "{forged:?}");
+    // To who asks for a second member, it is the word of one.
+    let second =
+        "witness r2 node-2.example+73de431a+BIE5dw6ofRdfVqNUZsNMfszLjYqRtO43ol32D1uPybOU\ngroup epoch-1 2 r1 r2";
+    let policy = std::fs::read_to_string(place.path("data-keys/policy")).unwrap();
+    std::fs::write(place.path("data-keys/policy"), policy.replace("group epoch-1 1 r1", second)).unwrap();
+    let alone = verify("header", &receipt);
+    assert!(alone.code == 3 && alone.out.contains("fewer than the quorum"), "{alone:?}");
 }
 
 #[tokio::test]

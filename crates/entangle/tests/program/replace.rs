@@ -131,7 +131,6 @@ async fn each_node_is_replaced_in_turn_under_load_and_later_ones_take_nodes_in()
     change(&place, &second, &["replace", "first", "fourth"]);
     ready(&place, &fourth).await;
     load.at(clients(&[&second, &third, &fourth])).await;
-    follows(&place, &fourth).await;
     // The second one is replaced while it runs, with a token of the one that came last.
     let fifth = join(&place, "fifth", "fourth");
     change(&place, &third, &["replace", "second", "fifth"]);

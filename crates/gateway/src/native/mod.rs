@@ -85,7 +85,7 @@ impl<'a> Route<'a> {
             _ if rest.starts_with("tile/") => Self::Tile(rest),
             _ => match rest.split_once('/') {
                 Some(("receipt", object)) => Self::Receipt(object),
-                Some(("handover", after)) => Self::Handover(Epoch(after.parse().ok()?)),
+                Some(("handover", epoch)) => Self::Handover(Epoch(epoch.parse().ok()?)),
                 Some(("proof", order)) => Self::Proof(order),
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
@@ -160,8 +160,8 @@ impl NativeRoutes {
                 Ok(text(checkpoint.to_vec()))
             }
             (Method::GET, Route::Policy) => Ok(text(self.frontend.node.policy().into_bytes())),
-            (Method::GET, Route::Handover(after)) => {
-                self.frontend.node.handover_after(after).map(text).ok_or_else(not_in_ledger)
+            (Method::GET, Route::Handover(epoch)) => {
+                self.frontend.node.handover(epoch).map(text).ok_or_else(not_in_ledger)
             }
             (Method::GET, Route::Tile(path)) => {
                 let tile = self.frontend.node.tile(path).map_err(|error| proof(&error))?;

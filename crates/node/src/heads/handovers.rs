@@ -1,43 +1,42 @@
 //! What leads from the policy of one epoch to that of the next (`docs/formats/evidence.md`, Handover).
 //!
-//! Members sign heads anyway. Of those above the beginning of its epoch a node keeps the one that most have signed, with the entries that
-//! name the members: those who were members before are among the signers. Handovers of earlier epochs it takes from other members.
+//! Members sign heads anyway. The first one above the beginning of an epoch that a majority of the old members and one of the new have
+//! signed is kept for good, with the entries that name the members. What a node cannot form, it takes from other members.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use catalog::query;
-use dace::Membership;
 use ledger::checkpoint::Checkpoint;
-use ledger::handover::{HANDOVER_LEN_MAX, Handover};
-use ledger::note::{KeyKind, VerifierKey};
-use ledger::policy::of_group;
+use ledger::handover::{HANDOVER_LEN_MAX, Handover, epoch_begun, node_put};
+use ledger::note::VerifierKey;
+use ledger::policy::of_epoch;
 use ledger::receipt::{Proof, Receipt};
-use ledger::side::SideRecord;
 use ledger::tree::root_at;
+use ledger::{Entry, SideRecord};
 use store::log::LogFiles;
-use types::command::Member;
+use types::command::Genesis;
 use types::state::StateRead;
-use types::{Epoch, OrderKey, ReplicaId};
+use types::{Epoch, ReplicaId};
 
 use super::{Certified, SignedHead, line};
 use crate::background::Background;
 use crate::folder::{HANDOVERS, write_durably};
 use crate::node::{Node, Shared};
-use crate::peer::Link;
 use crate::peer::requests::Request;
 use crate::proofs::Files;
 use crate::write::seal::Head;
 
-/// Signatures that are remembered of each node: those of some seconds.
+/// Signatures that are remembered of each node: those of five seconds or more.
 const RECENT_MAX: usize = 512;
-/// How often it is looked whether more have signed one head.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Other members are asked soon after a start or a change, and then ever more rarely, down to this.
-const ASK_EVERY_MAX: Duration = Duration::from_secs(600);
+/// What is missing is looked for this soon after a start or a change, and then ever more rarely.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest pause between two tries to form a handover.
+const FORM_PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The longest pause between two tries to fetch one.
+const FETCH_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -56,112 +55,117 @@ impl Recent {
         heads.drain(..heads.len().saturating_sub(RECENT_MAX));
     }
 
-    /// Of the own heads above an index the one that most have signed, by each of them.
-    fn best(&self, own: ReplicaId, index: u64) -> Option<Vec<(ReplicaId, SignedHead)>> {
-        let signers = |size: u64, root| {
-            self.0.iter().filter_map(move |(by, heads)| {
-                let same = &heads[heads.binary_search_by_key(&size, |head| head.size).ok()?];
-                (same.root == root).then(|| (*by, same.clone()))
-            })
+    /// One of the own heads above an index that a majority of each of these has signed, by those of them who have.
+    fn signed_by(&self, own: ReplicaId, index: u64, epochs: [&[ReplicaId]; 2]) -> Option<Signatures> {
+        let signers = |head: &SignedHead| -> Signatures {
+            let members = epochs.into_iter().flatten().filter_map(|by| {
+                let heads = self.0.get(by)?;
+                Some((*by, heads[heads.binary_search_by_key(&head.size, |head| head.size).ok()?].clone()))
+            });
+            members.filter(|(_, same)| same.root == head.root).collect()
         };
-        let above = self.0.get(&own)?.iter().filter(|head| head.size > index);
-        let best = above.max_by_key(|head| signers(head.size, head.root).count())?;
-        Some(signers(best.size, best.root).collect())
+        let is_enough = |signed: &Signatures| {
+            epochs.iter().all(|members| members.iter().filter(|by| signed.contains_key(by)).count() > members.len() / 2)
+        };
+        self.0.get(&own)?.iter().filter(|head| head.size > index).map(signers).find(is_enough)
     }
 }
 
-/// How many have signed the handover that is kept, by the epoch that it leads to.
-pub(crate) type Held = BTreeMap<Epoch, u32>;
+/// Of one head.
+type Signatures = BTreeMap<ReplicaId, SignedHead>;
 
-/// The files of a data folder that are to hold handovers.
+/// The files of a data folder that are to hold handovers, by the epoch that each leads to.
 pub(crate) fn files(data: &Path) -> BTreeMap<Epoch, PathBuf> {
     let files = std::fs::read_dir(data.join(HANDOVERS)).into_iter().flatten().flatten();
     files.filter_map(|file| Some((Epoch(file.file_name().to_str()?.parse().ok()?), file.path()))).collect()
 }
 
-/// The epoch that a handover leads to and how many nodes have cosigned it, if it holds in itself, is of this log, and has no signature
-/// but theirs and that of the log.
-pub(crate) fn weigh(handover: &Handover, state: &dyn StateRead, log: &LogFiles) -> Option<(Epoch, u32)> {
-    let (genesis, nodes) = (query::genesis(state).ok()??.genesis, query::nodes(state).ok()?);
-    let (epoch, _) = handover.claim(&of_group(&genesis.origin, &genesis.members, genesis.quorum).ok()?).ok()?;
-    let signed = handover.checkpoint().ok()?;
-    let known = genesis.members.iter().chain(nodes.iter().map(|row| &row.node.member));
-    let has_signed = |by: &&Member| {
-        VerifierKey::new(&by.name, KeyKind::Cosignature, &by.key).is_ok_and(|key| signed.is_signed_by(&key))
+fn entry_at(log: &LogFiles, index: u64) -> Option<Entry> {
+    Entry::from_bytes(&Files(log).entry_at(index).ok()?).ok()
+}
+
+fn side_at(log: &LogFiles, index: u64) -> Option<SideRecord> {
+    SideRecord::from_bytes(&log.side(index).ok()?).ok()
+}
+
+/// Where an epoch begins in the log, and its members. That is the last command of the epoch before, whose block ends behind it.
+fn beginning(epoch: Epoch, genesis: &Genesis, log: &LogFiles) -> Option<(u64, Vec<ReplicaId>)> {
+    if epoch == Epoch(1) {
+        return Some((0, genesis.members.iter().map(|member| member.replica).collect()));
+    }
+    let (mut low, mut high) = (0, log.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        if entry_at(log, middle)?.epoch < epoch { low = middle + 1 } else { high = middle }
+    }
+    let index = low.checked_sub(2)?;
+    let (begun, members) = epoch_begun(&entry_at(log, index)?, &side_at(log, index)?)?;
+    (begun == epoch).then_some((index, members))
+}
+
+/// Whether a handover is of this log, and leads to an epoch whoever knows nothing but the members of the one before.
+pub(crate) fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &LogFiles) -> bool {
+    let leads_to = || {
+        let (genesis, before) = (query::genesis(state).ok()??.genesis, Epoch(epoch.0.checked_sub(1)?));
+        let (nodes, (_, old)) = (query::nodes(state).ok()?, beginning(before, &genesis, log)?);
+        let known = genesis.members.iter().chain(nodes.iter().map(|row| &row.node.member));
+        let members: Vec<_> = old.iter().filter_map(|by| known.clone().find(|it| it.replica == *by).cloned()).collect();
+        let trusted =
+            of_epoch(&genesis.origin, &members, (before, &old), u32::try_from(old.len() / 2 + 1).ok()?).ok()?;
+        let Checkpoint { size, root, .. } = *handover.checkpoint().ok()?.checkpoint();
+        let is_ours = size <= log.len() && root_at(&Files(log), size).ok()? == root;
+        handover.follow(&trusted).ok().filter(|_| is_ours)
     };
-    let signers = known.filter(has_signed).map(|by| by.replica).collect::<BTreeSet<_>>().len();
-    let Checkpoint { size, root, .. } = *signed.checkpoint();
-    let is_ours = size <= log.len() && root_at(&Files(log), size).ok()? == root;
-    (is_ours && signed.note().signatures().len() == signers + 1).then_some((epoch, u32::try_from(signers).ok()?))
+    leads_to().is_some_and(|(begun, _)| begun == epoch)
 }
 
 impl Shared {
-    fn weigh(&self, handover: &Handover) -> Option<(Epoch, u32)> {
-        self.read(|rows| weigh(handover, rows, &self.log))
+    /// See [`Node::handover`].
+    pub(crate) fn handover(&self, epoch: Epoch) -> Option<Vec<u8>> {
+        std::fs::read(self.config.data.join(HANDOVERS).join(epoch.to_string())).ok()
     }
 
-    fn held(&self, epoch: Epoch) -> u32 {
-        self.heads.lock().handovers.get(&epoch).copied().unwrap_or_default()
+    fn missing_handovers(&self) -> Vec<Epoch> {
+        let held = files(&self.config.data);
+        (2..=self.membership().epoch.0).map(Epoch).filter(|epoch| !held.contains_key(epoch)).collect()
     }
 
-    /// Notes which files hold. The others count for nothing, and are made or fetched again.
-    fn read_handovers(&self) {
-        let read = |(epoch, path): (Epoch, PathBuf)| {
-            self.weigh(&Handover::from_bytes(&std::fs::read(path).ok()?).ok()?).filter(|(of, _)| *of == epoch)
-        };
-        let held = files(&self.config.data).into_iter().filter_map(read).collect();
-        self.heads.lock().handovers = held;
-    }
-
-    /// Keeps a handover that holds, if more have signed it than the one that is here; gives its epoch then.
-    fn keep_handover(&self, handover: &Handover) -> Option<Epoch> {
-        let (epoch, signers) = self.weigh(handover)?;
-        let (folder, text) = (self.config.data.join(HANDOVERS), handover.to_text().ok()?);
+    /// Writes a handover down, if it holds.
+    fn keep_handover(&self, epoch: Epoch, handover: &Handover) -> Option<()> {
+        let text = handover.to_text().ok().filter(|_| self.read(|rows| holds(handover, epoch, rows, &self.log)))?;
+        let folder = self.config.data.join(HANDOVERS);
         // One that forms and one that fetches may meet here.
         let _writing = self.writing_handover.lock();
-        if signers <= self.held(epoch) {
-            return None;
-        }
-        let path = folder.join(epoch.to_string());
-        if let Err(error) = std::fs::create_dir_all(&folder).and_then(|()| write_durably(&path, text.as_bytes())) {
-            // A full disk is told of elsewhere, and this is tried five times a second.
-            tracing::debug!(path = %path.display(), %error, "a handover could not be written");
-            return None;
-        }
-        self.heads.lock().handovers.insert(epoch, signers);
-        Some(epoch)
+        std::fs::create_dir_all(&folder)
+            .and_then(|()| write_durably(&folder.join(epoch.to_string()), text.as_bytes()))
+            .inspect_err(|error| tracing::warn!(%epoch, %error, "a handover could not be written; trying again"))
+            .ok()
     }
 
-    /// The handover to the epoch of the state, where more have signed a head above its entries than the one that is kept.
-    fn form_handover(&self) -> Option<Handover> {
-        let row = self.read(|rows| query::epoch(rows)).ok()??;
-        let membership = Membership::from_bytes(&row.membership)?;
-        let to_beat = (self.held(membership.epoch) as usize).max(membership.members.len() / 2);
-        let best = |index| self.heads.lock().recent.best(self.replica, index).filter(|by| by.len() > to_beat);
-        // Most times that is all.
-        best(0)?;
-        let nodes = self.read(|rows| query::nodes(rows)).ok()?;
-        let members = nodes.iter().filter(|row| membership.has(row.node.member.replica)).map(|row| row.order);
-        let find = |order: OrderKey| {
-            let (index, entry) = Files(&self.log).seek(order, self.head().size).ok()?;
-            Some((index, entry?))
-        };
-        let entries: Vec<_> = [row.order].into_iter().chain(members).map(find).collect::<Option<_>>()?;
-        let under = self.cosigned(&best(entries.iter().map(|(index, _)| *index).max()?)?)?;
-        let receipts = entries.iter().map(|(index, entry)| {
-            let side = SideRecord::from_bytes(&self.log.side(*index).ok()?).ok()?;
-            Some(Receipt {
-                proof: Proof::Included(self.prove(*index, entry, &under).ok()?),
-                name: None,
-                side: Some(side),
-            })
+    fn form_handover(&self, epoch: Epoch) -> Option<Handover> {
+        let log = self.log.as_ref();
+        let (_, old) = beginning(Epoch(epoch.0 - 1), &self.genesis, log)?;
+        // Who signs as the log has to be known to the new policy.
+        let (begins, new) = beginning(epoch, &self.genesis, log).filter(|(_, new)| new.contains(&self.replica))?;
+        let (nodes, mut indices) = (self.read(|rows| query::nodes(rows)).ok()?, vec![begins]);
+        for newcomer in new.iter().filter(|member| !old.contains(member)) {
+            let row = nodes.iter().find(|row| row.node.member.replica == *newcomer)?;
+            let (index, _) = Files(log).seek(row.order, log.len()).ok()?;
+            node_put(&entry_at(log, index)?, &side_at(log, index)?)?;
+            indices.push(index);
+        }
+        let signed = self.heads.lock().recent.signed_by(self.replica, *indices.iter().max()?, [&old, &new])?;
+        let under = self.cosigned(&signed)?;
+        let receipts = indices.into_iter().map(|index| {
+            let proof = self.prove(index, &Files(log).entry_at(index).ok()?, &under).ok()?;
+            Some(Receipt { proof: Proof::Included(proof), name: None, side: Some(side_at(log, index)?) })
         });
         Some(Handover { receipts: receipts.collect::<Option<_>>()? })
     }
 
     /// One of the own heads, with those of these signatures that hold. Whose does not is not counted again before it signs anew.
-    fn cosigned(&self, signed: &[(ReplicaId, SignedHead)]) -> Option<Certified> {
-        let SignedHead { size, root, .. } = signed.first()?.1;
+    fn cosigned(&self, signed: &Signatures) -> Option<Certified> {
+        let SignedHead { size, root, .. } = *signed.get(&self.replica)?;
         let text = Checkpoint::new(&self.genesis.origin, size, root).to_string();
         let mut lines = Vec::new();
         for (by, said) in signed {
@@ -175,69 +179,65 @@ impl Shared {
         let checkpoint = Arc::new(self.signed_checkpoint(&head, lines).to_string().into_bytes());
         Some(Certified { head, membership: None, checkpoint })
     }
-
-    /// The text of the earliest handover that is wanted, by its epoch and the number of its signers.
-    fn handover(&self, is_wanted: impl Fn(Epoch, u32) -> bool) -> Option<Vec<u8>> {
-        let held = self.heads.lock().handovers.clone();
-        let mut wanted = held.into_iter().filter(|(epoch, signers)| is_wanted(*epoch, *signers));
-        wanted.find_map(|(epoch, _)| std::fs::read(self.config.data.join(HANDOVERS).join(epoch.to_string())).ok())
-    }
 }
 
 impl Node {
-    /// The text of the first handover here that leads beyond an epoch ([`ledger::handover`]).
+    /// The text of the handover that leads to an epoch from the one before ([`ledger::handover`]), if it is here.
     #[must_use]
-    pub fn handover_after(&self, epoch: Epoch) -> Option<Vec<u8>> {
-        self.shared.handover(|of, _| of > epoch)
+    pub fn handover(&self, epoch: Epoch) -> Option<Vec<u8>> {
+        self.shared.handover(epoch)
     }
 }
 
-/// For a member that holds these: the first that it lacks, or has with fewer signatures. Empty if there is none.
-pub(crate) fn answer(shared: &Shared, theirs: &Held) -> Bytes {
-    shared.handover(|epoch, signers| theirs.get(&epoch).is_none_or(|has| *has < signers)).unwrap_or_default().into()
+/// Starts the tasks that form and fetch handovers; they end with the node. Two, so that a silent peer holds up no forming.
+pub(crate) fn spawn(shared: &Arc<Shared>) {
+    if shared.config.ledger {
+        tokio::spawn(for_each_missing(Background::of(shared), FORM_PAUSE_MAX, form));
+        tokio::spawn(for_each_missing(Background::of(shared), FETCH_PAUSE_MAX, fetch));
+    }
+}
+
+async fn for_each_missing<F: Future>(
+    node: Background,
+    pause_max: Duration,
+    get: fn(Background, Epoch) -> F,
+) -> Option<()> {
+    let (mut epoch, mut pause, mut tried) = (Epoch(1), Duration::MAX, Instant::now());
+    loop {
+        tokio::time::sleep(PAUSE_MIN).await;
+        let present = node.begin()?.membership().epoch;
+        if present != epoch {
+            (epoch, pause) = (present, Duration::ZERO);
+        }
+        if tried.elapsed() >= pause {
+            for missing in at_work(&node, Shared::missing_handovers).await? {
+                get(node.clone(), missing).await;
+            }
+            (tried, pause) = (Instant::now(), (pause * 3 / 2).clamp(PAUSE_MIN, pause_max));
+        }
+    }
+}
+
+async fn form(node: Background, epoch: Epoch) -> Option<()> {
+    at_work(&node, move |shared| shared.keep_handover(epoch, &shared.form_handover(epoch)?)).await?
+}
+
+async fn fetch(node: Background, epoch: Epoch) -> Option<()> {
+    let links = node.begin().map(|shared| shared.peers.links_to(&shared.membership().members))?;
+    for link in links {
+        let asked = link.request(Request::Handover(epoch).to_bytes(), HANDOVER_LEN_MAX);
+        // Older builds do not know the question.
+        let Ok(Ok(text)) = tokio::time::timeout(PATIENCE, asked).await else { continue };
+        let keep = move |shared: &Shared| shared.keep_handover(epoch, &Handover::from_bytes(&text).ok()?);
+        if at_work(&node, keep).await?.is_some() {
+            return Some(());
+        }
+    }
+    None
 }
 
 /// Work with files, beside the runtime; `None` once the node stops.
 async fn at_work<T: Send + 'static>(node: &Background, work: impl FnOnce(&Shared) -> T + Send + 'static) -> Option<T> {
     let shared = node.begin()?;
     tokio::task::spawn_blocking(move || work(&shared)).await.ok()
-}
-
-/// Forms handovers, and fetches those of others, until the node stops.
-pub(crate) async fn look_after(node: Background) -> Option<()> {
-    // After a crash the log may be shorter than it was, and the files would seem not to be of it.
-    while node.begin()?.head().size == 0 {
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-    at_work(&node, Shared::read_handovers).await?;
-    tokio::spawn(fetch_now_and_then(node.clone()));
-    loop {
-        at_work(&node, |shared| shared.keep_handover(&shared.form_handover()?)).await?;
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-async fn fetch_now_and_then(node: Background) -> Option<()> {
-    let (mut epoch, mut pause, mut asked) = (Epoch(1), ASK_EVERY_MAX, Instant::now());
-    loop {
-        let membership = node.begin()?.membership();
-        if membership.epoch != epoch {
-            (epoch, pause) = (membership.epoch, Duration::ZERO);
-        }
-        if asked.elapsed() >= pause {
-            let links = node.begin()?.peers.links_to(&membership.members);
-            for link in links {
-                while fetch(&node, link.as_ref()).await.is_some() {}
-            }
-            (asked, pause) = (Instant::now(), (2 * pause).clamp(LOOK_EVERY, ASK_EVERY_MAX));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// Takes a handover from a member, if it has a better one. Older builds do not know the question.
-async fn fetch(node: &Background, link: &dyn Link) -> Option<Epoch> {
-    let request = Request::Handover(node.begin()?.heads.lock().handovers.clone()).to_bytes();
-    let text = tokio::time::timeout(PATIENCE, link.request(request, HANDOVER_LEN_MAX)).await.ok()?.ok()?;
-    at_work(node, move |shared| shared.keep_handover(&Handover::from_bytes(&text).ok()?)).await?
 }

@@ -13,7 +13,6 @@ use super::wire::{FrameError, VERSION};
 use super::{Link, learner, nodes, snapshot};
 use crate::engine::Event;
 use crate::erase;
-use crate::heads::handovers;
 use crate::node::Shared;
 use crate::write::forward;
 
@@ -62,9 +61,9 @@ pub(crate) enum Request {
     /// Make what is executed durable now, so that journals can be trimmed. The answer is empty, and comes at once.
     #[n(13)]
     Store,
-    /// A handover that is not among these, or that more have signed ([`handovers::answer`]).
+    /// The text of the handover to this epoch; empty if the peer has none.
     #[n(14)]
-    Handover(#[n(0)] handovers::Held),
+    Handover(#[n(0)] types::Epoch),
 }
 
 impl Request {
@@ -113,7 +112,7 @@ pub(crate) async fn answer(shared: &Arc<Shared>, link: Option<&dyn Link>, bytes:
             shared.snapshots.release(number);
             Ok(Bytes::new())
         }
-        Request::Handover(held) => Ok(handovers::answer(shared, &held)),
+        Request::Handover(epoch) => Ok(shared.handover(epoch).unwrap_or_default().into()),
         Request::Nodes => nodes::answer(shared),
         Request::Erased => Ok(erase::answer(shared)),
         Request::Store => {

@@ -95,10 +95,9 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found)
         let place = format!("{HANDOVERS}/{epoch}");
         let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
         let head = handover.as_ref().and_then(|handover| handover.checkpoint().ok());
-        let weight = handover.and_then(|handover| handovers::weigh(&handover, sources.state.as_ref(), log));
         if head.is_some_and(|head| head.checkpoint().size > log.len()) {
             found.note(place, "is of a longer ledger than is here, as after a crash; it was not checked");
-        } else if weight.is_none_or(|(of, _)| of != epoch) {
+        } else if !handover.is_some_and(|it| handovers::holds(&it, epoch, sources.state.as_ref(), log)) {
             found.finding(place, "does not hold; delete it: at its next start the node fetches it from another member");
         }
     }

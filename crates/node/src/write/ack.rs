@@ -33,7 +33,7 @@ pub struct Written {
     pub outcome: Outcome,
     /// The order key of its first entry; of a retry, of the first entry of the first attempt.
     pub order: OrderKey,
-    /// The commit receipt, in binary form, or one of inclusion where another member decided the command, or it is a retry;
+    /// The commit receipt, in binary form, or one of inclusion where another member decided the command, too few vouchers are at hand, or it is a retry;
     /// absent when receipts are turned off, or the log is far behind.
     pub receipt: Option<Vec<u8>>,
     /// The operation, where it was refused because who may do what has changed ([`types::Refusal::AccessChanged`]): it is to be
@@ -109,23 +109,24 @@ impl Answer {
         fact.detail.original.filter(|_| fact.outcome == FactOutcome::Replayed)
     }
 
-    /// The commit receipt over the command's first entry.
-    fn receipt(&self, shared: &Shared) -> Option<Vec<u8>> {
+    /// The commit receipt over the command's first entry, and whether a quorum vouches in it.
+    fn receipt(&self, shared: &Shared) -> Option<(Vec<u8>, bool)> {
+        let needed = Quorum::of(&shared.membership(), shared.genesis.quorum).needed() as usize;
         let provers = self.batch.provers(shared)?;
         let first = provers.first[self.index];
         let commit = CommitReceipt {
             entry: *provers.entries.get(first as usize)?,
-            vouchers: self.vouchers(shared, &provers.batch)?,
+            vouchers: self.vouchers(shared, &provers.batch, needed)?,
             statement: provers.statements.statement(first)?,
         };
-        Receipt::new(Proof::Commit(commit)).into_bytes().ok()
+        let has_quorum = commit.vouchers.len() >= needed;
+        Some((Receipt::new(Proof::Commit(commit)).into_bytes().ok()?, has_quorum))
     }
 
     /// The own voucher, and those of others until they make up the quorum, as far as they are there.
-    fn vouchers(&self, shared: &Shared, own: &BatchProver) -> Option<Vec<Voucher>> {
+    fn vouchers(&self, shared: &Shared, own: &BatchProver, needed: usize) -> Option<Vec<Voucher>> {
         let executed = self.executed();
         let order = OrderKey { timestamp: executed.timestamp, id: executed.id, item: 0 };
-        let needed = Quorum::of(&shared.membership(), shared.genesis.quorum).needed() as usize;
         let (mut vouchers, mut by) = (vec![own.voucher(&order)?], BTreeSet::from([shared.replica]));
         for batch in self.batch.vouchers.get(self.index).into_iter().flatten() {
             if by.len() >= needed {
@@ -147,14 +148,14 @@ pub(crate) async fn ack(shared: &Shared, answer: Answer, wait: Wait) -> Result<W
     let order = OrderKey { timestamp: executed.timestamp, id: executed.id, item: 0 };
     let first_attempt = answer.first_attempt();
     let has_commit = shared.config.receipts && first_attempt.is_none();
-    let commit = if has_commit { answer.receipt(shared) } else { None };
+    let (commit, has_quorum) = has_commit.then(|| answer.receipt(shared)).flatten().unzip();
     // The first attempt stands before it.
     wait_for(shared, wait, order).await?;
     let order = first_attempt.unwrap_or(order);
     // Who has waited for the log gets its word.
     // The engine `raft` gives no evidence of a commit: nobody waits for the log who has not asked for that.
     let has_evidence = shared.config.engine == Engine::Dace;
-    let is_of_log = (commit.is_none() && has_evidence) || wait != Wait::Commit;
+    let is_of_log = (has_quorum != Some(true) && has_evidence) || wait != Wait::Commit;
     let inclusion =
         if is_of_log && shared.config.receipts && shared.config.ledger { included(shared, order).await } else { None };
     let receipt = inclusion.or(commit);
