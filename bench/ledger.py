@@ -112,6 +112,8 @@ def throughput(options):
                 with store:
                     os.sync()
                     run = saturation.load(store, "s3", "put", types.SimpleNamespace(clients=clients, seconds=options.seconds))
+            if run["failed"]:
+                say(f"  {run['failed']} requests FAILED at {nodes} nodes, {setting}")
             found.setdefault(nodes, {}).setdefault(setting, []).append(run)
     return found
 

@@ -29,6 +29,8 @@ CONTENDED = {f"five keys at {ms} ms": ms for ms in MODEL}
 LOADS = {
     "writes": ("put", {}),
     "reads": ("get", {"objects": 20}),
+    # As many as the most below: what the machine adds without any contention.
+    "own keys": ("put", {"together": 500}),
     "zipf": ("update", {"objects": 1000, "pick": "zipf", "shared": True, "together": 200}),
     **{name: ("update", {**FIVE_KEYS, "together": 5000 / ms}) for name, ms in CONTENDED.items()},
     "reads of five keys": ("get=90,update=10", {**FIVE_KEYS, "together": 150}),
@@ -40,6 +42,7 @@ STEPS = {
     "waited for stability %": ("writes_unstable", 100),
     **{step: (f"write_{step}_microseconds", 0.001) for step in ("propose", "quorum", "commit", "stability", "ack")},
 }
+SHARES = {"slow_path": "slow path %", "unstable": "waited for stability %", "forwarded": "forwarded %"}
 SWEEP, KILL = "sweep", "kill"
 EVERYTHING = [*LOADS, SWEEP, KILL]
 # Unless loads are named, each system gets those that tell something new of it: to a leader it is all the same which keys are written.
@@ -74,6 +77,7 @@ def load(system, name, options):
     before, reports, after = counted(), regions.everywhere(system, op, log="load", **details), counted()
     for region, report in reports.items():
         rose = lambda name: after[region].get(f"entangle_{name}_total", 0) - before[region].get(f"entangle_{name}_total", 0)
+        report["counts"] = {name: rose(f"writes_{name}") for name in ("coordinated", *SHARES)}
         if writes := rose("writes_coordinated"):
             report["steps"] = {step: rose(metric) * scale / writes for step, (metric, scale) in STEPS.items()}
             report["steps"]["a flush"] = rose("journal_flush_microseconds") / rose("journal_flushes") / 1000
@@ -151,17 +155,17 @@ def show_contention(out, result, limit):
     """A row for each load of writes and system, all regions together."""
     rows = []
     mean = lambda reports: statistics.mean(report["mean_us"] for report in reports.values())
-    for load_name, (name, one), where in itertools.product(["zipf", *CONTENDED], result["systems"].items(), ["", AT_HOME]):
+    for load_name, (name, one), where in itertools.product(["own keys", "zipf", *CONTENDED], result["systems"].items(), ["", AT_HOME]):
         if not (of := one["loads"].get(load_name + where)):
             continue
-        alone, steps = one["loads"].get("writes"), [report["steps"] for report in of.values() if "steps" in report]
+        alone, count = one["loads"].get("writes"), lambda what: sum(report["counts"][what] for report in of.values())
         row = [f"{load_name}: `{name}`{where}", limit, regions.ms(mean(of)), f"{mean(of) / mean(alone):.2f}" if alone else ""]
         row += [MODEL.get(CONTENDED.get(load_name), "") if name + where == "dace" else ""]
         row += [regions.ms(max(report[tail] for report in of.values())) for tail in ("p99_us", "p999_us")]
-        row += [f"{statistics.mean(step[share] for step in steps):.0f}" if steps else "" for share in list(STEPS)[:2]]
+        row += [f"{100 * count(share) / count('coordinated'):.0f}" if count("coordinated") else "" for share in SHARES]
         rows.append([*row, sum(report["requests"] for report in of.values()), sum(sum(report["errors"].values()) for report in of.values())])
     if rows:
-        head = ["contention", "limit", "mean", "times alone", "in the model", "highest p99", "highest p99.9", *list(STEPS)[:2], "requests", "failed"]
+        head = ["contention", "limit", "mean", "times alone", "in the model", "highest p99", "highest p99.9", *SHARES.values(), "requests", "failed"]
         regions.table(out, head, rows)
 
 
@@ -239,7 +243,7 @@ def main():
     try:
         regions.needs(options.wan)
     except regions.Unmet as unmet:
-        regions.say(f"SKIPPED: etcd and the sweep; the rest is delayed by this process, less exactly. The emulator {unmet}")
+        regions.say(f"SKIPPED: etcd and the higher loads; the rest is delayed by this process, less exactly. The emulator {unmet}")
         options.wan, options.systems = None, [name for name in options.systems if name != "etcd"]
     binaries = pathlib.Path(sys.argv[1]).resolve()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-versus-", dir=options.folder))
@@ -259,7 +263,7 @@ def main():
                 regions.say(f"-- {name}: {kind}")
                 place = folder / f"{name}-{kind}"
                 place.mkdir()
-                loads = [name for name in options.loads or USUAL[kind] if options.wan or name != SWEEP]
+                loads = [name for name in options.loads or USUAL[kind] if options.wan or name in ("writes", "reads", KILL)]
                 with regions.Wan(options.wan, regions.matrix(file), places, place) if options.wan else Loopback(regions.matrix(file), places) as wan:
                     if "limits" not in result:
                         result["limits"] = regions.limits(wan, wan.check(), 1, None)

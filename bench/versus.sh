@@ -9,7 +9,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source bench/tools.sh
-find_etcd
+etcd=none
+if ((EUID == 0)); then find_etcd; fi
 # For the pictures.
 python=$tools/plots/bin/python
 if [[ ! -x "$python" ]] && ! (python3 -m venv "$tools/plots" && "$python" -m pip install --quiet matplotlib==3.11.2) >&2; then

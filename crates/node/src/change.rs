@@ -350,6 +350,20 @@ impl Node {
         Ok(self.configure("", Op::AdmitNode(admit)).await?)
     }
 
+    /// Writes the entry by which a handover shows the key of a new member: that of its admission does not ([`ledger::handover::node_put`]).
+    async fn confirm_key(&self, node: ReplicaId) -> Result<(), ChangeError> {
+        let Some(row) = self.nodes()?.into_iter().find(|row| row.node.member.replica == node) else { return Ok(()) };
+        let began = tokio::time::Instant::now();
+        loop {
+            match self.put_node("", row.node.clone()).await {
+                Err(WriteError::SlowDown(_)) if began.elapsed() < PATIENCE => {
+                    tokio::time::sleep(Duration::from_millis(10)).await
+                }
+                outcome => return Ok(outcome.map(drop)?),
+            }
+        }
+    }
+
     /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
     /// large objects. Whoever leaves has to run until then, unless it is lost.
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
@@ -381,10 +395,7 @@ impl Node {
             // What cannot be is refused before anything is fetched for it.
             next(&shared.membership(), change)?;
             learner::await_learned(shared, node).await?;
-            // The handover shows its key by this entry: that of its admission does not (`ledger::handover::node_put`).
-            if let Some(row) = self.nodes()?.into_iter().find(|row| row.node.member.replica == node) {
-                Box::pin(self.put_node("", row.node)).await?;
-            }
+            Box::pin(self.confirm_key(node)).await?;
         }
         // Others may have changed the members meanwhile.
         let present = shared.membership();

@@ -90,7 +90,8 @@ fn check_marker(log: &LogFiles, frontier: &[u8], commands: u64, found: &mut Foun
 
 /// Whether the handovers of a data folder hold, and are of its log.
 pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found) {
-    let Some(log) = &sources.log else { return };
+    // By a damaged log or state a good one would seem bad.
+    let Some(log) = sources.log.as_ref().filter(|_| found.report.findings.is_empty()) else { return };
     for (epoch, path) in handovers::files(data) {
         let place = format!("{HANDOVERS}/{epoch}");
         let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
@@ -98,7 +99,10 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found)
         if head.is_some_and(|head| head.checkpoint().size > log.len()) {
             found.note(place, "is of a longer ledger than is here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handovers::holds(&it, epoch, sources.state.as_ref(), log)) {
-            found.finding(place, "does not hold; delete it: at its next start the node fetches it from another member");
+            found.finding(
+                place,
+                "does not hold; move it away: at its next start the node fetches it from another member",
+            );
         }
     }
 }

@@ -51,6 +51,8 @@ pub(crate) struct Accepted {
 fn frees_space(op: &Op) -> bool {
     match op {
         Op::DeleteObjects(_) | Op::DeleteBucket(_) | Op::AbortUpload(_) | Op::DeleteAccessKey(_) | Op::Erase(_) => true,
+        // So that a node with a larger disk can become a member.
+        Op::PutNode(_) | Op::AdmitNode(_) => true,
         Op::ConfigureBucket(configure) => configure.change.is_about_access(),
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
         _ => false,
