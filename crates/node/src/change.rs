@@ -357,7 +357,7 @@ impl Node {
         loop {
             match self.put_node("", row.node.clone()).await {
                 Err(WriteError::SlowDown(_)) if began.elapsed() < PATIENCE => {
-                    tokio::time::sleep(Duration::from_millis(10)).await
+                    tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 outcome => return Ok(outcome.map(drop)?),
             }
