@@ -162,7 +162,9 @@ def show_contention(out, result, limit):
         row = [f"{load_name}: `{name}`{where}", limit, regions.ms(mean(of)), f"{mean(of) / mean(alone):.2f}" if alone else ""]
         row += [MODEL.get(CONTENDED.get(load_name), "") if name + where == "dace" else ""]
         row += [regions.ms(max(report[tail] for report in of.values())) for tail in ("p99_us", "p999_us")]
-        row += [f"{100 * count(share) / count('coordinated'):.0f}" if count("coordinated") else "" for share in SHARES]
+        # The course of a write is known only where it was not forwarded.
+        whole = lambda share: count("coordinated") + count("forwarded") * (share == "forwarded")
+        row += [f"{100 * count(share) / whole(share):.0f}" if whole(share) else "" for share in SHARES]
         rows.append([*row, sum(report["requests"] for report in of.values()), sum(sum(report["errors"].values()) for report in of.values())])
     if rows:
         head = ["contention", "limit", "mean", "times alone", "in the model", "highest p99", "highest p99.9", *SHARES.values(), "requests", "failed"]
