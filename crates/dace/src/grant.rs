@@ -96,6 +96,10 @@ impl Core {
         }
         let now = self.clock.mono_ns();
         let zone = Zone(record.body.clone());
+        // A request may come between the end of a grant and its timer: what has waited for that end goes first, or it would wait anew.
+        if self.grants.withheld() > 0 && self.grants.given.values().any(|grant| grant.until <= now) {
+            self.grant_ends();
+        }
         self.grants.forget_ended(now);
         self.grants.asked.retain(|_, at| now.saturating_sub(*at) < 2 * self.lease_timing.term_ns);
         if self.grants.given.len() >= GRANTS_MAX || self.grants.asked.len() >= GRANTS_MAX {

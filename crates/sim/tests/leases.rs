@@ -52,3 +52,11 @@ fn the_clock_may_be_looked_at_first() {
         }
     }
 }
+
+/// A holder that hears nothing asked again at the very end of each grant, and a vote waited for one grant after the other.
+#[test]
+fn a_request_at_the_end_of_a_grant_holds_no_write_up() {
+    if let Err(failure) = run(Options::new(30_004_603, 3, 1)) {
+        panic!("{:?}", failure.violation);
+    }
+}
