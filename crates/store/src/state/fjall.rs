@@ -40,7 +40,8 @@ impl Default for FjallOptions {
             cache_len: 64 * 1024 * 1024,
             write_buffer_len: 16 * 1024 * 1024,
             journal_len_max: 128 * 1024 * 1024,
-            workers: 2,
+            // The first one does not compact, and spins while a compaction waits for one of the others: a whole core.
+            workers: 1 + Table::ALL.len(),
         }
     }
 }
