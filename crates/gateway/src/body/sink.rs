@@ -101,7 +101,8 @@ impl Sink {
                 };
                 Ok(Stored::new(placed, digests))
             }
-            Self::Placed(placing) => placing.finish().await,
+            // Boxed: every small write would carry, and copy, a future of this size.
+            Self::Placed(placing) => Box::pin(placing.finish()).await,
         }
     }
 }
