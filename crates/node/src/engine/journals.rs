@@ -24,8 +24,8 @@ pub(crate) struct EpochJournal {
     pub(crate) tail: Arc<Tail>,
     /// What this turn of the loop has said, and what the writer's queue had no room for; bounded by what the core lets be in flight.
     backlog: VecDeque<Append>,
-    /// Appended and durable position of the last beat.
-    pub(crate) told: (u64, u64),
+    /// The durable position of the last beat.
+    pub(crate) told: u64,
     /// The cut up to which it was trimmed last, since the start.
     pub(crate) forgotten: Timestamp,
     /// Members that have read nothing of it: none was told of it since it was made.
@@ -86,7 +86,7 @@ impl Opener {
             writer,
             tail: Arc::new(Tail::new()),
             backlog: VecDeque::new(),
-            told: (0, 0),
+            told: 0,
             forgotten: Timestamp::ZERO,
             unread: BTreeSet::new(),
         })

@@ -426,7 +426,8 @@ impl Loop {
         self.tell_peers()
     }
 
-    /// A beat of each journal, when there is news or it is time.
+    /// A beat of each journal, when more of it is durable or it is time. Nobody acts on a record before that, so to send it
+    /// at once would be a packet more to every peer for nothing.
     fn tell_peers(&mut self) -> Result<(), String> {
         if !self.neighbours.is_started() || self.neighbours.peers.is_empty() {
             return Ok(());
@@ -439,7 +440,7 @@ impl Loop {
             self.journals.by_epoch.values().filter(is_shared).map(|of| of.membership.epoch).collect();
         for epoch in epochs {
             let Some(status) = self.replica.consensus().core(epoch).map(dace::Core::status) else { continue };
-            let is_news = |journal: &EpochJournal| (status.appended, status.durable) != journal.told;
+            let is_news = |journal: &EpochJournal| status.durable != journal.told;
             if !is_due && !self.journals.by_epoch.get(&epoch).is_some_and(is_news) {
                 continue;
             }
@@ -447,7 +448,7 @@ impl Loop {
             self.drain(None)?;
             let base = self.replica.consensus().peer_base(epoch);
             if let (Some(journal), Some(base)) = (self.journals.by_epoch.get_mut(&epoch), base) {
-                journal.told = (beat.appended, beat.durable);
+                journal.told = beat.durable;
                 journal.tail.publish(beat, base);
             }
             self.neighbours.told_ns = now.mono_ns;
