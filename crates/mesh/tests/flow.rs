@@ -13,8 +13,8 @@ use mesh::links::emulate::{Path, Sea};
 use mesh::links::{Event, Link};
 use types::ReplicaId;
 use types::limits::{
-    MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX, MESH_RECEIVED_LEN_MAX, MESH_RECEIVED_MAX, MESH_REQUESTS_MAX,
-    MESH_STREAM_WINDOW_LEN, MESH_URGENT_QUEUE_MAX,
+    MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX, MESH_RECEIVED_LEN_MAX,
+    MESH_RECEIVED_MAX, MESH_REQUESTS_MAX, MESH_STREAM_WINDOW_LEN, MESH_URGENT_QUEUE_MAX,
 };
 
 /// How long a sender must stand still to be taken for blocked.
@@ -182,6 +182,31 @@ async fn requests_beyond_the_bound_wait_and_an_answer_nobody_reads_holds_up_no_o
     // whoever asked loses interest, and whoever answers is told
     drop(open);
     assert!(within(stuck).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn brief_requests_have_room_of_their_own_and_one_too_many_is_not_sent() {
+    let ((_one, to_two), (mut two, _to_one)) = pair(&Cluster::new(1)).await;
+    let mut open = Vec::new();
+    for number in 0..MESH_BRIEF_REQUESTS_MAX {
+        let link = to_two.clone();
+        let asked = tokio::spawn(async move { link.request_briefly(number.to_string().into(), 10).await });
+        let Event::Request { bytes, responder, .. } = two.next().await else { panic!("requests come") };
+        open.push((asked, bytes, responder));
+    }
+    assert_eq!(within(to_two.request_briefly("one more".into(), 10)).await, Ok(None));
+    let mut others = Vec::new();
+    for _ in 0..MESH_REQUESTS_MAX {
+        let response = within(to_two.request("other".into())).await.unwrap();
+        let Event::Request { bytes, responder, .. } = two.next().await else { panic!("requests come") };
+        assert_eq!(bytes, "other");
+        others.push((response, responder));
+    }
+    for (asked, bytes, mut responder) in open {
+        responder.send(bytes.clone()).await.unwrap();
+        responder.finish().await.unwrap();
+        assert_eq!(within(asked).await.unwrap(), Ok(Some(bytes)));
+    }
 }
 
 /// Loss costs time, not messages.

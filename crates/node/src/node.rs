@@ -122,8 +122,6 @@ pub(crate) struct Shared {
     pub(crate) placed: Placed,
     /// Permits for chunks on their way to the disk, beside the first of each body.
     pub(crate) chunks_ahead: Arc<Semaphore>,
-    /// Permits for writes that another member is to coordinate.
-    pub(crate) forwards: Semaphore,
     pub(crate) metrics: Metrics,
     /// The newest head of the log that this node has signed.
     pub(crate) published: watch::Sender<Head>,

@@ -21,7 +21,7 @@ use store::vault::Vault;
 use tokio::sync::{Notify, Semaphore, watch};
 use types::command::{Genesis, Member};
 use types::limits::{
-    BODIES_MAX, BUCKETS_KEPT_LEN_MAX, CHUNKS_AHEAD_MAX, FORWARDS_MAX, SUBMIT_QUEUE_MAX, WATCH_LOOKS_MAX, WATCHERS_MAX,
+    BODIES_MAX, BUCKETS_KEPT_LEN_MAX, CHUNKS_AHEAD_MAX, SUBMIT_QUEUE_MAX, WATCH_LOOKS_MAX, WATCHERS_MAX,
 };
 use types::sign::Signer as _;
 use types::{ClusterId, Epoch, GroupId, Incarnation, ReplicaId, Timestamp};
@@ -311,7 +311,6 @@ pub(crate) fn share(
         space: Space::new(config.data.clone(), config.reserve_len),
         bodies: Arc::new(Semaphore::new(BODIES_MAX)),
         chunks_ahead: Arc::new(Semaphore::new(CHUNKS_AHEAD_MAX)),
-        forwards: Semaphore::new(FORWARDS_MAX),
         metrics: Metrics::default(),
         tail: Arc::default(),
         watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),

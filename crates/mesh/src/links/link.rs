@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use types::ReplicaId;
 use types::limits::{
-    MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX, MESH_REQUEST_LEN_MAX,
-    MESH_REQUESTS_MAX, MESH_URGENT_LEN_MAX,
+    MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX,
+    MESH_REQUEST_LEN_MAX, MESH_REQUESTS_MAX, MESH_URGENT_LEN_MAX,
 };
 
 use super::config::Clock;
@@ -68,6 +68,7 @@ pub(super) struct Inner {
     journal: mpsc::Sender<Queued>,
     journal_room: Arc<Semaphore>,
     requests: Arc<Semaphore>,
+    brief_requests: Arc<Semaphore>,
     began: Instant,
     cause: Mutex<Option<DownReason>>,
     clock: Clock,
@@ -114,6 +115,7 @@ impl Link {
             journal,
             journal_room: Arc::new(Semaphore::new(MESH_JOURNAL_QUEUE_LEN_MAX)),
             requests: Arc::new(Semaphore::new(MESH_REQUESTS_MAX as usize)),
+            brief_requests: Arc::new(Semaphore::new(MESH_BRIEF_REQUESTS_MAX as usize)),
             began: Instant::now(),
             cause: Mutex::new(None),
             clock,
@@ -197,20 +199,43 @@ impl Link {
         let connection = self.inner.connection()?;
         let waited = async {
             let slot = self.inner.requests.clone().acquire_owned().await.map_err(|_| StreamError::GivenUp)?;
-            let (send, receive) = connection.open_bi().await?;
-            let mut send = Outgoing::with_priority(send, BULK_PRIORITY);
-            send.write(Kind::Request, bytes).await?;
-            send.finish()?;
-            Ok::<_, StreamError>((receive, slot))
+            self.ask(connection.open_bi().await?, bytes, slot).await
         };
         tokio::select! {
             biased;
             _ = connection.closed() => Err(SendError::Down.into()),
-            opened = waited => {
-                let (receive, slot) = opened.map_err(|_| SendError::Down)?;
-                Ok(Response::new(self.clone(), receive, slot))
-            }
+            asked = waited => Ok(asked.map_err(|_| SendError::Down)?),
         }
+    }
+
+    /// Asks for something without waiting behind other requests, and takes the whole answer, of up to `len_max` bytes. `None`:
+    /// nothing was sent, because the link is down, [`types::limits::MESH_BRIEF_REQUESTS_MAX`] of these are open, or the peer takes no more.
+    ///
+    /// # Errors
+    /// As [`Link::request`] and [`Response::collect`].
+    pub async fn request_briefly(&self, bytes: Bytes, len_max: usize) -> Result<Option<Bytes>, RequestError> {
+        check_len(bytes.len(), MESH_REQUEST_LEN_MAX)?;
+        let Ok(slot) = self.inner.brief_requests.clone().try_acquire_owned() else { return Ok(None) };
+        let Ok(connection) = self.inner.connection() else { return Ok(None) };
+        let stream = tokio::select! {
+            biased;
+            Ok(stream) = connection.open_bi() => stream,
+            () = std::future::ready(()) => return Ok(None),
+        };
+        let response = self.ask(stream, bytes, slot).await.map_err(|_| SendError::Down)?;
+        response.collect(len_max).await.map(Some)
+    }
+
+    async fn ask(
+        &self,
+        (send, receive): (quinn::SendStream, quinn::RecvStream),
+        bytes: Bytes,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Response, StreamError> {
+        let mut send = Outgoing::with_priority(send, BULK_PRIORITY);
+        send.write(Kind::Request, bytes).await?;
+        send.finish()?;
+        Ok(Response::new(self.clone(), receive, slot))
     }
 
     /// How the link does.

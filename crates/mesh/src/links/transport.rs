@@ -6,17 +6,22 @@ use std::time::Duration;
 
 use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{ClientConfig, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt};
+use quinn::{
+    AckFrequencyConfig, ClientConfig, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    VarInt,
+};
 use rustls_pki_types::CertificateDer;
 use types::limits::{
-    MESH_INCOMING_LEN_MAX, MESH_INCOMING_MAX, MESH_INCOMING_TOTAL_LEN_MAX, MESH_REASON_LEN_MAX, MESH_REQUESTS_MAX,
-    MESH_STREAM_WINDOW_LEN,
+    MESH_BRIEF_REQUESTS_MAX, MESH_INCOMING_LEN_MAX, MESH_INCOMING_MAX, MESH_INCOMING_TOTAL_LEN_MAX,
+    MESH_REASON_LEN_MAX, MESH_REQUESTS_MAX, MESH_STREAM_WINDOW_LEN,
 };
 
 /// Streams in one direction that a peer may open: urgent and journal.
 const UNI_STREAMS_MAX: u32 = 2;
 /// Streams in both directions beside those of requests: the greeting, and a renewal.
 const EXTRA_STREAMS_MAX: u32 = 2;
+/// The library gives closed streams back only when they are an eighth of all.
+const SPARE_STREAMS: u32 = MESH_BRIEF_REQUESTS_MAX / 4;
 /// Bytes of probes that wait to be sent or read: a few hundred of them.
 const DATAGRAM_BUFFER_LEN: usize = 16 * 1024;
 /// Bytes that the socket holds while the process has no core. What does not fit is lost, which the sender takes for congestion: across
@@ -25,6 +30,11 @@ const SOCKET_BUFFER_LEN: usize = 4 * 1024 * 1024;
 /// Bytes that may be under way on a link that has carried little so far. The window grows only while it is full, so with the usual ten
 /// packets a burst of some dozen small writes waits for round trips of slow start. Loss makes it smaller as ever.
 const INITIAL_WINDOW_LEN: u64 = 256 * 1024;
+/// Packets that may come before one has to be acknowledged at once. With the usual one, every third packet of a link is a bare
+/// acknowledgement, and costs as much as any other.
+const UNACKNOWLEDGED_MAX: u32 = 7;
+/// Bytes of a packet, where the path is found to carry them, as within a data centre. Ten go to the system in one call, of 64 KiB at most.
+const PACKET_LEN_MAX: u16 = 6500;
 
 /// What a round trip is taken for before it was measured. The usual third of a second means that a first packet that was lost is
 /// missed after a second; what is sent again too early on a longer path does no harm.
@@ -32,19 +42,27 @@ const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// Windows and time-outs of every connection.
 ///
-/// Each stream has a window of its own, and the connection none: a stream that is not read holds up no other. So the most
-/// that one peer can make us keep is the window times the number of streams.
+/// The connection's window holds those of all streams that may be left unread, so that these hold up no other; and one more for
+/// brief requests, which are read as they come. That is the most that one peer can make us keep.
 fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
-    let streams = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX;
+    let streams = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX + 1;
     let idle_timeout = IdleTimeout::try_from(idle_timeout).unwrap_or(IdleTimeout::from(VarInt::from_u32(3000)));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_LEN);
+    let mut acknowledgements = AckFrequencyConfig::default();
+    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX));
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_LEN_MAX);
     let mut transport = TransportConfig::default();
     transport
+        .ack_frequency_config(Some(acknowledgements))
+        .mtu_discovery_config(Some(discovery))
         .congestion_controller_factory(Arc::new(congestion))
         .initial_rtt(INITIAL_ROUND_TRIP)
         .max_idle_timeout(Some(idle_timeout))
-        .max_concurrent_bidi_streams(VarInt::from_u32(MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX))
+        .max_concurrent_bidi_streams(VarInt::from_u32(
+            MESH_REQUESTS_MAX + MESH_BRIEF_REQUESTS_MAX + SPARE_STREAMS + EXTRA_STREAMS_MAX,
+        ))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
         .stream_receive_window(VarInt::from_u32(MESH_STREAM_WINDOW_LEN))
         .receive_window(VarInt::from_u32(MESH_STREAM_WINDOW_LEN * streams))
@@ -81,7 +99,9 @@ pub(super) fn endpoint(address: SocketAddr, server: Option<ServerConfig>) -> std
     let buffers = socket2::SockRef::from(&socket);
     let _ = buffers.set_recv_buffer_size(SOCKET_BUFFER_LEN);
     let _ = buffers.set_send_buffer_size(SOCKET_BUFFER_LEN);
-    quinn::Endpoint::new(EndpointConfig::default(), server, socket, Arc::new(quinn::TokioRuntime))
+    let mut config = EndpointConfig::default();
+    config.max_udp_payload_size(PACKET_LEN_MAX).map_err(std::io::Error::other)?;
+    quinn::Endpoint::new(config, server, socket, Arc::new(quinn::TokioRuntime))
 }
 
 /// An endpoint that only dials `target`.

@@ -184,6 +184,11 @@ impl Link for MeshLink {
         async move { self.0.request(request).await.map_err(failed)?.collect(len_max).await.map_err(failed) }.boxed()
     }
 
+    fn request_briefly(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Option<Bytes>, RequestFailed>> {
+        async move { self.0.request_briefly(request, len_max).await.map_err(|error| RequestFailed(error.to_string())) }
+            .boxed()
+    }
+
     fn round_trip(&self) -> Option<Duration> {
         self.0.observation().round_trip.map(|measured| measured.p50)
     }

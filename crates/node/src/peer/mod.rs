@@ -72,6 +72,11 @@ pub trait Link: Send + Sync {
     /// Asks for something and takes the whole answer, of up to `len_max` bytes.
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>>;
 
+    /// The same for what is not to wait behind other requests. `None`: there is no room for it now, and nothing was sent.
+    fn request_briefly(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Option<Bytes>, RequestFailed>> {
+        Box::pin(async move { self.request(request, len_max).await.map(Some) })
+    }
+
     /// How long a message takes to the peer and back, if it was measured.
     fn round_trip(&self) -> Option<Duration>;
 }

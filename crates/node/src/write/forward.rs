@@ -64,16 +64,14 @@ pub(crate) async fn forward(
     if request.len() > MESH_REQUEST_LEN_MAX {
         return Ok(None);
     }
-    // Requests wait for one another, and what waits for long has no outcome to tell.
-    let Ok(_permit) = shared.forwards.try_acquire() else { return Ok(None) };
-    let asked = link.request(request, ANSWER_LEN_MAX);
+    let asked = link.request_briefly(request, ANSWER_LEN_MAX);
     let answer = tokio::select! {
         answer = asked => answer,
         () = lost(shared, home) => return Err(WriteError::TimedOut),
         () = tokio::time::sleep(shared.config.write_timeout) => return Err(WriteError::TimedOut),
     };
     // Whether a link that broke had delivered the command is not known.
-    let answer = answer.map_err(|_| WriteError::TimedOut)?;
+    let Some(answer) = answer.map_err(|_| WriteError::TimedOut)? else { return Ok(None) };
     match decode::<Forwarded>(&answer).map_err(|error| WriteError::Failed(error.to_string()))? {
         Forwarded::Done(outcome, order, receipt) => {
             shared.metrics.forwarded();
