@@ -144,6 +144,30 @@ async fn a_leader_is_lost_and_every_write_is_executed_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nobody_hands_over_to_a_member_that_is_silent() {
+    let group = start(3, 3, Some(1), Duration::from_millis(1)).await;
+    create_bucket(group.node(1), "photos").await;
+    leader(&group, 2, Some(1)).await;
+    let ways = [(1, 2), (2, 1), (1, 3), (3, 1)];
+    for (from, to) in ways {
+        group.net.cut(from, to);
+    }
+    // Each leader that handed over would be gone before it had done a few of these.
+    let writes = async {
+        for round in 0..40 {
+            put(group.node(2), "photos", "cat", &bytes(round, 10)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, writes).await.expect("the others go on");
+    for (from, to) in ways {
+        group.net.mend(from, to);
+    }
+    leader(&group, 2, Some(1)).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_stop_and_start_again_and_one_comes_back_from_behind_the_log() {
     let mut group = Group::found(3, 1, Duration::ZERO);
     group.engine = Engine::Raft { leader: None };

@@ -392,11 +392,19 @@ impl Loop {
     fn place_leader(&mut self, leading: Option<Leading>, now: u64) {
         let Some(preferred) = self.preferred.filter(|preferred| *preferred != self.shared.replica) else { return };
         let leads = leading.is_some_and(|leading| leading.leader == self.shared.replica);
-        let is_there = self.links.contains_key(&preferred) && self.shared.membership().has(preferred);
-        if leads && is_there && now >= self.due.transfer {
+        if leads && now >= self.due.transfer && self.shared.membership().has(preferred) && self.follows(preferred) {
             self.due.transfer = now + TRANSFER_NS;
             self.let_lead(preferred);
         }
+    }
+
+    /// Whether a member has answered this leader lately. A link outlasts a dead node, and a leader that hands over to one takes no
+    /// writes until the next election.
+    fn follows(&self, member: ReplicaId) -> bool {
+        let metrics = self.engine.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let answered = metrics.heartbeat.as_ref().and_then(|answered| answered.get(&member.0)?.as_ref());
+        answered.is_some_and(|at| at.elapsed() < ELECTION_MAX)
     }
 
     fn let_lead(&self, heir: ReplicaId) {
