@@ -12,5 +12,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source bench/tools.sh
 find_garage
+command -v "$garage" >/dev/null || exit 1
 cargo build --release -p entangle >&2
 exec python3 -B bench/peers.py "${CARGO_TARGET_DIR:-target}/release" "$garage" "$@"

@@ -40,7 +40,8 @@ def latency(result):
     figure, axes = panels(len(places))
     for axis, place in zip(axes, places, strict=True):
         for system, one in result["systems"].items():
-            axis.plot(one["loads"]["writes"][place]["percentiles_ms"], range(101), **style(system))
+            took = one["loads"]["writes"][place]["took_us"]
+            axis.plot([us / 1000 for us in took], [100 * (rank + 1) / len(took) for rank in range(len(took))], **style(system))
         axis.axvline(result["limits"][place]["limit_ms"], **LIMIT, label="limit")
         axis.set(title=place, xlabel="ms", xlim=(0, None), ylim=(0, 100))
     axes[0].set_ylabel("% of writes")
@@ -66,7 +67,7 @@ def kill(result):
     systems = result["systems"]
     figure, axes = panels(len(systems))
     for axis, (system, one) in zip(axes, systems.items(), strict=True):
-        killed = one["loads"]["kill"]
+        killed = one["loads"]["kill"][0]
         seconds = killed["step_ms"] / 1000
         for place, answers in killed["answers"].items():
             axis.step([step * seconds for step in range(len(answers))], answers, where="post", linewidth=1, label=place)

@@ -37,6 +37,10 @@ class Dace(peers.Entangle):
     def slow_down(self, flush_ms):
         self.variables = {**self.variables, "ENTANGLE_FLUSH_DELAY_MS": str(flush_ms)}
 
+    def holds_lease(self, port):
+        zones = json.loads(self.ask("cluster", "zones", "--json", "--endpoint", f"http://127.0.0.1:{port}"))["zones"]
+        return any(zone["held"] for zone in zones)
+
 
 class Raft(Dace):
     name, apis = "raft", ["native"]
@@ -106,7 +110,7 @@ def load(store, api, op, options, under=()):
 
 def measure(system, api, flush_ms, options):
     """Writes, and then reads, at a fresh cluster: the title of a table, the row, and its figures."""
-    with tempfile.TemporaryDirectory(prefix="entangle-saturation-") as folder:
+    with tempfile.TemporaryDirectory(prefix="entangle-saturation-", dir=options.folder) as folder:
         store = system(pathlib.Path(folder), NODES)
         if flush_ms:
             store.slow_down(flush_ms)
@@ -126,23 +130,24 @@ def measure(system, api, flush_ms, options):
                 yield "reads", row, load(store, api, "get", options)
             if row == "dace, s3":
                 store.ask("cluster", "zone", "s3://entangle-bench", "--leases", "everyone", *store.remote)
+                peers.until("every node holds the lease", lambda: all(map(store.holds_lease, store.ports[:NODES])))
                 yield "reads", f"{row}, leases", load(store, api, "get", options)
 
 
 def show(found):
     median = lambda runs, name: statistics.median(run.get(name, 0) for run in runs)
     for title, rows in found.items():
-        etcd = median(rows["etcd"], "per_second") if "etcd" in rows else None
         steps = list(STEPS) if title.startswith("writes") else []
         lines = []
         for row, runs in rows.items():
             rates = [run["per_second"] for run in runs]
             line = [row, f"{statistics.median(rates):,.0f} ({min(rates):,.0f} to {max(rates):,.0f})"]
-            line += [f"{statistics.median(rates) / etcd:.2f}" if etcd else ""]
+            line += [f"{statistics.median(rates) / median(rows[peer], 'per_second'):.2f}" if peer in rows else "" for peer in ("etcd", "garage, s3")]
+            line += [f"{os.cpu_count() * 1e6 / (median(runs, 'generator') + median(runs, 'all')):,.0f}"]
             line += [wan.ms(median(runs, "p50_us")), wan.ms(median(runs, "p99_us")), sum(run["failed"] for run in runs)]
             line += [f"{median(runs, name):.0f}" for name in ("generator", "all")]
             lines.append(line + [f"{median(runs, step):.0f}" if "journal" in runs[0] else "" for step in steps])
-        wan.table(sys.stdout, [title, "a second", "times etcd", "p50 ms", "p99 ms", "failed", "µs: generator", "µs: nodes", *steps], lines)
+        wan.table(sys.stdout, [title, "a second", "times etcd", "times Garage", "limit of the cores", "p50 ms", "p99 ms", "failed", "µs: generator", "µs: nodes", *steps], lines)
 
 
 def main():
@@ -156,29 +161,36 @@ def main():
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     parser.add_argument("--flush-ms", type=int, default=5, help="measure once more with every flush so much longer; 0: do not")
     parser.add_argument("--perf", metavar="FILE", help="let `perf record` write a profile of the native writes there")
+    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=wan.FOLDER, help="where the nodes keep their data")
     parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep JSON here")
     options = parser.parse_args()
     if unknown := set(options.systems) - set(SYSTEMS):
         parser.error(f"no such system: {', '.join(unknown)}; there are {', '.join(SYSTEMS)}")
     peers.BINARIES, peers.GARAGE, Etcd.program = options.binaries.resolve(), options.garage, options.etcd / "etcd"
+    # tools.sh has said why one is missing.
+    programs = {"etcd": Etcd.program, "garage": options.garage}
+    options.systems = [name for name in options.systems if name not in programs or shutil.which(programs[name])]
     if not shutil.which("strace"):
         wan.say("SKIPPED: etcd with slow flushes, which needs strace")
         Etcd.slow_down = None
     turns = [(SYSTEMS[name], api, 0) for name in options.systems for api in SYSTEMS[name].apis]
     turns += [(system, api, options.flush_ms) for system, api, _ in turns if options.flush_ms and system.slow_down]
     report = {**wan.machine(), "command": " ".join(["bench/saturation.sh", *sys.argv[4:]]), "results": {}}
-    report["peers"] = [wan.version(Etcd.program), wan.version(options.garage)]
+    report["peers"] = [wan.file_system(options.folder), *(wan.version(programs[name]) for name in programs if name in options.systems)]
+    missing = []
     for number in range(options.rounds):
-        for turn in turns[:: -1 if number % 2 else 1]:
-            for title, row, figures in measure(*turn, options):
-                wan.say(f"  {title}: {row}: {figures['per_second']:,.0f}/s")
-                report["results"].setdefault(title, {}).setdefault(row, []).append(figures)
+        for system, api, flush_ms in turns[:: -1 if number % 2 else 1]:
+            with wan.noting_failure(f"{system.name} in round {number + 1}", missing):
+                for title, row, figures in measure(system, api, flush_ms, options):
+                    wan.say(f"  {title}: {row}: {figures['per_second']:,.0f}/s")
+                    report["results"].setdefault(title, {}).setdefault(row, []).append(figures)
     print(wan.heading(report))
     print(f"{options.clients} clients, medians of {options.rounds} runs; µs are processor time for a request, of all nodes together.\n")
     show(report["results"])
     if options.out:
         options.out.mkdir(parents=True, exist_ok=True)
         (options.out / "saturation.json").write_text(json.dumps(report, indent=1))
+    sys.exit("\n".join(missing) or None)
 
 
 if __name__ == "__main__":

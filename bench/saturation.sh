@@ -9,6 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source bench/tools.sh
 find_etcd
-find_garage
-cargo build --release -p entangle >&2
-exec python3 -B bench/saturation.py "${CARGO_TARGET_DIR:-target}/release" "$garage" "$etcd" "$@"
+garage=none
+if [[ "$*" != *--systems* || "$*" == *garage* ]]; then find_garage; fi
+cargo build --profile dist -p entangle >&2
+exec python3 -B bench/saturation.py "${CARGO_TARGET_DIR:-target}/dist" "$garage" "$etcd" "$@"

@@ -78,7 +78,7 @@ class RaftWorst(Raft):
 
 
 class Etcd:
-    """etcd 3 with the leader in the best place. Timeouts are as its guide to tuning says: a beat for each round trip, an election after ten."""
+    """etcd 3 with the leader in the best place. Its time-outs are as it comes, an election after a second: shorter than its guide to tuning has them for these distances."""
 
     to_load = ["--api", "etcd", "--endpoint", "http://127.0.0.1:2379"]
 
@@ -90,14 +90,12 @@ class Etcd:
 
     def start(self):
         members = ",".join(f"{region}=http://{self.wan.address(region)}:2380" for region in self.wan.regions)
-        beat = max(100, round(max(max(row.values()) for row in self.wan.matrix.values())))
         for region in self.wan.regions:
             log = open(self.folder / f"{region}.log", "ab")
             own = f"http://{self.wan.address(region)}:2380"
             command = [self.options.etcd / "etcd", "--name", region, "--data-dir", self.folder / region]
             command += ["--listen-peer-urls", own, "--initial-advertise-peer-urls", own, "--initial-cluster", members]
             command += ["--listen-client-urls", "http://127.0.0.1:2379", "--advertise-client-urls", "http://127.0.0.1:2379"]
-            command += ["--heartbeat-interval", beat, "--election-timeout", 10 * beat]
             self.processes[region] = subprocess.Popen(
                 self.wan.command(region, command), env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )

@@ -14,8 +14,7 @@ find_etcd() {
     etcd=$tools/etcd/usr/bin
     mkdir -p "$tools/etcd"
     (cd "$tools/etcd" && apt-get download -qq etcd-server etcd-client >&2 && for package in ./*.deb; do dpkg -x "$package" .; done && rm ./*.deb) || {
-        echo "etcd is missing: install etcd and etcdctl, or say where they are with ENTANGLE_ETCD" >&2
-        exit 1
+        echo "SKIPPED: etcd. Run apt-get update, or install etcd and etcdctl, or say where they are with ENTANGLE_ETCD" >&2
     }
 }
 
@@ -26,6 +25,7 @@ find_garage() {
     if [[ -n "${ENTANGLE_GARAGE:-}" || "$("$garage" --version 2>/dev/null)" == *"$version"* ]]; then return; fi
     echo "installing Garage $version into $tools: this takes a while" >&2
     CARGO_TARGET_DIR="$tools/garage-build" cargo install --quiet --locked --root "$tools" --version "$version" \
-        --no-default-features --features bundled-libs,lmdb garage </dev/null >&2
+        --no-default-features --features bundled-libs,lmdb garage </dev/null >&2 ||
+        echo "SKIPPED: Garage could not be built. Say where one is with ENTANGLE_GARAGE" >&2
     rm -rf "$tools/garage-build"
 }

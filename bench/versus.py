@@ -19,11 +19,12 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 import wan as regions  # noqa: E402
 from loopback import Loopback  # noqa: E402
-from systems import SYSTEMS, Dace, best_leader  # noqa: E402
+from systems import SYSTEMS, Dace, best_leader, leader_cost  # noqa: E402
 
 FIVE_KEYS = {"objects": 5, "pick": "uniform", "shared": True}
 # Milliseconds between two writes of one key, and how many times as long as alone a write then takes in the model of the protocol (f = 1).
 MODEL = {200: 1.1, 50: 1.4, 10: 1.9}
+MODEL_AT_HOME = 1.01
 CONTENDED = {f"five keys at {ms} ms": ms for ms in MODEL}
 # By name: what every region does at once. All have objects of their own, or share so many. `together`: requests a second of all regions.
 LOADS = {
@@ -51,14 +52,14 @@ USUAL = {
     "dace": EVERYTHING,
     "dace-f2": ["writes", "zipf", HOTTEST, KILL],
     "dace-leases": ["writes", "reads", "reads of five keys", SWEEP, KILL],
-    "raft": ["writes", "reads", HOTTEST, SWEEP, KILL],
+    "raft": ["writes", "reads", HOTTEST, "reads of five keys", SWEEP, KILL],
     "raft-worst": ["writes"],
     "etcd": ["writes", "reads", "zipf", HOTTEST, "reads of five keys", SWEEP, KILL],
 }
 # Writes a second that every region asks for, step by step.
 SWEEP_RATES = [40, 160, 320, 640, 1280]
 # Seconds before a node is killed, and after it; requests a second of every region meanwhile.
-BEFORE, AFTER, KILL_RATE = 2, 10, 20
+BEFORE, AFTER, KILL_RATE = 2, 6, 20
 # Of the time line through the kill.
 STEP_MS = 100
 
@@ -82,8 +83,7 @@ def load(system, name, options):
             report["steps"] = {step: rose(metric) * scale / writes for step, (metric, scale) in STEPS.items()}
             report["steps"]["a flush"] = rose("journal_flush_microseconds") / rose("journal_flushes") / 1000
         log = options.out / f"load-{region}.csv"
-        took = sorted(ended - due for due, ended in answered(log))
-        report["percentiles_ms"] = [took[min(len(took) - 1, len(took) * percent // 100)] / 1000 for percent in range(101)]
+        report["took_us"] = sorted(ended - due for due, ended in answered(log) if due >= details["warm_up"] * 1e6)
         log.unlink()
     return reports
 
@@ -94,6 +94,10 @@ def answered(log):
         return [(int(row["due_us"]), int(row["ended_us"])) for row in csv.DictReader(lines) if row["status"] == "200"]
 
 
+def failed(reports):
+    return sum(sum(report["errors"].values()) for report in reports)
+
+
 def sweep(system, options):
     """Ever more writes from all regions at once: what is asked for, what is done, and how long it takes, until it is no longer done."""
     steps = []
@@ -102,29 +106,30 @@ def sweep(system, options):
         reports = regions.everywhere(system, "put", **details).values()
         per_second = sum(report["per_second"] for report in reports)
         p50, p99 = (statistics.mean(report[name] for report in reports) / 1000 for name in ("p50_us", "p99_us"))
-        steps.append({"asked_per_second": rate * len(reports), "per_second": per_second, "p50_ms": p50, "p99_ms": p99})
+        steps.append({"asked_per_second": rate * len(reports), "per_second": per_second, "p50_ms": p50, "p99_ms": p99, "failed": failed(reports)})
         if per_second < 0.9 * rate * len(reports):
             break
     return steps
 
 
-def fail_over(system, options):
-    """Kills the leader, or the first where nobody leads: ms for which no region that is left got an answer, by region."""
-    victim = system.leader or system.wan.regions[0]
+def fail_over(system, victim, options):
+    """Kills a node while all others are written to: how long each of them gives no answer, and its slowest write, in ms."""
     left = [region for region in system.wan.regions if region != victim]
     logs = {region: options.out / f"{system.wan.name}-{region}.csv" for region in left}
     details = {"clients": 256, "rate": KILL_RATE, "size": "1KiB", "warm_up": 0, "seconds": BEFORE + AFTER}
     running = [regions.bench(system, region, "put", log=logs[region], **details) for region in left]
     time.sleep(BEFORE)
     system.processes[victim].kill()
-    for finish in running:
-        finish()
+    reports = [finish() for finish in running]
     ended = {region: sorted(end for _, end in answered(log)) for region, log in logs.items()}
+    # A stray answer splits a gap, and shortens nobody else's wait.
+    slowest = {region: max(end - due for due, end in answered(log)) / 1000 for region, log in logs.items()}
     for log in logs.values():
         log.unlink()
     # A halt that outlasts the load counts, too.
     gaps = {region: max(b - a for a, b in itertools.pairwise([*ends, (BEFORE + AFTER) * 1e6])) / 1000 for region, ends in ended.items()}
-    return {"victim": victim, "gap_ms": gaps, "step_ms": STEP_MS, "answers": {region: per_step(ends) for region, ends in ended.items()}}
+    answers = {region: per_step(ends) for region, ends in ended.items()}
+    return {"victim": victim, "gap_ms": gaps, "slowest_ms": slowest, "failed": failed(reports), "step_ms": STEP_MS, "answers": answers}
 
 
 def per_step(ended):
@@ -146,9 +151,24 @@ def measure(system, loads, options):
         system.ask(home, "cluster", "zone", f"s3://{regions.BUCKET}", "--home", "nobody")
     if SWEEP in loads:
         found[SWEEP] = sweep(system, options)
-    if KILL in loads:
-        found[KILL] = fail_over(system, options)
     return {"leader": system.leader, "loads": found}
+
+
+def measure_system(kind, wan, binaries, folder, options):
+    """All loads at one cluster, and each kill at a new one: what came before would have a say in it."""
+
+    def at_new(act):
+        with tempfile.TemporaryDirectory(dir=folder) as place:
+            place = pathlib.Path(place)
+            return regions.measured(SYSTEMS[kind](wan, binaries, place, options), place, act)
+
+    loads = [name for name in options.loads or USUAL[kind] if options.wan or name in ("writes", "reads", KILL)]
+    found = at_new(lambda system: measure(system, loads, options))
+    if KILL in loads:
+        hub = found["leader"] or best_leader(wan)
+        victims = [hub, *(region for region in wan.regions if region != hub and kind == "dace")]
+        found["loads"][KILL] = [at_new(lambda system: fail_over(system, victim, options)) for victim in victims]
+    return found
 
 
 def show_contention(out, result, limit):
@@ -160,14 +180,17 @@ def show_contention(out, result, limit):
             continue
         alone, count = one["loads"].get("writes"), lambda what: sum(report["counts"][what] for report in of.values())
         row = [f"{load_name}: `{name}`{where}", limit, regions.ms(mean(of)), f"{mean(of) / mean(alone):.2f}" if alone else ""]
-        row += [MODEL.get(CONTENDED.get(load_name), "") if name + where == "dace" else ""]
-        row += [regions.ms(max(report[tail] for report in of.values())) for tail in ("p99_us", "p999_us")]
+        # With a home the model leaves out the way there and back.
+        at_home = f"{MODEL_AT_HOME * result['leader_ms'] / float(limit):.2f}"
+        row += [at_home if where else MODEL.get(CONTENDED.get(load_name), "") if name == "dace" else ""]
+        took = sorted(us for report in of.values() for us in report["took_us"])
+        row += [regions.ms(took[len(took) * permille // 1000]) for permille in (990, 999)] + [regions.ms(took[-1])]
         # The course of a write is known only where it was not forwarded.
         whole = lambda share: count("coordinated") + count("forwarded") * (share == "forwarded")
         row += [f"{100 * count(share) / whole(share):.0f}" if whole(share) else "" for share in SHARES]
-        rows.append([*row, sum(report["requests"] for report in of.values()), sum(sum(report["errors"].values()) for report in of.values())])
+        rows.append([*row, sum(report["requests"] for report in of.values()), failed(of.values())])
     if rows:
-        head = ["contention", "limit", "mean", "times alone", "in the model", "highest p99", "highest p99.9", *SHARES.values(), "requests", "failed"]
+        head = ["contention", "limit", "mean", "times alone", "in the model", "p99", "p99.9", "slowest", *SHARES.values(), "requests", "failed"]
         regions.table(out, head, rows)
 
 
@@ -198,26 +221,33 @@ def show(out, result):
         rows.append(["*mean*", "", *(regions.ms(statistics.mean(of[place]["mean_us"] for place in places)) for of in by.values())])
         rows.append(["*highest p99.9*", "", *(regions.ms(max(of[place]["p999_us"] for place in places)) for of in by.values())])
         rows.append(["*requests*", "", *(sum(of[place]["requests"] for place in places) for of in by.values())])
-        failed = [sum(sum(of[place]["errors"].values()) for place in places) for of in by.values()]
-        if any(failed):
-            rows.append(["*failed*", "", *failed])
+        if any(failures := [failed(of.values()) for of in by.values()]):
+            rows.append(["*failed*", "", *failures])
         regions.table(out, [load_name, "limit", *(f"`{name}`" for name in by)], rows)
         steps = {place: one["steps"] for place, one in by.get("dace", {}).items() if "steps" in one}
         if steps and not load_name.startswith("reads"):
             rows = [[place, *(f"{figure:.1f}" for figure in one.values())] for place, one in steps.items()]
             regions.table(out, [f"{load_name}: steps of `dace`", *STEPS, "a flush"], rows)
+            for name in (name for name in ("raft", "etcd") if name in by):
+                place = systems[name]["leader"]
+                later = regions.ms(by["dace"][place]["p50_us"] - by[name][place]["p50_us"])
+                print(f"Where `{name}` leads, `dace` takes {later} ms longer; two flushes + 3 ms are {2 * steps[place]['a flush'] + 3:.1f}.\n", file=out)
     show_contention(out, result, limit)
     swept = {name: one["loads"][SWEEP] for name, one in systems.items() if SWEEP in one["loads"]}
     if swept:
-        step = lambda one: f"{one['per_second']:,.0f}/s, {one['p50_ms']:.0f} / {one['p99_ms']:.0f}"
+        step = lambda one: f"{one['per_second']:,.0f}/s, {one['p50_ms']:.0f} / {one['p99_ms']:.0f}" + f", {one['failed']} failed" * bool(one["failed"])
         rows = []
         for number, rate in enumerate(SWEEP_RATES):
             rows.append([f"{rate * len(places):,}/s", limit, *(step(steps[number]) if number < len(steps) else "" for steps in swept.values())])
         regions.table(out, ["writes asked for in all regions together", "limit", *(f"`{name}`" for name in swept)], rows)
-    killed = {name: one["loads"][KILL] for name, one in systems.items() if KILL in one["loads"]}
-    if killed:
-        rows = [[place, *(f"{one['gap_ms'][place]:.0f}" if place in one["gap_ms"] else "killed" for one in killed.values())] for place in places]
-        regions.table(out, ["longest time without an answer", *(f"`{name}`" for name in killed)], rows)
+    rows = []
+    for name, one in systems.items():
+        for kill in one["loads"].get(KILL, []):
+            halt = lambda place: f"{kill['gap_ms'][place]:.0f} / {kill['slowest_ms'][place]:.0f}" if place != kill["victim"] else "killed"
+            rows.append([f"`{name}`", *map(halt, places), kill["failed"]])
+    if rows:
+        limits = ["limit of a write, before", *(f"{result['limits'][place]['limit_ms']:.1f}" for place in places), ""]
+        regions.table(out, ["a kill: longest gap / slowest write", *places, "failed"], [limits, *rows])
 
 
 def arguments():
@@ -227,10 +257,10 @@ def arguments():
     parser.add_argument("--loads", type=lambda text: text.split(","), help="some of " + ",".join(EVERYTHING))
     parser.add_argument("--wan", metavar="PROGRAM", required=True, help="the emulator")
     parser.add_argument("--etcd", type=pathlib.Path, metavar="DIR", required=True, help="where etcd and etcdctl are")
-    parser.add_argument("--seconds", type=float, default=15, help="of each measurement")
+    parser.add_argument("--seconds", type=float, default=10, help="of each measurement")
     parser.add_argument("--rate", type=float, default=5, help="writes or reads a second of every region, at low load")
     parser.add_argument("--flush-ms", type=int, default=0, help="delay every flush of Entangle by so much")
-    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", help="where the nodes keep their data: on the disk that is to be measured")
+    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=regions.FOLDER, help="where the nodes keep their data: on the disk that is to be measured")
     parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep tables and JSON here")
     options = parser.parse_args(sys.argv[2:])
     for named, known in ((options.sets, regions.SETS), (options.systems, SYSTEMS), (options.loads or [], EVERYTHING)):
@@ -246,14 +276,19 @@ def main():
         regions.needs(options.wan)
     except regions.Unmet as unmet:
         regions.say(f"SKIPPED: etcd and the higher loads; the rest is delayed by this process, less exactly. The emulator {unmet}")
-        options.wan, options.systems = None, [name for name in options.systems if name != "etcd"]
+        options.wan = None
+    if not (options.wan and (options.etcd / "etcd").exists()):
+        options.systems = [name for name in options.systems if name != "etcd"]
     binaries = pathlib.Path(sys.argv[1]).resolve()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-versus-", dir=options.folder))
     options.out = (options.out or folder / "out").resolve()
     options.out.mkdir(parents=True, exist_ok=True)
     # Behind what versus.sh itself gives.
     report = {**regions.machine(), "command": " ".join(["bench/versus.sh", *sys.argv[6:]]), "results": []}
-    report["peers"] = [regions.version(options.etcd / "etcd") if options.wan else "Distances emulated on the loopback"]
+    report["peers"] = [regions.file_system(folder)] + ["Distances emulated on the loopback"] * (not options.wan)
+    if "etcd" in options.systems:
+        report["peers"].append(regions.version(options.etcd / "etcd"))
+    missing = []
     try:
         for name in options.sets:
             file, places = regions.SETS[name]
@@ -265,12 +300,12 @@ def main():
                 regions.say(f"-- {name}: {kind}")
                 place = folder / f"{name}-{kind}"
                 place.mkdir()
-                loads = [name for name in options.loads or USUAL[kind] if options.wan or name in ("writes", "reads", KILL)]
                 with regions.Wan(options.wan, regions.matrix(file), places, place) if options.wan else Loopback(regions.matrix(file), places) as wan:
                     if "limits" not in result:
                         result["limits"] = regions.limits(wan, wan.check(), 1, None)
-                    system = SYSTEMS[kind](wan, binaries, place, options)
-                    result["systems"][kind] = regions.measured(system, place, lambda system: measure(system, loads, options))
+                        result["leader_ms"] = leader_cost(wan, best_leader(wan))
+                    with regions.noting_failure(f"{kind} in {name}", missing):
+                        result["systems"][kind] = measure_system(kind, wan, binaries, place, options)
                 shutil.rmtree(place, ignore_errors=True)
                 # What was measured stays, whatever becomes of the next one.
                 (options.out / "versus.json").write_text(json.dumps(report, indent=1))
@@ -286,6 +321,7 @@ def main():
         print((options.out / "versus.md").read_text(), end="")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+    sys.exit("\n".join(missing) or None)
 
 
 if __name__ == "__main__":

@@ -19,5 +19,5 @@ if [[ ! -x "$python" ]] && ! (python3 -m venv "$tools/plots" && "$python" -m pip
     echo "there will be no pictures: matplotlib could not be installed" >&2
 fi
 source bench/emulator.sh
-cargo build --release -p entangle >&2
-exec "$python" -B bench/versus.py "${CARGO_TARGET_DIR:-target}/release" --wan "${ENTANGLE_WAN:-}" --etcd "$etcd" "$@"
+cargo build --profile dist -p entangle >&2
+exec "$python" -B bench/versus.py "${CARGO_TARGET_DIR:-target}/dist" --wan "${ENTANGLE_WAN:-}" --etcd "$etcd" "$@"

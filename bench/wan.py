@@ -27,6 +27,8 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 CREDENTIALS = {"ENTANGLE_ACCESS_KEY": "BENCHKEY", "ENTANGLE_SECRET_KEY": "bench-secret-0123456789"}
 BUCKET = "wan"
+# Where nodes keep their data: /tmp is often in memory, where a flush costs nothing.
+FOLDER = pathlib.Path("/var/tmp")
 S3_PORT, ADMIN_PORT, MESH_PORT, LONE_PORT = 9000, 9600, 9700, 9001
 
 # Round trips in milliseconds. GCP: rtt_gcp.csv, which `entangle demo` carries. AWS: rtt_aws.csv of the same origin.
@@ -59,6 +61,19 @@ def measured(system, folder, measure):
         system.stop()
 
 
+@contextlib.contextmanager
+def noting_failure(what, missing):
+    """One measurement that fails does not cost the tables of the others."""
+    try:
+        yield
+    except (SystemExit, OSError, subprocess.CalledProcessError) as error:
+        # Without words it is a signal.
+        if isinstance(getattr(error, "code", None), int):
+            raise
+        missing.append(f"NOT MEASURED: {what}: {error}")
+        say(missing[-1])
+
+
 class Unmet(Exception):
     """What this needs and the machine has not."""
 
@@ -72,6 +87,8 @@ def needs(tool):
         missing.append(f"the emulator: {tool} is no program; `cargo build --release` in bench/emulator makes it")
     if os.geteuid() != 0:
         missing.append("root, to make network namespaces")
+    elif shutil.which("unshare") and subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode:
+        missing.append("the right to make network namespaces (a container needs --privileged)")
     if not pathlib.Path("/dev/net/tun").exists():
         missing.append("TUN devices: there is no /dev/net/tun (modprobe tun)")
     if not shutil.which("ip"):
@@ -426,6 +443,11 @@ def machine():
         "load": [round(load, 1) for load in os.getloadavg()],
         "command": "bench/wan.sh " + " ".join(sys.argv[2:]),
     }
+
+
+def file_system(folder):
+    said = subprocess.run(["df", "--output=fstype", folder], capture_output=True, text=True, check=False).stdout.split()
+    return f"Data on {said[-1] if said else 'an unknown file system'}"
 
 
 def version(program):
