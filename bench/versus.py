@@ -88,10 +88,10 @@ def load(system, name, options):
     return reports
 
 
-def answered(log):
+def answered(log, or_failed=False):
     """When each request was due that was answered as it should be, and when that was, in microseconds."""
     with open(log) as lines:
-        return [(int(row["due_us"]), int(row["ended_us"])) for row in csv.DictReader(lines) if row["status"] == "200"]
+        return [(int(row["due_us"]), int(row["ended_us"])) for row in csv.DictReader(lines) if or_failed or row["status"] == "200"]
 
 
 def failed(reports):
@@ -123,7 +123,7 @@ def fail_over(system, victim, options):
     reports = [finish() for finish in running]
     ended = {region: sorted(end for _, end in answered(log)) for region, log in logs.items()}
     # A stray answer splits a gap, and shortens nobody else's wait.
-    slowest = {region: max(end - due for due, end in answered(log)) / 1000 for region, log in logs.items()}
+    slowest = {region: max(end - due for due, end in answered(log, or_failed=True)) / 1000 for region, log in logs.items()}
     for log in logs.values():
         log.unlink()
     # A halt that outlasts the load counts, too.
@@ -154,7 +154,7 @@ def measure(system, loads, options):
     return {"leader": system.leader, "loads": found}
 
 
-def measure_system(kind, wan, binaries, folder, options):
+def measure_system(kind, wan, binaries, folder, options, missing):
     """All loads at one cluster, and each kill at a new one: what came before would have a say in it."""
 
     def at_new(act):
@@ -166,8 +166,10 @@ def measure_system(kind, wan, binaries, folder, options):
     found = at_new(lambda system: measure(system, loads, options))
     if KILL in loads:
         hub = found["leader"] or best_leader(wan)
-        victims = [hub, *(region for region in wan.regions if region != hub and kind == "dace")]
-        found["loads"][KILL] = [at_new(lambda system: fail_over(system, victim, options)) for victim in victims]
+        for victim in [hub, *(region for region in wan.regions if region != hub and kind == "dace")]:
+            with regions.noting_failure(f"{kind} without {victim}", missing):
+                killed = at_new(lambda system: fail_over(system, victim, options))
+                found["loads"].setdefault(KILL, []).append(killed)
     return found
 
 
@@ -305,7 +307,7 @@ def main():
                         result["limits"] = regions.limits(wan, wan.check(), 1, None)
                         result["leader_ms"] = leader_cost(wan, best_leader(wan))
                     with regions.noting_failure(f"{kind} in {name}", missing):
-                        result["systems"][kind] = measure_system(kind, wan, binaries, place, options)
+                        result["systems"][kind] = measure_system(kind, wan, binaries, place, options, missing)
                 shutil.rmtree(place, ignore_errors=True)
                 # What was measured stays, whatever becomes of the next one.
                 (options.out / "versus.json").write_text(json.dumps(report, indent=1))

@@ -66,7 +66,7 @@ def noting_failure(what, missing):
     """One measurement that fails does not cost the tables of the others."""
     try:
         yield
-    except (SystemExit, OSError, subprocess.CalledProcessError) as error:
+    except (SystemExit, Exception) as error:
         # Without words it is a signal.
         if isinstance(getattr(error, "code", None), int):
             raise

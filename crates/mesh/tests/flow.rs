@@ -187,6 +187,13 @@ async fn requests_beyond_the_bound_wait_and_an_answer_nobody_reads_holds_up_no_o
 #[tokio::test]
 async fn brief_requests_have_room_of_their_own_and_one_too_many_is_not_sent() {
     let ((_one, to_two), (mut two, _to_one)) = pair(&Cluster::new(1)).await;
+    // The streams of these are not given back yet.
+    for _ in 0..20 {
+        let response = within(to_two.request("before".into())).await.unwrap();
+        let Event::Request { responder, .. } = two.next().await else { panic!("requests come") };
+        responder.finish().await.unwrap();
+        response.collect(0).await.unwrap();
+    }
     let mut open = Vec::new();
     for number in 0..MESH_BRIEF_REQUESTS_MAX {
         let link = to_two.clone();

@@ -152,14 +152,13 @@ async fn nobody_hands_over_to_a_member_that_is_silent() {
     for (from, to) in ways {
         group.net.cut(from, to);
     }
-    // Each leader that handed over would be gone before it had done a few of these.
-    let writes = async {
-        for round in 0..40 {
-            put(group.node(2), "photos", "cat", &bytes(round, 10)).await;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, writes).await.expect("the others go on");
+    put(group.node(2), "photos", "cat", b"first").await;
+    let second = leader(&group, 2, None).await;
+    for round in 0..40 {
+        put(group.node(2), "photos", "cat", &bytes(round, 10)).await;
+        assert_eq!(group.node(2).status().leader, Some(second));
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
     for (from, to) in ways {
         group.net.mend(from, to);
     }

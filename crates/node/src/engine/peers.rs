@@ -426,8 +426,8 @@ impl Loop {
         self.tell_peers()
     }
 
-    /// A beat of each journal, when more of it is durable or it is time. Nobody acts on a record before that, so to send it
-    /// at once would be a packet more to every peer for nothing.
+    /// A beat of each journal, when more of it is durable or it is time. Nobody acts on a record before that: to send it
+    /// at once would be a packet more to every peer, and give long records a start of [`BEAT_BUSY_NS`] at most.
     fn tell_peers(&mut self) -> Result<(), String> {
         if !self.neighbours.is_started() || self.neighbours.peers.is_empty() {
             return Ok(());

@@ -39,6 +39,8 @@ struct TestLink {
     from: ReplicaId,
     target: Peers,
     way: Arc<Way>,
+    /// Room for brief requests: little, so that tests use it up.
+    brief: tokio::sync::Semaphore,
 }
 
 impl Link for TestLink {
@@ -62,6 +64,14 @@ impl Link for TestLink {
             let answer = self.target.request(self.from, &request).await.map_err(RequestFailed)?;
             tokio::time::sleep(self.delay).await;
             if answer.len() > len_max { Err(RequestFailed("too long".to_owned())) } else { Ok(answer) }
+        }
+        .boxed()
+    }
+
+    fn request_briefly(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Option<Bytes>, RequestFailed>> {
+        async move {
+            let Ok(_room) = self.brief.try_acquire() else { return Ok(None) };
+            self.request(request, len_max).await.map(Some)
         }
         .boxed()
     }
@@ -102,7 +112,15 @@ impl Net {
         let (urgent, mut urgents) = mpsc::channel::<Bytes>(64);
         let delay = self.delay;
         let way = self.ways[&(from, to)].clone();
-        let link = TestLink { ordered, urgent, delay, from: ReplicaId(from), target: target.clone(), way: way.clone() };
+        let link = TestLink {
+            ordered,
+            urgent,
+            delay,
+            from: ReplicaId(from),
+            target: target.clone(),
+            way: way.clone(),
+            brief: tokio::sync::Semaphore::new(12),
+        };
         origin.up(ReplicaId(to), Arc::new(link));
         let (peers, lossy) = (target.clone(), way.clone());
         tokio::spawn(async move {
