@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Measures Entangle beside Raft, etcd and Garage, and ends with the tables: about an hour on a machine that does nothing else.
+# Measures Entangle beside Raft, etcd and Garage, and ends with the tables: some 40 minutes, after the builds.
 #
 #   bench/run.sh                    versus and saturation
 #   bench/run.sh node ledger        others, of: node versus saturation leased wan ledger peers; each is a script beside this one
-#   BENCH_SECONDS=5 BENCH_ROUNDS=1 bench/run.sh    shorter measurements, and fewer: half an hour
+#   BENCH_SECONDS=15 BENCH_ROUNDS=5 bench/run.sh    longer measurements, and more
 #   BENCH_RESULTS=DIR bench/run.sh  keeps tables, JSON and pictures there; default: bench-results
 #
 # What needs more than is here (root and TUN, to emulate networks) is left out, and that is said.

@@ -103,13 +103,23 @@ def sweep(system, options):
     steps = []
     for rate in SWEEP_RATES:
         details = {"clients": 512, "rate": rate, "size": "1KiB", "warm_up": 2, "seconds": max(4, options.seconds / 3)}
-        reports = regions.everywhere(system, "put", **details).values()
+        try:
+            reports = regions.everywhere(system, "put", **details).values()
+        except regions.LoadFailed as refused:
+            regions.say(f"  too much: {refused}")
+            break
         per_second = sum(report["per_second"] for report in reports)
         p50, p99 = (statistics.mean(report[name] for report in reports) / 1000 for name in ("p50_us", "p99_us"))
         steps.append({"asked_per_second": rate * len(reports), "per_second": per_second, "p50_ms": p50, "p99_ms": p99, "failed": failed(reports)})
         if per_second < 0.9 * rate * len(reports):
             break
+    regions.until("all regions write again", 30, lambda: all_write(system))
     return steps
+
+
+def all_write(system):
+    with contextlib.suppress(regions.LoadFailed):
+        return regions.everywhere(system, "put", clients=1, requests=1, warm_up=0)
 
 
 def fail_over(system, victim, options):
@@ -240,7 +250,7 @@ def show(out, result):
         step = lambda one: f"{one['per_second']:,.0f}/s, {one['p50_ms']:.0f} / {one['p99_ms']:.0f}" + f", {one['failed']} failed" * bool(one["failed"])
         rows = []
         for number, rate in enumerate(SWEEP_RATES):
-            rows.append([f"{rate * len(places):,}/s", limit, *(step(steps[number]) if number < len(steps) else "" for steps in swept.values())])
+            rows.append([f"{rate * len(places):,}/s", limit, *(step(steps[number]) if number < len(steps) else "too much" for steps in swept.values())])
         regions.table(out, ["writes asked for in all regions together", "limit", *(f"`{name}`" for name in swept)], rows)
     rows = []
     for name, one in systems.items():
@@ -259,7 +269,7 @@ def arguments():
     parser.add_argument("--loads", type=lambda text: text.split(","), help="some of " + ",".join(EVERYTHING))
     parser.add_argument("--wan", metavar="PROGRAM", required=True, help="the emulator")
     parser.add_argument("--etcd", type=pathlib.Path, metavar="DIR", required=True, help="where etcd and etcdctl are")
-    parser.add_argument("--seconds", type=float, default=10, help="of each measurement")
+    parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     parser.add_argument("--rate", type=float, default=5, help="writes or reads a second of every region, at low load")
     parser.add_argument("--flush-ms", type=int, default=0, help="delay every flush of Entangle by so much")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=regions.FOLDER, help="where the nodes keep their data: on the disk that is to be measured")

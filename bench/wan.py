@@ -297,6 +297,10 @@ class Entangle:
         end(self.processes)
 
 
+class LoadFailed(SystemExit):
+    """The load generator has no report: not one request succeeded, as a rule."""
+
+
 def bench(system, region, op, to=None, log=None, **options):
     """Starts the load generator beside a node; a handle that gives its report."""
     arguments = ["bench", "--json", *(to or system.to_load), "--bucket", BUCKET, "--op", op]
@@ -314,7 +318,7 @@ def bench(system, region, op, to=None, log=None, **options):
     def finish():
         output, _ = process.communicate()
         if process.returncode:
-            raise SystemExit(f"the load in {region} failed: {output}")
+            raise LoadFailed(f"the load in {region} failed: {output}")
         return json.loads(output)["bench"]
 
     return finish
@@ -326,7 +330,10 @@ def everywhere(system, op, log=None, **options):
         region: bench(system, region, op, log=log and system.options.out / f"{log}-{region}.csv", **options)
         for region in system.wan.regions
     }
-    return {region: finish() for region, finish in running.items()}
+    # All come to their end, also where one fails.
+    with concurrent.futures.ThreadPoolExecutor(len(running)) as waits:
+        reports = {region: waits.submit(finish) for region, finish in running.items()}
+    return {region: report.result() for region, report in reports.items()}
 
 
 def nearest(trips, region, regions, size):
