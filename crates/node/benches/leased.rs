@@ -15,6 +15,7 @@ use cluster::{Group, within};
 use criterion::Criterion;
 use futures::FutureExt as _;
 use node::{Change, Node};
+use tokio::runtime::Handle;
 use types::command::{Holders, PutZone};
 
 const BUCKET: &str = "photos";
@@ -22,7 +23,9 @@ const LEN: usize = 1024;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn read(node: &Node) -> usize {
-    node.catch_up(BUCKET, "cat").now_or_never().expect("nobody is asked under a lease").unwrap();
+    let mut caught_up = std::pin::pin!(node.catch_up(BUCKET, "cat"));
+    // Rarely a write is pending in its slot, or the lease has lapsed: that wait is measured, too.
+    caught_up.as_mut().now_or_never().unwrap_or_else(|| Handle::current().block_on(caught_up)).unwrap();
     let object = node.object(BUCKET, "cat", None).unwrap().unwrap();
     object.inline().unwrap().len()
 }
@@ -49,6 +52,7 @@ async fn group() -> Group {
 
 fn main() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _entered = runtime.enter();
     let mut group = runtime.block_on(group());
     let node = group.node(1).clone();
     let mut criterion = Criterion::default().configure_from_args();
