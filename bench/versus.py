@@ -89,7 +89,7 @@ def load(system, name, options):
 
 
 def answered(log, or_failed=False):
-    """When each request was due that was answered as it should be, and when that was, in microseconds."""
+    """When each request was due that was answered as it should be (`or_failed`: every one), and when it ended, in microseconds."""
     with open(log) as lines:
         return [(int(row["due_us"]), int(row["ended_us"])) for row in csv.DictReader(lines) if or_failed or row["status"] == "200"]
 
