@@ -368,7 +368,7 @@ impl Node {
     /// large objects. Whoever leaves has to run until then, unless it is lost.
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
         let shared = &self.shared;
-        shared.ready()?;
+        shared.ready_soon().await?;
         let present = shared.membership();
         if is_done(&present, change) {
             // Whoever asks again may have been told that members lacked bodies.

@@ -71,7 +71,7 @@ pub(crate) async fn view(shared: &Shared, bucket: Option<&str>) -> Result<View, 
 /// With one leader it says what must be executed here, whatever is read.
 #[cfg(feature = "raft")]
 async fn caught_up(shared: &Shared, raft: &std::sync::Arc<crate::engine::raft::Engine>) -> Result<(), WriteError> {
-    shared.ready()?;
+    shared.ready_soon().await?;
     raft.catch_up(shared.config.write_timeout).await?;
     shared.metrics.read(false);
     Ok(())

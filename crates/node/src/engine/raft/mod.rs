@@ -103,7 +103,7 @@ pub(crate) struct Engine {
     calls: Arc<Calls>,
     applied: watch::Receiver<Applied>,
     runtime: Handle,
-    /// When entries, or a sign of life, came of a leader last, in ns of the monotonic clock.
+    /// When a leader was heard last, or, as the leader, a majority, in ns of the monotonic clock.
     heard_ns: AtomicU64,
     /// From when on this replica votes, by the same clock. Before it ended it may have acknowledged a leader, which answers reads under its
     /// lease for that; openraft forgets it.

@@ -11,7 +11,7 @@ use dace::Notice;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use types::limits::PEER_PIECE_LEN_MAX;
+use types::limits::{MEMBERS_MAX, PEER_PIECE_LEN_MAX};
 use types::{Epoch, ReplicaId, Timestamp};
 
 use super::order::Order;
@@ -40,6 +40,8 @@ pub(super) const ELECTION_MAX: Duration = Duration::from_millis(1000);
 /// Between two looks at how things stand; more often while the group is not founded.
 const LOOK_NS: u64 = 100 * MS;
 const FOUND_NS: u64 = 10 * MS;
+/// A node that has heard of no majority for so long refuses work. It is longer than an election takes that succeeds at once.
+const SILENCE_NS: u64 = 3_000 * MS;
 /// How long a head of the ledger waits for entries to share a flush with, as in the other engine.
 const HEAD_WAIT_NS: u64 = 4 * MS;
 /// How long a block stays open behind its last command: a tick.
@@ -49,6 +51,8 @@ const FENCE_NS: u64 = 1_000 * MS;
 /// Between two notices of signed heads, and between two attempts to have another member lead.
 const NOTICE_NS: u64 = 250 * MS;
 const TRANSFER_NS: u64 = 3_000 * MS;
+/// How far behind a member may be that is to lead.
+const LAG_NS: u64 = 500 * MS;
 /// How long a leader that was removed waits for another one.
 const HANDED_OVER_NS: u64 = 1_000 * MS;
 /// How long a member leaves it to those before it to begin the log, for each of them.
@@ -64,6 +68,8 @@ pub(super) struct Loop {
     pub(super) sealing: Sender<SealingMessage>,
     /// Who is to lead, if that was said.
     pub(super) preferred: Option<ReplicaId>,
+    /// The entry that it must have for that, and until when that one will do.
+    pub(super) heir_needs: Option<(u64, u64)>,
     pub(super) started_ns: u64,
     pub(super) links: BTreeMap<ReplicaId, Arc<dyn Link>>,
     /// Commands on their way to a leader, in order.
@@ -310,7 +316,8 @@ impl Loop {
             return Ok(false);
         }
         let leads = leading.is_some_and(|leading| leading.leader == self.shared.replica);
-        let heir = membership.members.iter().find(|member| self.links.contains_key(member)).filter(|_| leads);
+        let linked = membership.members.iter().filter(|member| self.links.contains_key(member));
+        let heir = linked.min_by_key(|member| !self.follows(**member)).filter(|_| leads);
         let Some(heir) = heir.copied() else { return Ok(true) };
         if self.leaves_ns.is_none() {
             self.let_lead(heir);
@@ -322,22 +329,22 @@ impl Loop {
     fn look_after_readiness(&mut self, now: u64) -> Result<(), String> {
         let shared = &self.shared;
         let membership = shared.membership();
-        let is_in_touch = {
+        let acknowledged = {
             let metrics = self.engine.raft.metrics();
             let metrics = metrics.borrow_watched();
             if let Err(fatal) = &metrics.running_state {
                 return Err(words(fatal));
             }
-            let is_leader = metrics.state.is_leader();
-            let heard = self.engine.heard_ns.load(Ordering::Relaxed);
-            let heard = Duration::from_nanos(now.saturating_sub(heard));
-            let silence = if is_leader { metrics.last_quorum_acked.map(|last| last.elapsed()) } else { Some(heard) };
-            let is_recent = silence.is_some_and(|silence| silence < 2 * ELECTION_MAX);
-            is_recent || (is_leader && membership.members == [shared.replica])
+            let leads_alone = metrics.state.is_leader() && membership.members == [shared.replica];
+            if leads_alone { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|last| last.elapsed()) }
         };
-        let linked = membership.members.iter().filter(|member| self.links.contains_key(member)).count() + 1;
-        let reachable = if is_in_touch { linked.max(membership.recovery_size()) } else { 1 };
-        shared.reachable.store(reachable, Ordering::Relaxed);
+        // One time for both roles: who begins or ceases to lead does not lose touch by that.
+        if let Some(ago_ns) = acknowledged.and_then(|ago| u64::try_from(ago.as_nanos()).ok()) {
+            self.engine.heard_ns.fetch_max(now.saturating_sub(ago_ns), Ordering::Relaxed);
+        }
+        let is_in_touch = now.saturating_sub(self.engine.heard_ns.load(Ordering::Relaxed)) < SILENCE_NS;
+        // Enough for any members: an epoch may begin before the next look, and only by a majority of its own.
+        shared.reach(if is_in_touch { MEMBERS_MAX } else { 1 }, membership.recovery_size());
         shared.opened.store(true, Ordering::Relaxed);
         let asks = is_in_touch && !self.is_catching_up && !shared.caught_up.load(Ordering::Relaxed);
         if asks {
@@ -392,10 +399,22 @@ impl Loop {
     fn place_leader(&mut self, leading: Option<Leading>, now: u64) {
         let Some(preferred) = self.preferred.filter(|preferred| *preferred != self.shared.replica) else { return };
         let leads = leading.is_some_and(|leading| leading.leader == self.shared.replica);
-        if leads && now >= self.due.transfer && self.shared.membership().has(preferred) && self.follows(preferred) {
+        if !leads || !self.shared.membership().has(preferred) || !self.follows(preferred) {
+            self.heir_needs = None;
+        } else if self.keeps_up(preferred, now) && now >= self.due.transfer {
             self.due.transfer = now + TRANSFER_NS;
             self.let_lead(preferred);
         }
+    }
+
+    /// Whether a member has all that the log had a moment ago. One that is far behind declines to lead, and then nobody does.
+    fn keeps_up(&mut self, member: ReplicaId, now: u64) -> bool {
+        let metrics = self.engine.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        self.heir_needs.take_if(|(_, until)| now >= *until);
+        let (needed, _) = *self.heir_needs.get_or_insert((metrics.last_log_index.unwrap_or(0), now + LAG_NS));
+        let has = metrics.replication.as_ref().and_then(|has| has.get(&member.0)?.as_ref());
+        has.is_some_and(|last| last.index() >= needed)
     }
 
     /// Whether a member has answered this leader lately. A link outlasts a dead node, and a leader that hands over to one takes no

@@ -212,6 +212,7 @@ fn spawn(
         engine,
         sealing,
         preferred,
+        heir_needs: None,
         started_ns: clock::now().mono_ns,
         links: BTreeMap::new(),
         outboxes: BTreeMap::new(),
