@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     pub(crate) membership: watch::Sender<Arc<Membership>>,
     /// Whether this replica is its only member, and has its state: what it has executed is all that was.
     pub(crate) is_alone: AtomicBool,
-    /// How many of its members are reached, as the loop sees it.
+    /// How many of its members are reached, as the loop sees it. The engine `raft` knows only whether they are enough.
     pub(crate) reachable: AtomicUsize,
     /// When enough of them were reached last, and then too few; 0: never.
     pub(crate) cut_off_ns: AtomicU64,
@@ -211,6 +211,12 @@ impl Shared {
         self.reachable.store(reachable, Ordering::Release);
     }
 
+    /// Whether enough members ceased to be reached less than [`PATIENCE_NS`] ago.
+    pub(crate) fn was_just_cut_off(&self) -> bool {
+        let since = self.cut_off_ns.load(Ordering::Relaxed);
+        since != 0 && clock::now().mono_ns < since + PATIENCE_NS
+    }
+
     /// [`Shared::ready`]; but where enough members were reached until a moment ago, this waits for a moment: most such times are over
     /// sooner than a client asks again.
     pub(crate) async fn ready_soon(&self) -> Result<(), WriteError> {
@@ -219,8 +225,7 @@ impl Shared {
                 Err(refused @ (WriteError::NoQuorum { .. } | WriteError::NotReady(_))) => refused,
                 other => return other,
             };
-            let since = self.cut_off_ns.load(Ordering::Relaxed);
-            if since == 0 || clock::now().mono_ns >= since + PATIENCE_NS {
+            if !self.was_just_cut_off() {
                 return Err(refused);
             }
             tokio::time::sleep(LOOK_AGAIN).await;

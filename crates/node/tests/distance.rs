@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::Group;
+use cluster::{Group, within};
 use common::{create_bucket, put};
 use node::metrics::WriteSteps;
-use node::{Change, Node};
+use node::{Change, Node, WriteError};
 use types::ReplicaId;
 
 /// There and back: long beside what everything else takes, and shorter than a coordinator waits for its quorum.
@@ -78,6 +78,32 @@ async fn a_member_that_starts_again_serves_after_a_few_round_trips() {
     // One to be vouched for, one to catch up; then one for the read, and one for the write.
     assert!(ready < 3 * TRIP, "{ready:?}");
     assert!(done < 3 * TRIP, "what is asked of a node that is ready is done at once: {done:?}");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_catches_up_after_a_long_silence_and_not_after_a_brief_one() {
+    let group = Group::start(3, 1, TRIP / 2).await;
+    let node = group.node(1);
+    create_bucket(node, "photos").await;
+    let lacks_quorum = |ready: &Result<(), WriteError>| matches!(ready, Err(WriteError::NoQuorum { .. }));
+    let is_ready_after = async |silence: Duration| {
+        put(node, "photos", "cat", b"1").await;
+        (2..=3).for_each(|other| group.net.cut(other, 1));
+        within(100 * TRIP, async || lacks_quorum(&node.ready()).then_some(())).await;
+        tokio::time::sleep(silence).await;
+        (2..=3).for_each(|other| group.net.mend(other, 1));
+        let first = within(100 * TRIP, async || Some(node.ready()).filter(|ready| !lacks_quorum(ready))).await;
+        group.is_ready(1).await;
+        first.is_ok()
+    };
+    for (silence, expected) in [(Duration::ZERO, true), (4 * TRIP, false)] {
+        let mut round = 1;
+        while is_ready_after(silence).await != expected {
+            assert!(round < ROUNDS, "ready at once after {silence:?}: {}", !expected);
+            round += 1;
+        }
+    }
     group.stop().await;
 }
 

@@ -412,6 +412,12 @@ impl Neighbours {
         membership.members.iter().filter(is_there).count()
     }
 
+    /// Members to which there is a link, silent or not, and this one.
+    pub(super) fn linked(&self, own: ReplicaId, membership: &Membership) -> usize {
+        let has_link = |replica| self.peers.get(replica).is_some_and(|peer| peer.link.is_some());
+        membership.members.iter().filter(|replica| **replica == own || has_link(*replica)).count()
+    }
+
     /// Nodes that are taken for failed.
     pub(super) fn suspects(&self) -> BTreeSet<ReplicaId> {
         self.peers.iter().filter(|(_, peer)| peer.suspected).map(|(replica, _)| *replica).collect()

@@ -10,7 +10,7 @@ use crate::clock;
 use crate::node::PATIENCE_NS;
 
 impl Loop {
-    /// Begins to catch up where that is needed: after a start, and after too few others could be reached.
+    /// Begins to catch up where that is needed: after a start, and after too few others could be reached for more than a moment.
     pub(crate) fn look_after_readiness(&mut self) -> Result<(), String> {
         let shared = &self.shared;
         if self.is_alone() {
@@ -19,8 +19,12 @@ impl Loop {
         }
         let (membership, reachable) = (shared.membership(), shared.reachable.load(Ordering::Relaxed));
         if reachable < membership.recovery_size() && membership.has(shared.replica) {
-            shared.caught_up.store(false, Ordering::Relaxed);
-            self.catching_up = None;
+            // Members under heavy load are late again and again. Little is missed meanwhile, and catching up takes longest then.
+            let is_linked = self.neighbours.linked(shared.replica, &membership) >= membership.recovery_size();
+            if !(is_linked && shared.was_just_cut_off()) {
+                shared.caught_up.store(false, Ordering::Relaxed);
+                self.catching_up = None;
+            }
             self.give_up_reads();
             return Ok(());
         }
