@@ -97,7 +97,11 @@ async fn roll_all(
         ensure!(shared.violations.lock().is_empty(), "something was violated when {name} was {step}");
         if step == Step::Upgrade && place + 1 == options.nodes {
             // As `entangle cluster upgrade` does: what the new build brought is turned on, newcomers among it.
-            shared.client(0).change_members(&json!({ "upgrade": true })).await.context("what is new is turned on")?;
+            match shared.client(0).change_members(&json!({ "upgrade": true })).await {
+                // Not every build brings something.
+                Err(refused) if refused.to_string().contains("of the logic already") => {}
+                other => drop(other.context("what is new is turned on")?),
+            }
         }
     }
     Ok(())
