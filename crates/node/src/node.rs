@@ -220,12 +220,15 @@ impl Shared {
     /// [`Shared::ready`]; but where enough members were reached until a moment ago, this waits for a moment: most such times are over
     /// sooner than a client asks again.
     pub(crate) async fn ready_soon(&self) -> Result<(), WriteError> {
+        // One such time may follow another.
+        let mut until = None;
         loop {
             let refused = match self.ready() {
                 Err(refused @ (WriteError::NoQuorum { .. } | WriteError::NotReady(_))) => refused,
                 other => return other,
             };
-            if !self.was_just_cut_off() {
+            let now = clock::now().mono_ns;
+            if !self.was_just_cut_off() || now >= *until.get_or_insert(now + PATIENCE_NS) {
                 return Err(refused);
             }
             tokio::time::sleep(LOOK_AGAIN).await;

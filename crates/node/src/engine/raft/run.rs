@@ -317,7 +317,7 @@ impl Loop {
         }
         let leads = leading.is_some_and(|leading| leading.leader == self.shared.replica);
         let linked = membership.members.iter().filter(|member| self.links.contains_key(member));
-        let heir = linked.min_by_key(|member| !self.follows(**member)).filter(|_| leads);
+        let heir = linked.max_by_key(|member| (self.follows(**member), self.matched(**member))).filter(|_| leads);
         let Some(heir) = heir.copied() else { return Ok(true) };
         if self.leaves_ns.is_none() {
             self.let_lead(heir);
@@ -325,7 +325,8 @@ impl Loop {
         Ok(now >= *self.leaves_ns.get_or_insert(now) + HANDED_OVER_NS)
     }
 
-    /// Whether this node hears from a majority, by way of the leader.
+    /// Whether this node hears from a majority, or from a leader. That a leader has lost its majority, its followers cannot tell: their
+    /// requests time out.
     fn look_after_readiness(&mut self, now: u64) -> Result<(), String> {
         let shared = &self.shared;
         let membership = shared.membership();
@@ -409,12 +410,19 @@ impl Loop {
 
     /// Whether a member has all that the log had a moment ago. One that is far behind declines to lead, and then nobody does.
     fn keeps_up(&mut self, member: ReplicaId, now: u64) -> bool {
+        let last = self.engine.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let (needed, until) = *self.heir_needs.get_or_insert((last, now + LAG_NS));
+        if now >= until {
+            self.heir_needs = None;
+        }
+        self.matched(member) >= Some(needed)
+    }
+
+    /// The last entry that a member has of this leader.
+    fn matched(&self, member: ReplicaId) -> Option<u64> {
         let metrics = self.engine.raft.metrics();
         let metrics = metrics.borrow_watched();
-        self.heir_needs.take_if(|(_, until)| now >= *until);
-        let (needed, _) = *self.heir_needs.get_or_insert((metrics.last_log_index.unwrap_or(0), now + LAG_NS));
-        let has = metrics.replication.as_ref().and_then(|has| has.get(&member.0)?.as_ref());
-        has.is_some_and(|last| last.index() >= needed)
+        Some(metrics.replication.as_ref()?.get(&member.0)?.as_ref()?.index())
     }
 
     /// Whether a member has answered this leader lately. A link outlasts a dead node, and a leader that hands over to one takes no
