@@ -12,7 +12,7 @@ use s3s::{S3Result, s3_error};
 use crate::error;
 use crate::limits::SECRETS_CACHED_MAX;
 
-/// How long a secret is kept: a key that another node removes stops working here within this time. One that
+/// How long a secret is kept: a key that another node removes stops working within this time after that is executed here. One that
 /// is removed here stops at once ([`Secrets::forget`]).
 const KEPT: Duration = Duration::from_secs(1);
 
