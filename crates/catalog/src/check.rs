@@ -71,7 +71,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::DeleteAccessKey(delete) => access_key(&delete.access_key),
         Op::PutNode(put) => node(put),
         Op::AdmitNode(admit) => newcomer(admit),
-        Op::Barrier => Ok(()),
+        Op::Barrier | Op::Operate(_) => Ok(()),
         Op::BeginEpoch(begin) => {
             ensure((1..=EPOCH_LEN_MAX).contains(&begin.membership.len()), "the epoch is empty or too long")?;
             ensure((1..=MEMBERS_MAX).contains(&begin.members.len()), "a group has between 1 and 32 members")
@@ -191,7 +191,8 @@ fn bucket_name(name: &str) -> Checked {
 }
 
 /// Whether rows may be looked up by this name at all: no bucket has another.
-pub(crate) fn is_bucket_name(name: &str) -> bool {
+#[must_use]
+pub fn is_bucket_name(name: &str) -> bool {
     bucket_name(name).is_ok()
 }
 

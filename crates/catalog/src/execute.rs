@@ -179,6 +179,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         | Op::PutAccessKey(_)
         | Op::DeleteAccessKey(_)
         | Op::PutNode(_)
+        | Op::Operate(_)
         | Op::AdmitNode(_)
         | Op::Barrier
         | Op::BeginEpoch(_)

@@ -1,7 +1,7 @@
 //! Facts: what the ledger is told of a command. Names and words are cut to what a side record can hold; only
 //! a command that is refused for its length has any that are longer.
 
-use types::command::{Command, CopyObject, Op, PutObject, Told, Versioning};
+use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
 use types::object::Checksum;
@@ -154,6 +154,8 @@ fn kind(op: &Op) -> FactKind {
         Op::DeleteAccessKey(_) => FactKind::KeyDelete,
         Op::PutNode(_) | Op::AdmitNode(_) => FactKind::NodePut,
         Op::BeginEpoch(_) => FactKind::EpochBegin,
+        Op::Operate(Operate::RevokeGatewayToken(_)) => FactKind::KeyDelete,
+        Op::Operate(_) => FactKind::NodePut,
         Op::Barrier => FactKind::Barrier,
         Op::PutZone(_) => FactKind::ZonePut,
         Op::Transact(_) => FactKind::Transact,
@@ -219,6 +221,11 @@ fn describe(fact: &mut Fact, command: &Command) {
         Op::DeleteAccessKey(op) => *key = clip(&op.access_key, ACCESS_KEY_LEN_MAX),
         Op::PutNode(op) => {
             *key = op.member.replica.to_string();
+            detail.configuration = configuration(command);
+        }
+        Op::Operate(Operate::RevokeGatewayToken(id)) => *key = format!("gateway-token/{id:016x}"),
+        Op::Operate(Operate::BeginMaintenance { member, .. } | Operate::EndMaintenance(member)) => {
+            *key = member.to_string();
             detail.configuration = configuration(command);
         }
         Op::Barrier => {}

@@ -27,6 +27,7 @@ pub mod testing;
 mod versions;
 pub mod zone;
 
+pub use check::is_bucket_name;
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
 pub use logic::{

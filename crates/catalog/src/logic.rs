@@ -20,6 +20,8 @@ pub const LOGIC_VERSION: u32 = 5;
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
+/// The version that knows the maintenance permit and revoked gateway tokens.
+const LOGIC_WITH_OPERATIONS: u32 = 5;
 /// The version that orders listings.
 pub const LOGIC_WITH_BARRIERS: u32 = 2;
 /// The version that knows zones.
@@ -52,6 +54,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     let unversioned = |condition: &Condition| condition.if_version.is_none();
     let is_old = match op {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
+        Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {

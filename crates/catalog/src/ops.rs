@@ -8,6 +8,7 @@ mod configure;
 mod copy;
 mod erase;
 mod object;
+mod operate;
 mod transaction;
 mod upload;
 
@@ -45,6 +46,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::PutNode(op) => cluster::put_node(run, op),
         Op::AdmitNode(op) => cluster::admit_node(run, op, fact),
         Op::BeginEpoch(op) => cluster::begin_epoch(run, op),
+        Op::Operate(op) => operate::operate(run, *op),
         Op::Barrier => Ok(Outcome::Done),
         Op::PutZone(op) => cluster::put_zone(run, op),
         Op::ConfigureBucket(op) => configure::bucket(run, op),

@@ -65,6 +65,16 @@ pub fn zones(state: &dyn StateRead) -> Result<Vec<ZoneRow>, ReadError> {
     Ok(all::<ZoneRow>(state, &key::all_zones())?.into_iter().map(|(_, row)| row).collect())
 }
 
+/// The maintenance permit. Its holder may have left the cluster since.
+pub fn maintenance(state: &dyn StateRead) -> Result<Option<crate::rows::MaintenanceRow>, ReadError> {
+    row(state, &key::maintenance())
+}
+
+/// Whether the gateway token with this ID is revoked.
+pub fn is_token_revoked(state: &dyn StateRead, id: u64) -> Result<bool, ReadError> {
+    Ok(row::<crate::rows::RevokedTokenRow>(state, &key::revoked_token(id))?.is_some())
+}
+
 /// A bucket.
 pub fn bucket(state: &dyn StateRead, name: &str) -> Result<Option<BucketRow>, ReadError> {
     if check::is_bucket_name(name) { row(state, &key::bucket(name)) } else { Ok(None) }

@@ -67,6 +67,8 @@ row!(NodeRow, "node");
 row!(EpochRow, "epoch");
 row!(ZoneRow, "zone");
 row!(TokenRow, "join token");
+row!(MaintenanceRow, "maintenance permit");
+row!(RevokedTokenRow, "revoked token");
 row!(DocumentRow, "bucket document");
 row!(LifecycleRow, "lifecycle");
 row!(ErasingRow, "object that is being erased");
@@ -128,6 +130,25 @@ pub struct EpochRow {
     /// Whoever is or was a member, in rising order: no number is used again.
     #[n(2)]
     pub ever: Vec<ReplicaId>,
+}
+
+/// The maintenance permit (`m`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct MaintenanceRow {
+    /// The command that granted it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The member that may be down.
+    #[n(1)]
+    pub member: ReplicaId,
+}
+
+/// A revoked gateway token (`y`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RevokedTokenRow {
+    /// The command that revoked it.
+    #[n(0)]
+    pub order: OrderKey,
 }
 
 /// What is said of a zone (`z`).

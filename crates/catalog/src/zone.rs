@@ -36,6 +36,7 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         | Op::PutAccessKey(_)
         | Op::DeleteAccessKey(_)
         | Op::PutNode(_)
+        | Op::Operate(_)
         | Op::AdmitNode(_)
         | Op::Barrier
         | Op::BeginEpoch(_)

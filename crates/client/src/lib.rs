@@ -10,6 +10,7 @@ mod encoding;
 mod endpoint;
 mod error;
 mod native;
+mod operate;
 mod request;
 mod s3;
 mod sign;

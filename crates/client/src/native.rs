@@ -184,7 +184,7 @@ impl Client {
         self.send_ok(request).await?.bytes(ANSWER_LEN_MAX).await
     }
 
-    async fn json(&self, request: Request) -> Result<Value, Error> {
+    pub(crate) async fn json(&self, request: Request) -> Result<Value, Error> {
         let body = self.read(request).await?;
         serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("no JSON: {error}")))
     }

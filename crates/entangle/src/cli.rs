@@ -4,6 +4,7 @@ mod bench;
 mod cluster;
 mod erase;
 mod evidence;
+mod gateway;
 mod mesh;
 #[cfg(test)]
 mod reference;
@@ -16,10 +17,11 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
-    ClusterRescueArgs, ClusterTokenArgs, ClusterZoneArgs,
+    ClusterRescueArgs, ClusterRevokeArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
 };
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
+pub(crate) use gateway::GatewayArgs;
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshStatusArgs};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
@@ -48,6 +50,11 @@ pub(crate) enum Command {
         drains the node; a second signal stops it at once."
     )]
     Serve(Box<ServeArgs>),
+    /// Run a stateless gateway in front of a cluster
+    #[command(
+        after_help = "Also reads the ENTANGLE_ variables of the same settings of `serve`. SIGTERM drains the gateway."
+    )]
+    Gateway(GatewayArgs),
     /// Run three regions in one process, and show writes, a partition and receipts
     Demo(DemoArgs),
     /// Create a cluster and manage its members
@@ -132,6 +139,16 @@ pub(crate) struct ServeArgs {
     /// see flags, so prefer the file or ENTANGLE_JOIN
     #[arg(long, value_name = "TOKEN")]
     join: Option<String>,
+    /// Create a cluster with this node as its first member, unless it belongs to one. Needs --mesh or --mesh-advertise
+    /// [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    bootstrap: Option<String>,
+    /// Whether the node may run without a cluster; if not, it exits with 4 on empty directories [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    standalone: Option<String>,
+    /// Bucket to create at start if it is missing; may be repeated
+    #[arg(long, value_name = "NAME")]
+    bucket: Vec<String>,
     /// Node name for joining: 1 to 63 lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long)]
     name: Option<String>,
@@ -222,13 +239,16 @@ impl ServeArgs {
     pub(crate) fn layer(&self) -> Layer {
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         let (domains, witnesses) = (list(&self.s3_domain), list(&self.witness));
-        let qkd_peers = list(&self.qkd_peer);
+        let (qkd_peers, buckets) = (list(&self.qkd_peer), list(&self.bucket));
         let given = [
             ("data", &self.data),
             ("keys", &self.keys),
             ("region", &self.region),
             ("name", &self.name),
             ("join", &self.join),
+            ("bootstrap", &self.bootstrap),
+            ("standalone", &self.standalone),
+            ("buckets", &buckets),
             ("mesh.listen", &self.mesh),
             ("mesh.advertise", &self.mesh_advertise),
             ("mesh.relay", &self.mesh_relay),

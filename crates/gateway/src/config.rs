@@ -34,6 +34,43 @@ impl fmt::Debug for LinksReport {
     }
 }
 
+/// Issues join and gateway tokens, which needs the cluster's CA. Returns the response document, or the reason for a refusal.
+#[derive(Clone)]
+pub struct TokenIssuer(pub Arc<IssueToken>);
+
+type IssueToken = dyn Fn(&TokenRequest) -> Result<Value, Box<dyn std::error::Error + Send + Sync>> + Send + Sync;
+
+impl fmt::Debug for TokenIssuer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenIssuer(..)")
+    }
+}
+
+/// The body of `POST /_entangle/v1/tokens`.
+#[derive(Clone, Debug, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TokenRequest {
+    /// What the token is for.
+    pub role: TokenRole,
+    /// Days until it expires.
+    pub days: Option<std::num::NonZeroU16>,
+    /// The `host:port` that its holder contacts.
+    pub address: Option<String>,
+}
+
+/// What a token is for.
+#[derive(Clone, Copy, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TokenRole {
+    /// One node joins, and waits to be added.
+    #[default]
+    Node,
+    /// One node joins and becomes a member.
+    Member,
+    /// Any number of gateways connect.
+    Gateway,
+}
+
 /// The status as it is shown: the node's own, and its links where it has any.
 #[derive(Serialize)]
 pub(crate) struct Status {
@@ -82,6 +119,8 @@ pub struct GatewayConfig {
     pub sending_len_max: usize,
     /// What the status shows as `mesh`, for a node that has links to others.
     pub links: Option<LinksReport>,
+    /// Issues tokens at a node of a cluster.
+    pub tokens: Option<TokenIssuer>,
 }
 
 /// The PEM files of an HTTPS port. They are read again when they change.
@@ -113,6 +152,7 @@ impl GatewayConfig {
             documents_len_max: limits::DOCUMENTS_LEN_MAX,
             sending_len_max: limits::SENDING_LEN_MAX,
             links: None,
+            tokens: None,
         }
     }
 }

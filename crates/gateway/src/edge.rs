@@ -23,9 +23,10 @@ use crate::limits::{KEEP_ALIVE_INTERVAL, REFUSED_BODY_IDLE_TIMEOUT, REFUSED_BODY
 use crate::metrics::Metrics;
 use crate::origins::Origins;
 use crate::preflight::Preflight;
+use crate::proxy::Forwarded;
 use crate::request::{Address, Query, Resource, normalize};
 use crate::response::{self, CountedBody};
-use crate::s3::Frontend;
+use crate::s3::{Frontend, scheme};
 use crate::{form, health, keep_alive};
 
 /// The service of the S3 port.
@@ -121,12 +122,13 @@ impl Pipeline {
             context.set_operation("Health");
             return Ok(Plan::Respond(response));
         }
+        let forwarded = head.extensions.get::<Forwarded>();
+        let secure = forwarded.map_or(self.frontend.is_secure, |forwarded| forwarded.is_secure);
         let mut plan = Plan::Call;
         if let Some(parser) = form::parser(head, &address, &query)? {
             context.set_operation("PostObject");
             let body = (parser, Payload::of_form(&context.inbound, self.frontend.body_idle));
-            let upload =
-                Box::pin(form::accept(head, &address, body, &self.authenticator, self.frontend.scheme())).await?;
+            let upload = Box::pin(form::accept(head, &address, body, &self.authenticator, scheme(secure))).await?;
             context.signer = upload.signer;
             context.set_form_file(upload.file);
             (address.resource, query, plan) =
@@ -139,7 +141,7 @@ impl Pipeline {
         context.preflight = Preflight::of(&head.headers, signer)?;
         let source = head.extensions.get::<Peer>().map(|peer| peer.0);
         let about = circumstances(&head.headers, &context.aside, signer);
-        context.about = Circumstances { source, secure: self.frontend.is_secure, ..about };
+        context.about = Circumstances { source, secure, ..about };
         self.refuse_unprotected(&address, context)?;
         let is_completion = head.method == Method::POST && query.get("uploadId").is_some();
         if address.takes_document(&head.method, &query) && context.inbound.is_unread() {
@@ -164,7 +166,7 @@ impl Pipeline {
         }
         if context.aside.customer_keys.is_empty() {
             Ok(())
-        } else if !self.frontend.is_secure {
+        } else if !context.about.secure {
             Err(s3_error!(
                 InvalidArgument,
                 "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure connection."
@@ -194,12 +196,17 @@ pub(crate) fn unserved(error: s3s::HttpError) -> S3Error {
 /// A body that was not read to its end. A client that sends all of it before it reads would never see an
 /// answer followed by a reset, so it is read on for a while; one that waits for `100 Continue` sends none.
 fn settle(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
-    let Some(mut unread) = inbound.take_body().filter(|_| version <= Version::HTTP_11) else { return };
+    let Some(unread) = inbound.take_body().filter(|_| version <= Version::HTTP_11) else { return };
     let waits = inbound.expects_continue && inbound.received_len() == 0;
     if waits || inbound.fault() == Some(BodyFault::Stalled) {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         return;
     }
+    discard(unread);
+}
+
+/// Reads and drops the rest of a request body, within limits of size and time.
+pub(crate) fn discard(mut unread: Incoming) {
     tokio::spawn(async move {
         let drained = async {
             let mut len = 0;

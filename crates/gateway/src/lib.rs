@@ -28,11 +28,12 @@ mod names;
 mod native;
 mod origins;
 mod preflight;
+pub mod proxy;
 mod request;
 mod response;
 mod s3;
 mod server;
 
-pub use config::{GatewayConfig, LinksReport, TlsConfig};
+pub use config::{GatewayConfig, LinksReport, TlsConfig, TokenIssuer, TokenRequest, TokenRole};
 pub use host::DomainError;
 pub use server::{BindError, Gateway, WitnessPort};

@@ -50,6 +50,11 @@ fn buckets() -> Histogram {
 
 impl Metrics {
     pub(crate) fn new(node: Node) -> Self {
+        Self::with_collector(Box::new(NodeCollector(node)))
+    }
+
+    /// The metrics of an S3 port, and those of `collector`.
+    pub(crate) fn with_collector(collector: Box<dyn Collector>) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix("entangle"),
             requests: Family::default(),
@@ -71,7 +76,7 @@ impl Metrics {
         registry.register("s3_connections", "Open connections on the S3 port", metrics.connections.clone());
         registry.register_with_unit("s3_received", "Bytes of request bodies", Unit::Bytes, metrics.received.clone());
         registry.register_with_unit("s3_sent", "Bytes of answer bodies", Unit::Bytes, metrics.sent.clone());
-        registry.register_collector(Box::new(NodeCollector(node)));
+        registry.register_collector(collector);
         metrics
     }
 

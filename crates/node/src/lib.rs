@@ -55,6 +55,7 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
+pub use api::operate::OperateError;
 pub use api::{Node, NodeStatus, ZoneState};
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
 pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};

@@ -21,6 +21,8 @@ pub struct ServerConfig {
     pub mesh: MeshConfig,
     /// An access key to store. Without one, the first start generates a key and writes it to the keys directory.
     pub root_key: Option<Credentials>,
+    /// Buckets to create if they are missing.
+    pub buckets: Vec<String>,
 }
 
 impl ServerConfig {
@@ -32,6 +34,7 @@ impl ServerConfig {
             gateway: GatewayConfig::new(s3),
             mesh: MeshConfig::default(),
             root_key: None,
+            buckets: Vec::new(),
         }
     }
 }
@@ -48,4 +51,6 @@ pub struct MeshConfig {
     pub routing: Routing,
     /// Keys from quantum key distribution.
     pub qkd: QkdConfig,
+    /// Whether a node that has joined asks to become a member, instead of waiting to be added.
+    pub requests_membership: bool,
 }

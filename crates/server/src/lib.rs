@@ -4,16 +4,19 @@
 //! Whether it belongs to one is stored in its keys directory, by [`cluster::bootstrap`] for the first node and by
 //! [`cluster::join`] for the others. `tests/server.rs` builds a cluster this way.
 
+mod buckets;
 pub mod cluster;
 pub mod credentials;
 pub mod witness;
 
 mod config;
 mod error;
+pub mod gateways;
 mod policy;
 mod root_key;
 mod server;
 
+pub use catalog::is_bucket_name;
 pub use cluster::QkdConfig;
 pub use config::{MeshConfig, ServerConfig};
 pub use error::{ServerError, Stopped};

@@ -9,11 +9,11 @@ use node::{Node, NodeConfig};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::cluster::Links;
+use crate::cluster::{self, Links};
 use crate::config::ServerConfig;
 use crate::error::{ServerError, Stopped};
 use crate::root_key::{self, RootKey};
-use crate::{policy, witness};
+use crate::{buckets, policy, witness};
 
 /// A running node and its gateway. Call [`Server::stop`] to shut it down in order.
 pub struct Server {
@@ -62,17 +62,29 @@ impl Server {
     async fn open(
         mut config: ServerConfig,
         node: &Node,
-        links: Option<&mut Links>,
+        mut links: Option<&mut Links>,
     ) -> Result<(Self, RootKey), ServerError> {
-        if let Some(links) = links {
+        if let Some(links) = &mut links {
             links.carry(node)?;
+            config.gateway.tokens = Some(cluster::issuer(config.node.keys.clone()));
             config.gateway.links = Some(LinksReport::from_fn(links.report()));
         }
         let (s3, keys) = (config.gateway.s3, config.node.keys);
         let bound = Gateway::bind(config.gateway, node.clone()).await;
         let gateway = bound.map_err(|source| ServerError::Gateway { source, s3 })?;
         let mut tasks = JoinSet::new();
+        if let Some(links) = links {
+            links.serve_gateways(node.clone(), gateway.forwarded());
+            if config.mesh.requests_membership {
+                tasks.spawn(cluster::request_membership(node.clone()));
+            }
+        }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;
+        // A single node has its buckets before it accepts the first request.
+        let is_alone = node.membership().members == [node.replica()];
+        if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
+            tasks.spawn(buckets::create_when_ready(node.clone(), config.buckets));
+        }
         policy::write(&keys, &node.policy())?;
         tasks.spawn(policy::follow(keys, node.clone()));
         witness::ask(node, &mut tasks);

@@ -13,6 +13,8 @@ const NODE: u8 = b'n';
 const EPOCH: u8 = b'e';
 const ZONE: u8 = b'z';
 const TOKEN: u8 = b't';
+const MAINTENANCE: u8 = b'm';
+const REVOKED_TOKEN: u8 = b'y';
 const ERASING: u8 = b'q';
 const ERASURE: u8 = b'x';
 const BUCKET: u8 = b'b';
@@ -101,6 +103,18 @@ pub(crate) fn all_zones() -> Vec<u8> {
 
 pub(crate) fn token(name: &[u8; 32]) -> Vec<u8> {
     [&[TOKEN][..], name].concat()
+}
+
+pub(crate) fn maintenance() -> Vec<u8> {
+    vec![MAINTENANCE]
+}
+
+pub(crate) fn revoked_token(id: u64) -> Vec<u8> {
+    [&[REVOKED_TOKEN][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn all_revoked_tokens() -> Vec<u8> {
+    vec![REVOKED_TOKEN]
 }
 
 pub(crate) fn all_tokens() -> Vec<u8> {

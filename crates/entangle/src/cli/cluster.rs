@@ -11,8 +11,13 @@ use super::RemoteArgs;
 pub(crate) enum ClusterCommand {
     /// Initialise the first node of a cluster, with its keys and certificate authority (CA)
     Init(ClusterInitArgs),
-    /// Print a token that lets one node join
+    /// Print a token that lets one node join, or gateways connect
     Token(ClusterTokenArgs),
+    /// Revoke a gateway token, and disconnect its gateways
+    Revoke(ClusterRevokeArgs),
+    /// Take and return the permit to stop a member, which one member holds at a time
+    #[command(subcommand)]
+    Maintenance(MaintenanceCommand),
     /// List the nodes and show which are members
     Nodes(ClusterNodesArgs),
     /// Make a node that has joined a member
@@ -149,10 +154,34 @@ pub(crate) struct ClusterTokenArgs {
     /// Its keys directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
-    /// Days until the token expires
-    #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=365))]
-    pub(crate) days: u32,
+    /// The node becomes a member by itself, without `cluster add`
+    #[arg(long)]
+    pub(crate) member: bool,
+    /// A reusable token for `entangle gateway`, which admits no node
+    #[arg(long, conflicts_with = "member")]
+    pub(crate) gateway: bool,
+    /// Days until the token expires [default: 7; never with --gateway]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=365))]
+    pub(crate) days: Option<u32>,
     /// Address that the new node contacts [default: this node and two others]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) address: Option<String>,
+}
+
+/// `entangle cluster revoke`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterRevokeArgs {
+    /// The token's ID, as `cluster token` and the gateway print it, or @FILE with the token
+    pub(crate) token: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle cluster maintenance …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum MaintenanceCommand {
+    /// Take the permit; refused while another member holds it, or if no further member may fail
+    Begin(ClusterChangeArgs),
+    /// Return the permit once the member is ready again
+    End(ClusterChangeArgs),
 }

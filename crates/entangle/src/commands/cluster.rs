@@ -3,14 +3,12 @@
 use std::path::Path;
 
 use serde_json::json;
-use server::cluster::{Bootstrap, bootstrap, issue_token};
+use server::cluster::{Bootstrap, Role, bootstrap, issue_token_for, token_document};
 
 use super::serve::{absolute, quoted};
 use crate::cli::{ClusterInitArgs, ClusterTokenArgs};
 use crate::console::{Console, Report, columns};
 use crate::settings::{Origin, Sourced, keys_folder, reached, region};
-
-const DAY_S: u64 = 24 * 60 * 60;
 
 pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Result<Report> {
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
@@ -66,23 +64,28 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
         .as_deref()
         .map(|text| reached(&Sourced { text: text.to_owned(), origin: Origin::Flag("address") }));
     let address = address.transpose()?;
-    let token = issue_token(&keys, address.as_deref(), u64::from(args.days) * DAY_S)?;
-    let text = token.to_string();
-    let json = json!({
-        "token": text,
-        "cluster": token.cluster().to_string(),
-        "addresses": token.addresses(),
-        "expires_s": token.expires_s(),
-    });
+    let role = match (args.gateway, args.member) {
+        (true, _) => Role::Gateway,
+        (_, true) => Role::Member,
+        _ => Role::Node,
+    };
+    let token = issue_token_for(&keys, role, address.as_deref(), args.days)?;
+    let (text, json) = (token.to_string(), token_document(&token));
     // Alone where a program or a file takes it.
     if !console.terminal {
         return Ok(Report::done(json, text));
     }
-    let note = format!(
-        "Good once, for {} days, at any node of the cluster that is up. On the new machine, on an empty folder:\n  \
-         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT",
-        args.days
-    );
+    let note = if role == Role::Gateway {
+        format!(
+            "Any number of gateways can use it. Revoke it with `entangle cluster revoke {:016x}`.\n  \
+             ENTANGLE_JOIN=… entangle gateway --s3 ADDRESS",
+            token.id()
+        )
+    } else {
+        "It admits one node. On the new machine, with an empty data directory:\n  \
+         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT"
+            .to_owned()
+    };
     Ok(Report::done(json, format!("{text}\n\n{}", console.style.dim(&note))))
 }
 

@@ -1,20 +1,63 @@
-//! `entangle serve --join`: reads the token, and explains why a join failed.
+//! `entangle serve --bootstrap` and `--join`: reads the token, and explains why a join failed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use mesh::links::identity::{JoinError, Token, TokenError};
+use mesh::links::identity::{JoinError, Role, Token, TokenError};
 use mesh::links::{Refusal, RefusalKind};
 use server::cluster::{self, ClusterError};
 
 use crate::exit::{Exit, Failure};
 use crate::settings::{Settings, Sourced};
 
-/// Joins with the token of the settings, unless this node has joined before.
-pub(super) async fn join_once(settings: &Settings, given: &Sourced) -> Result<(), Failure> {
-    let token = read_token(given)?;
+/// Bootstraps or joins a cluster if the settings say so and the node belongs to none. Returns whether the node is to ask
+/// for membership.
+pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> {
+    let is_in_cluster = cluster::is_in_cluster(&settings.keys).map_err(|error| Failure::from(&error))?;
+    match &settings.join {
+        Some(_) if settings.bootstrap => {
+            Err(Failure::usage("--bootstrap and --join exclude each other; give one of them"))
+        }
+        Some(given) => {
+            let token = read_token(given)?;
+            join_once(settings, &token, given).await?;
+            Ok(token.role() == Role::Member)
+        }
+        None if is_in_cluster => Ok(false),
+        None if settings.bootstrap => bootstrap(settings).map(|()| false),
+        None if settings.standalone => Ok(false),
+        None => Err(Failure::new(
+            Exit::NotFound,
+            format!(
+                "{} belongs to no cluster, and --standalone is false; if its volume was lost, replace this member with a new node",
+                settings.keys.display()
+            ),
+        )),
+    }
+}
+
+fn bootstrap(settings: &Settings) -> Result<(), Failure> {
+    let listen = settings.mesh.filter(|listen| !listen.ip().is_unspecified() && listen.port() != 0);
+    let mesh = settings.mesh_advertise.clone().or(listen.map(|listen| listen.to_string())).ok_or_else(|| {
+        Failure::usage(
+            "--bootstrap needs the address at which other nodes reach this one; give --mesh-advertise HOST:PORT",
+        )
+    })?;
+    let (data, keys, region) = (&settings.data, &settings.keys, &settings.region);
+    let first = cluster::Bootstrap { data, keys, name: settings.name.as_deref(), region, mesh: &mesh };
+    let identity = cluster::bootstrap(&first).map_err(|error| Failure::from(&error))?;
+    tracing::info!(cluster = %identity.cluster(), "cluster created");
+    Ok(())
+}
+
+/// Joins with a token, unless this node has joined before.
+async fn join_once(settings: &Settings, token: &Token, given: &Sourced) -> Result<(), Failure> {
+    if token.role() == Role::Gateway {
+        let advice = "use it with `entangle gateway`, or print a join token with `entangle cluster token`";
+        return Err(Failure::usage(format!("{} is a gateway token; {advice}", given.origin)));
+    }
     let config = settings.server_config(None);
-    cluster::join(&config, settings.name.as_deref(), &token).await.map_err(|error| match &error {
-        ClusterError::Join(error) => refused(error, &token, given),
+    cluster::join(&config, settings.name.as_deref(), token).await.map_err(|error| match &error {
+        ClusterError::Join(error) => refused(error, token, given),
         ClusterError::OtherCluster { .. } => Failure::failed(format!(
             "{error}; start it without {}, or give the new node its own directories with --data",
             given.origin
@@ -28,7 +71,7 @@ fn now_s() -> u64 {
 }
 
 /// The token, or the file that holds it if it begins with `@`. Its text is never shown.
-fn read_token(given: &Sourced) -> Result<Token, Failure> {
+pub(super) fn read_token(given: &Sourced) -> Result<Token, Failure> {
     let origin = &given.origin;
     let text = match given.text.strip_prefix('@') {
         None => given.text.clone(),

@@ -82,6 +82,8 @@ fn describe(members: &Value, console: Console) -> String {
         .iter()
         .map(|node| {
             let state = if node["member"] == true { style.good("member") } else { style.dim("no member") };
+            let state =
+                if members["maintenance"] == node["replica"] { format!("{state}, in maintenance") } else { state };
             let mesh = text(&node["mesh"]);
             let mesh = if mesh.is_empty() { "dials the others".to_owned() } else { mesh };
             let name = format!("{} (r{})", text(&node["name"]), node["replica"]);

@@ -7,6 +7,7 @@ mod demo;
 mod erase;
 mod evidence;
 mod folder;
+mod gateway;
 mod join;
 mod keys;
 mod kme;
@@ -14,6 +15,7 @@ mod ledger;
 mod man;
 mod members;
 mod mesh;
+mod operate;
 mod race;
 mod receipt;
 mod rescue;
@@ -32,9 +34,12 @@ use crate::settings::Environment;
 pub(crate) async fn run(command: Command, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     match command {
         Command::Serve(args) => Box::pin(serve::run(&args, console, environment)).await,
+        Command::Gateway(args) => Box::pin(gateway::run(&args, console, environment)).await,
         Command::Demo(args) => Box::pin(demo::run(&args, console)).await,
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console),
         Command::Cluster(ClusterCommand::Token(args)) => cluster::run_token(&args, console),
+        Command::Cluster(ClusterCommand::Revoke(args)) => operate::run_revoke(&args, environment).await,
+        Command::Cluster(ClusterCommand::Maintenance(command)) => operate::run_maintenance(&command, environment).await,
         Command::Cluster(ClusterCommand::Nodes(args)) => members::run_nodes(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Add(args)) => members::run_add(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Remove(args)) => members::run_remove(&args, console, environment).await,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use server::{RootKey, Server, Stopped, cluster};
 
-use super::join::join_once;
+use super::join::enter_cluster;
 use crate::cli::ServeArgs;
 use crate::console::{Console, Report, columns};
 use crate::exit::Failure;
@@ -24,14 +24,16 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     #[cfg(feature = "faults")]
     faults(environment)?;
     let mut shutdown = Shutdown::listen()?;
-    tokio::select! {
+    let requests_membership = tokio::select! {
         prepared = Box::pin(prepare_cluster(&mut settings)) => prepared?,
         (name, number) = shutdown.next() => {
             tracing::info!("{name} while joining: ending");
             std::process::exit(128 + number);
         }
-    }
-    let starting = Box::pin(Server::start(settings.server_config(given)));
+    };
+    let mut config = settings.server_config(given);
+    config.mesh.requests_membership = requests_membership;
+    let starting = Box::pin(Server::start(config));
     let (mut server, root_key) = tokio::select! {
         started = starting => started?,
         // Nothing was acknowledged yet, and recovery may take long: end here and now.
@@ -40,7 +42,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
             std::process::exit(128 + number);
         }
     };
-    announce(console, &settings, &server, &root_key);
+    announce(console, &settings, &server, &root_key, requests_membership);
     let failure = tokio::select! {
         (name, _) = shutdown.next() => {
             tracing::info!("{name}: draining; a second signal ends at once");
@@ -75,17 +77,15 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     Ok(Report::done(Value::Null, ""))
 }
 
-/// Joins a cluster if the settings have a token. A cluster node keeps its region unless the settings name one.
-async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<()> {
-    if let Some(token) = &settings.join {
-        join_once(settings, token).await?;
-    }
+/// See [`enter_cluster`]. A cluster node keeps its region unless the settings name one.
+async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
+    let requests_membership = enter_cluster(settings).await?;
     if let Some(region) = cluster::stored_region(&settings.keys)?
         && !settings.region_given
     {
         settings.region = region;
     }
-    Ok(())
+    Ok(requests_membership)
 }
 
 /// Each connection and each open segment takes a file descriptor; the usual soft limit of 1,024 is soon reached.
@@ -127,7 +127,7 @@ fn faults(environment: &Environment) -> anyhow::Result<()> {
     }
 }
 
-fn announce(console: Console, settings: &Settings, server: &Server, root_key: &RootKey) {
+fn announce(console: Console, settings: &Settings, server: &Server, root_key: &RootKey, requests_membership: bool) {
     let endpoint = endpoint(settings, server.s3());
     let data = absolute(&settings.data);
     let keys = absolute(&settings.keys);
@@ -154,6 +154,10 @@ fn announce(console: Console, settings: &Settings, server: &Server, root_key: &R
     }
     if server.is_member() {
         console.line(&greeting(console, settings, (server.admin(), server.mesh()), root_key, &endpoint));
+    } else if requests_membership {
+        console.line(&format!(
+            "This node has joined its cluster. It serves {endpoint} once it has caught up as a member."
+        ));
     } else {
         console.line(&waits(console, settings, server, &endpoint));
     }

@@ -3,6 +3,7 @@
 //! One table, [`TABLE`], names every setting; the file, the environment and `docs/configuration.md` follow it, and what
 //! is not in it is refused by name.
 
+mod buckets;
 mod environment;
 mod file;
 mod links;
@@ -49,6 +50,9 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("region", "region", "ENTANGLE_REGION", "us-east-1"),
     setting("name", "name", "ENTANGLE_NAME", ""),
     setting("join", "join", "ENTANGLE_JOIN", ""),
+    setting("bootstrap", "bootstrap", "ENTANGLE_BOOTSTRAP", "false"),
+    setting("standalone", "standalone", "ENTANGLE_STANDALONE", "true"),
+    setting("buckets", "bucket", "ENTANGLE_BUCKETS", ""),
     setting("mesh.listen", "mesh", "ENTANGLE_MESH", ""),
     setting("mesh.advertise", "mesh-advertise", "ENTANGLE_MESH_ADVERTISE", ""),
     setting("mesh.relay", "mesh-relay", "ENTANGLE_MESH_RELAY", "true"),
@@ -87,6 +91,7 @@ pub(crate) const TABLE: &[Setting] = &[
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     Flag(&'static str),
+    Argument(&'static str),
     Variable(&'static str),
     File { key: &'static str, path: PathBuf },
     Default(&'static str),
@@ -96,7 +101,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Flag(flag) => write!(f, "--{flag}"),
-            Self::Variable(variable) => f.write_str(variable),
+            Self::Argument(name) | Self::Variable(name) => f.write_str(name),
             Self::File { key, path } => write!(f, "{key} in {}", path.display()),
             Self::Default(key) => write!(f, "the default of {key}"),
         }
@@ -125,6 +130,12 @@ pub(crate) struct Settings {
     pub(crate) name: Option<String>,
     /// The join token, or `@` and the file that holds it.
     pub(crate) join: Option<Sourced>,
+    /// Create a cluster if the node belongs to none.
+    pub(crate) bootstrap: bool,
+    /// Whether the node may run without a cluster.
+    pub(crate) standalone: bool,
+    /// Buckets to create if they are missing.
+    pub(crate) buckets: Vec<String>,
     /// Where the mesh of a cluster's node listens.
     pub(crate) mesh: Option<SocketAddr>,
     /// How others reach it: `host:port`.
@@ -186,6 +197,9 @@ impl Settings {
             region_given: !matches!(layers.find("region").origin, Origin::Default(_)),
             name: layers.optional("name").map(|found| found.text),
             join: layers.optional("join"),
+            bootstrap: parse::boolean(&layers.find("bootstrap"))?,
+            standalone: parse::boolean(&layers.find("standalone"))?,
+            buckets: buckets::parse(&layers.find("buckets"))?,
             mesh: layers.optional("mesh.listen").map(|found| address(&found)).transpose()?,
             mesh_advertise: layers.optional("mesh.advertise").map(|found| reached(&found)).transpose()?,
             routing: links::routing(&layers)?,

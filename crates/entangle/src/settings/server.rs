@@ -14,8 +14,15 @@ impl Settings {
             advertise: self.mesh_advertise.clone(),
             routing: self.routing,
             qkd: self.qkd.clone(),
+            requests_membership: false,
         };
-        ServerConfig { node: node_config(self), gateway: gateway_config(self), mesh, root_key }
+        ServerConfig {
+            node: node_config(self),
+            gateway: gateway_config(self),
+            mesh,
+            root_key,
+            buckets: self.buckets.clone(),
+        }
     }
 }
 

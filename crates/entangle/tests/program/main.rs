@@ -11,6 +11,7 @@ mod drill;
 mod erase;
 mod evidence;
 mod folders;
+mod gateways;
 mod guide;
 mod keys;
 mod links;

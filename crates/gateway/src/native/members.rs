@@ -27,6 +27,10 @@ struct Members {
     epoch: u32,
     faults: u32,
     logic: u32,
+    /// The newest cluster version that this build supports.
+    logic_max: u32,
+    /// The member that holds the maintenance permit.
+    maintenance: Option<u32>,
     members: Vec<u32>,
     nodes: Vec<ListedNode>,
 }
@@ -39,6 +43,8 @@ struct ListedNode {
     region: String,
     mesh: String,
     member: bool,
+    /// It was a member, and never will be again.
+    departed: bool,
 }
 
 impl NativeRoutes {
@@ -46,6 +52,8 @@ impl NativeRoutes {
         let node = &self.frontend.node;
         let membership = node.membership();
         let rows = node.nodes().map_err(|error| error::read(&error))?;
+        let departed = node.departed().map_err(|error| error::read(&error))?;
+        let maintenance = node.maintenance().map_err(|error| error::read(&error))?.map(|member| member.0);
         let nodes = rows
             .into_iter()
             .map(|row| ListedNode {
@@ -54,11 +62,15 @@ impl NativeRoutes {
                 region: row.node.region,
                 mesh: row.node.mesh,
                 member: membership.has(row.node.member.replica),
+                departed: departed.contains(&row.node.member.replica),
             })
             .collect();
         let members = membership.members.iter().map(|member| member.0).collect();
         let (epoch, faults, logic) = (membership.epoch.0, membership.f, membership.logic);
-        json(StatusCode::OK, &Members { epoch, faults, logic, members, nodes })
+        json(
+            StatusCode::OK,
+            &Members { epoch, faults, logic, logic_max: catalog::LOGIC_VERSION, maintenance, members, nodes },
+        )
     }
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {

@@ -5,6 +5,7 @@ mod erase;
 mod keys;
 mod members;
 mod objects;
+mod operate;
 mod outcome;
 mod receipt;
 mod transaction;
@@ -41,6 +42,7 @@ pub(crate) struct NativeRoutes {
     domains: Domains,
     ledger_public: bool,
     links: Option<LinksReport>,
+    tokens: Option<crate::config::TokenIssuer>,
     /// Becomes true when the gateway stops: answers without an end end then.
     stopped: Receiver<bool>,
 }
@@ -61,6 +63,9 @@ enum Route<'a> {
     Keys,
     Key(&'a str),
     Members,
+    Maintenance,
+    Tokens,
+    Token(&'a str),
     Zones,
     Watch,
     Object(&'a str),
@@ -77,6 +82,8 @@ impl<'a> Route<'a> {
             "policy" => Self::Policy,
             "keys" => Self::Keys,
             "members" => Self::Members,
+            "maintenance" => Self::Maintenance,
+            "tokens" => Self::Tokens,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "watch" => Self::Watch,
@@ -89,6 +96,7 @@ impl<'a> Route<'a> {
                 Some(("proof", order)) => Self::Proof(order),
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
+                Some(("tokens", id)) => Self::Token(id),
                 Some(("keys", key)) => Self::Key(key),
                 Some(("o", object)) => Self::Object(object),
                 _ => return None,
@@ -107,7 +115,8 @@ impl<'a> Route<'a> {
             Self::Place(_) => "NativePlace",
             Self::Erasures | Self::Erasure(_) => "NativeErasure",
             Self::Keys | Self::Key(_) => "NativeKeys",
-            Self::Members => "NativeMembers",
+            Self::Members | Self::Maintenance => "NativeMembers",
+            Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Zones => "NativeZones",
             Self::Watch => "NativeWatch",
             // Until it goes to the operation that it is.
@@ -115,6 +124,13 @@ impl<'a> Route<'a> {
             Self::Transaction => "NativeTransaction",
             Self::Outcome => "NativeOutcome",
         }
+    }
+
+    /// Whether the route belongs to the data API, which every gateway offers.
+    fn is_data(self) -> bool {
+        self.is_ledger()
+            || matches!(self, Self::Policy | Self::Handover(_) | Self::Receipt(_))
+            || matches!(self, Self::Watch | Self::Object(_) | Self::Transaction | Self::Outcome)
     }
 
     /// What anyone may read where the ledger is public.
@@ -133,7 +149,7 @@ impl NativeRoutes {
         stopped: Receiver<bool>,
     ) -> Self {
         let (ledger_public, links) = (config.ledger_public, config.links.clone());
-        Self { frontend, objects, secrets, domains, ledger_public, links, stopped }
+        Self { frontend, objects, secrets, domains, ledger_public, links, tokens: config.tokens.clone(), stopped }
     }
 
     async fn answer(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
@@ -141,6 +157,13 @@ impl NativeRoutes {
         let path = request.uri.path().to_owned();
         let route = Route::of(&path).ok_or_else(no_such_route)?;
         context.set_operation(route.operation());
+        let forwarded = request.extensions.get::<crate::proxy::Forwarded>();
+        if forwarded.is_some_and(|forwarded| !forwarded.allows_administration) && !route.is_data() {
+            return Err(s3_error!(
+                AccessDenied,
+                "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin."
+            ));
+        }
         // What is rare and has a large future is boxed: every request would carry and copy the largest.
         match (request.method.clone(), route) {
             (_, Route::Object(object)) => self.object(&context, request, object).await,
@@ -181,6 +204,10 @@ impl NativeRoutes {
             (Method::POST, Route::Keys) => Box::pin(self.add_key(&context, request)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
+            (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
+            (Method::POST, Route::Maintenance) => Box::pin(self.maintain(keys::principal(&request), &context)).await,
+            (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
+            (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(keys::principal(&request), id)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

@@ -138,6 +138,11 @@ impl Call {
 /// A write that was not done: the rules by which it was judged have changed since. It is to be judged again.
 struct Misjudged(Box<Op>);
 
+/// The scheme by which a client has reached the cluster.
+pub(crate) fn scheme(is_secure: bool) -> &'static str {
+    if is_secure { "https" } else { "http" }
+}
+
 impl Frontend {
     pub(crate) fn new(node: Node, config: &GatewayConfig) -> Self {
         let owner = digest::digest(&digest::SHA256, node.cluster().to_string().as_bytes());
@@ -166,10 +171,6 @@ impl Frontend {
     /// The canonical ID of the owner.
     pub(crate) fn owner_id(&self) -> &str {
         &self.owner
-    }
-
-    pub(crate) fn scheme(&self) -> &'static str {
-        if self.is_secure { "https" } else { "http" }
     }
 
     /// Fails while the cluster may have a member that predates [`catalog::LOGIC_WITH_EXTENDED_S3`].

@@ -210,8 +210,12 @@ impl Frontend {
                 .map_err(|_| s3_error!(InvalidRequest, "Value for x-amz-mp-object-size header is invalid."))?,
         });
         let host = call.headers.get(http::header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-        let location =
-            format!("{}://{host}/{}/{}", self.scheme(), input.bucket, utf8_percent_encode(&input.key, PATH_ESCAPES));
+        let location = format!(
+            "{}://{host}/{}/{}",
+            super::scheme(call.context.about.secure),
+            input.bucket,
+            utf8_percent_encode(&input.key, PATH_ESCAPES)
+        );
         let (outcome, mut headers) = self.write(&call, op).await?;
         headers.extend(CustomerKey::confirmation(customer_key.as_ref()));
         let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };

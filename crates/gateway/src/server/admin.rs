@@ -41,18 +41,20 @@ impl Admin {
                 Ok(status) => answer(StatusCode::OK, "application/json", status),
                 Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
             },
-            "/metrics" => match self.metrics.document() {
-                Ok(document) => {
-                    answer(StatusCode::OK, "application/openmetrics-text; version=1.0.0; charset=utf-8", document)
-                }
-                Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
-            },
+            "/metrics" => metrics_response(&self.metrics),
             _ => answer(StatusCode::NOT_FOUND, "text/plain", "There are /healthz, /readyz, /metrics and /status.\n"),
         }
     }
 }
 
-pub(super) fn answer(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+pub(crate) fn metrics_response(metrics: &Metrics) -> Response<Full<Bytes>> {
+    match metrics.document() {
+        Ok(document) => answer(StatusCode::OK, "application/openmetrics-text; version=1.0.0; charset=utf-8", document),
+        Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
+    }
+}
+
+pub(crate) fn answer(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));

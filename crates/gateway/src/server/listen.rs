@@ -27,20 +27,20 @@ use crate::metrics::Metrics;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A port to serve.
-pub(super) struct Port {
-    pub(super) name: &'static str,
-    pub(super) listener: TcpListener,
-    pub(super) connections_max: usize,
-    pub(super) tls: Option<Tls>,
-    pub(super) drain: Duration,
+pub(crate) struct Port {
+    pub(crate) name: &'static str,
+    pub(crate) listener: TcpListener,
+    pub(crate) connections_max: usize,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) drain: Duration,
     /// Time that a connection may stay open while nothing happens on it, or the head of a request take.
-    pub(super) idle: Duration,
-    pub(super) metrics: Option<Arc<Metrics>>,
+    pub(crate) idle: Duration,
+    pub(crate) metrics: Option<Arc<Metrics>>,
 }
 
 impl Port {
     /// Serves until `stopped` says so, then drains.
-    pub(super) async fn serve<S, B>(self, service: S, mut stopped: watch::Receiver<bool>)
+    pub(crate) async fn serve<S, B>(self, service: S, mut stopped: watch::Receiver<bool>)
     where
         S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send + 'static,

@@ -26,10 +26,12 @@ use crate::metrics::Metrics;
 use crate::names::Names;
 use crate::native::NativeRoutes;
 use crate::origins::Origins;
+use crate::proxy::ForwardedRequests;
 use crate::s3::{Door, Frontend};
 use admin::Admin;
-use listen::Port;
-use tls::Tls;
+pub(crate) use admin::{answer, metrics_response};
+pub(crate) use listen::Port;
+pub(crate) use tls::Tls;
 pub use witness::WitnessPort;
 
 /// Why a gateway could not be bound. Each message says what to do next.
@@ -73,6 +75,7 @@ pub struct Gateway {
     admin: Option<(TcpListener, SocketAddr)>,
     tls: Option<Tls>,
     domains: Domains,
+    forwarded: ForwardedRequests,
 }
 
 impl std::fmt::Debug for Gateway {
@@ -97,7 +100,14 @@ impl Gateway {
                 "the S3 port is served without TLS to other machines: anyone on the way can read what is stored; give --s3-tls-cert and --s3-tls-key"
             );
         }
-        Ok(Self { config, node, s3, s3_address, admin, tls, domains })
+        let forwarded = ForwardedRequests::new(node.clone());
+        Ok(Self { config, node, s3, s3_address, admin, tls, domains, forwarded })
+    }
+
+    /// Serves the requests of stateless gateways while this node's ports are served.
+    #[must_use]
+    pub fn forwarded(&self) -> ForwardedRequests {
+        self.forwarded.clone()
     }
 
     /// Where the S3 port listens (the port that was chosen, if 0 was asked for).
@@ -118,6 +128,8 @@ impl Gateway {
         let metrics = Arc::new(Metrics::new(self.node.clone()).with_links(self.config.links.clone()));
         let (stop, stopped) = watch::channel(false);
         let edge = self.edge(&metrics, stopped.clone());
+        self.forwarded.start(edge.clone());
+        let (forwarded, drain) = (self.forwarded, self.config.drain_timeout);
         let s3 = Port {
             name: "s3",
             listener: self.s3,
@@ -148,6 +160,7 @@ impl Gateway {
             shutdown.await;
             tracing::info!("the gateway stops");
             stop.send_replace(true);
+            forwarded.drain(drain).await;
         };
         tokio::join!(s3.serve(edge, stopped), serve_admin, told);
     }
@@ -190,7 +203,7 @@ impl Gateway {
     }
 }
 
-async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), BindError> {
+pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), BindError> {
     let failed = |source: std::io::Error| match source.kind() {
         std::io::ErrorKind::AddrInUse => BindError::InUse { address },
         _ => BindError::Address { address, source },

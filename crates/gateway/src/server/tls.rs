@@ -20,14 +20,14 @@ type Stamp = (Option<SystemTime>, u64);
 
 /// The TLS side of a port. Connections keep what they began with.
 #[derive(Clone)]
-pub(super) struct Tls {
+pub(crate) struct Tls {
     files: Arc<TlsConfig>,
     current: Arc<ArcSwap<ServerConfig>>,
     stamps: [Stamp; 2],
 }
 
 impl Tls {
-    pub(super) fn load(files: &TlsConfig) -> Result<Self, BindError> {
+    pub(crate) fn load(files: &TlsConfig) -> Result<Self, BindError> {
         let stamps = stamps(files);
         let config = server_config(files).map_err(|(path, reason)| BindError::Tls { path, reason })?;
         Ok(Self { files: Arc::new(files.clone()), current: Arc::new(ArcSwap::from_pointee(config)), stamps })

@@ -98,6 +98,9 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
             Ok(connection) => {
                 let refused = match transport::protocol(&connection).as_deref() {
                     Some(MESH_PROTOCOL) => meet(&shared, &connection, address).await,
+                    Some(identity::GATEWAY_PROTOCOL) => {
+                        super::gateway::accept(&shared, &connection).await.map_err(|refusal| (None, refusal))
+                    }
                     Some(JOIN_PROTOCOL) => take_in(&shared, &connection, address).await,
                     _ => Err((None, Refusal::ours(RefusalKind::Version, "no protocol was agreed on"))),
                 };

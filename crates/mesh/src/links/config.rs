@@ -176,6 +176,8 @@ pub struct Config {
     pub authority: Option<Arc<Authority>>,
     /// Who is asked about newcomers. Without one, nobody is let in.
     pub porter: Option<Porter>,
+    /// Receives the connections of gateways. Without it, gateways are refused.
+    pub gateways: Option<tokio::sync::mpsc::Sender<super::gateway::Accepted>>,
     /// Path selection and relaying.
     pub routing: Routing,
     /// Keys from quantum key distribution.
@@ -199,6 +201,7 @@ impl Config {
             clock: Clock::system(),
             authority: None,
             porter: None,
+            gateways: None,
             routing: Routing::default(),
             qkd: Qkd::default(),
         }

@@ -19,6 +19,7 @@
 //! [`identity`] says who may talk, [`keying`] adds QKD keys, [`probe`] how the link does, [`emulate`] stands in for the sea between two regions.
 
 pub mod emulate;
+pub mod gateway;
 pub mod identity;
 pub mod keying;
 pub mod probe;

@@ -40,6 +40,11 @@ const PACKET_LEN_MAX: u16 = 6500;
 /// missed after a second; what is sent again too early on a longer path does no harm.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 
+/// Silence after which a gateway takes a member for dead.
+const GATEWAY_IDLE_TIMEOUT_MS: u32 = 3000;
+/// Bytes of one response that a gateway holds for a client that is not reading.
+const GATEWAY_STREAM_WINDOW_LEN: u32 = 512 * 1024;
+
 /// Windows and time-outs of every connection.
 ///
 /// The connection's window holds those of all streams that may be left unread, so that these hold up no other; and one more for
@@ -76,6 +81,25 @@ fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
 pub(super) fn client_config(tls: QuicClientConfig, idle_timeout: Duration) -> ClientConfig {
     let mut config = ClientConfig::new(Arc::new(tls));
     config.transport_config(transport(idle_timeout));
+    config
+}
+
+/// For a gateway. Its connection has no window of its own, so that clients who read slowly hold up nobody else; the
+/// gateway limits its streams instead.
+pub(super) fn gateway_config(tls: QuicClientConfig) -> ClientConfig {
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_LEN_MAX);
+    let mut transport = TransportConfig::default();
+    transport
+        .mtu_discovery_config(Some(discovery))
+        .initial_rtt(INITIAL_ROUND_TRIP)
+        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(GATEWAY_IDLE_TIMEOUT_MS))))
+        .keep_alive_interval(Some(Duration::from_millis(u64::from(GATEWAY_IDLE_TIMEOUT_MS) / 6)))
+        .max_concurrent_bidi_streams(VarInt::from_u32(0))
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .stream_receive_window(VarInt::from_u32(GATEWAY_STREAM_WINDOW_LEN));
+    let mut config = ClientConfig::new(Arc::new(tls));
+    config.transport_config(Arc::new(transport));
     config
 }
 

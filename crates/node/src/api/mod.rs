@@ -4,6 +4,7 @@ mod directory;
 mod ledger;
 pub mod links;
 mod membership;
+pub(crate) mod operate;
 mod peers;
 mod requests;
 mod status;

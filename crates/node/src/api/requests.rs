@@ -7,9 +7,11 @@ use types::state::ReadError;
 
 use super::directory;
 use crate::blobs::ChunkError;
+use crate::error::ChangeError;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
+use crate::group::reconfig::{self, Change};
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
@@ -31,6 +33,8 @@ pub(super) enum RequestError {
     Hold(#[from] HoldError),
     #[error(transparent)]
     Read(#[from] ReadError),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
 }
 
 /// Decodes a request and passes it to the part that serves it.
@@ -66,6 +70,10 @@ pub(super) async fn serve(
             encode(&group.transfer.learner.learn(is_member).await)
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
+        Request::Promote => {
+            Box::pin(reconfig::change(group, Change::Add(peer))).await?;
+            Bytes::new()
+        }
         Request::Nodes => directory::answer(&group.members)?,
         Request::Erased => encode(&*erasure.lock()),
         Request::Store => {

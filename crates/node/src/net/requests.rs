@@ -60,6 +60,9 @@ pub(crate) enum Request {
     /// The text of the handover to this epoch; empty if the peer has none.
     #[n(14)]
     Handover(#[n(0)] types::Epoch),
+    /// Make the sender a member. The empty response comes when it is one.
+    #[n(60)]
+    Promote,
 }
 
 impl Request {

@@ -1,12 +1,11 @@
-//! The first node of a cluster, and the tokens with which others join.
+//! The first node of a cluster.
 
-use std::cmp::Reverse;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use mesh::links::Clock;
-use mesh::links::identity::{Authority, Grant, Identity, Token};
+use mesh::links::identity::{Authority, Identity};
 use node::keys::{Keys, random};
 use types::sign::Signer as _;
 use types::{ClusterId, ReplicaId};
@@ -14,8 +13,6 @@ use types::{ClusterId, ReplicaId};
 use super::record::{KnownNode, Record};
 use super::{ClusterError, name_in};
 
-/// Addresses in a token: more make it long to copy.
-const ADDRESSES_MAX: usize = 3;
 /// The replica that founds the group.
 const FIRST: ReplicaId = ReplicaId(1);
 
@@ -85,26 +82,4 @@ fn cluster_of(data: &Path) -> Result<Option<ClusterId>, ClusterError> {
     let mut id = [0; 16];
     hex::decode_to_slice(text.trim_end(), &mut id).map_err(|_| ClusterError::ClusterId(path))?;
     Ok(Some(ClusterId(id)))
-}
-
-/// Creates a join token that is valid for `valid_s` seconds. It names `address`, or else this node and up to two others.
-pub fn issue_token(keys: &Path, address: Option<&str>, valid_s: u64) -> Result<Token, ClusterError> {
-    let record = Record::read(keys)?.ok_or_else(|| ClusterError::NotInCluster(keys.to_owned()))?;
-    let authority = Authority::open(keys).map_err(ClusterError::NoAuthority)?;
-    let own = Identity::open(keys)?.replica();
-    let addresses = match address {
-        Some(address) => vec![address.to_owned()],
-        None => addresses(&record, own),
-    };
-    if addresses.is_empty() {
-        return Err(ClusterError::NoAddress);
-    }
-    Ok(authority.issue_token(&Grant { addresses, valid_s }, &Clock::system())?)
-}
-
-/// Where a newcomer may come to: this node first, and then the newest, which are the least likely to have been replaced.
-fn addresses(record: &Record, own: ReplicaId) -> Vec<String> {
-    let mut nodes: Vec<&KnownNode> = record.nodes.iter().collect();
-    nodes.sort_by_key(|node| (node.replica != own, Reverse(node.replica)));
-    nodes.into_iter().filter_map(|node| node.mesh.clone()).take(ADDRESSES_MAX).collect()
 }

@@ -43,6 +43,20 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     Ok(())
 }
 
+/// Asks the members to add this node, until they have.
+pub(crate) async fn request_membership(node: node::Node) {
+    let mut logged = String::new();
+    while !node.membership().has(node.replica()) {
+        if let Err(reason) = node.request_membership().await.map_err(|error| error.to_string())
+            && reason != logged
+        {
+            tracing::info!(%reason, "this node is not a member yet; asking again");
+            logged = reason;
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
+
 /// An address at which others may reach what listens there.
 pub(super) fn reachable(listen: SocketAddr) -> Option<String> {
     (!listen.ip().is_unspecified() && listen.port() != 0).then(|| listen.to_string())

@@ -11,7 +11,7 @@ use node::{GroupConfig, Node};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use types::ReplicaId;
 
@@ -21,6 +21,7 @@ use super::join::reachable;
 use super::record::Record;
 use super::{ClusterError, DEFAULT_PORT, now_s, topology};
 use crate::config::{MeshConfig, ServerConfig};
+use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
 pub(crate) struct Links {
@@ -33,6 +34,9 @@ pub(crate) struct Links {
     node: Arc<OnceLock<Node>>,
     /// Told when a node has joined.
     heard: watch::Receiver<()>,
+    /// The connections of gateways, until the node serves them.
+    accepted: Option<mpsc::Receiver<mesh::links::gateway::Accepted>>,
+    gateways: Connected,
     /// Delivers the mesh's events to the node, and follows the directory.
     tasks: JoinSet<()>,
 }
@@ -65,11 +69,14 @@ impl Links {
         let node = Arc::new(OnceLock::new());
         let admission = Admission { keys: keys.clone(), record: record.clone(), node: node.clone(), news };
         config.porter = Some(admission.porter(Handle::current()));
+        let (connecting, accepted) = mpsc::channel(ACCEPT_QUEUE_MAX);
+        config.gateways = Some(connecting);
         let (endpoint, events) = Endpoint::bind(config, identity)?;
         let reached = mesh.advertise.clone().or_else(|| mesh.listen.and(reachable(endpoint.local_address())));
         note_address(&mut record.lock(), own, reached, &keys)?;
         endpoint.set_peers(peers(&record.lock()));
-        Ok(Some(Self { endpoint, events: Some(events), own, record, keys, node, heard, tasks: JoinSet::new() }))
+        let (events, accepted, gateways) = (Some(events), Some(accepted), Connected::default());
+        Ok(Some(Self { endpoint, events, own, record, keys, node, heard, accepted, gateways, tasks: JoinSet::new() }))
     }
 
     /// The group, as it was founded.
@@ -107,12 +114,22 @@ impl Links {
         Ok(())
     }
 
+    /// Starts serving stateless gateways.
+    pub(crate) fn serve_gateways(&mut self, node: Node, requests: gateway::proxy::ForwardedRequests) {
+        if let Some(accepted) = self.accepted.take() {
+            self.tasks.spawn(Acceptor { node, requests, connected: self.gateways.clone() }.run(accepted));
+        }
+    }
+
     /// What `status` shows of the links, whenever it is asked.
     pub(crate) fn report(&self) -> impl Fn() -> Value + Send + Sync + use<> {
         let (endpoint, record, node) = (self.endpoint.clone(), self.record.clone(), self.node.clone());
+        let gateways = self.gateways.clone();
         move || {
             let departed = node.get().and_then(|node| node.departed().ok()).unwrap_or_default();
-            report(&endpoint, &record.lock(), &departed)
+            let mut report = report(&endpoint, &record.lock(), &departed);
+            report["gateways"] = gateways.report();
+            report
         }
     }
 

@@ -4,7 +4,8 @@
 //! | part | file |
 //! | --- | --- |
 //! | `cluster.toml`: what the node knows of its cluster | `record.rs` |
-//! | the first node, and join tokens | `bootstrap.rs` |
+//! | the first node | `bootstrap.rs` |
+//! | join and gateway tokens | `tokens.rs` |
 //! | the joining node's side of a join | `join.rs` |
 //! | the cluster's side of a join | `admission.rs` |
 //! | the messages of a join | `handshake.rs` |
@@ -22,21 +23,30 @@ mod key_server;
 mod links;
 mod record;
 mod rescue;
+mod tokens;
 mod topology;
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use bootstrap::{Bootstrap, bootstrap, issue_token};
+pub use bootstrap::{Bootstrap, bootstrap};
 pub use error::{ClusterError, FormatError};
 pub use join::join;
+pub(crate) use join::request_membership;
 pub use key_server::QkdConfig;
 pub(crate) use links::Links;
-pub use mesh::links::identity::Token;
+pub use mesh::links::identity::{Role, Token};
 pub use rescue::{RescueConfig, rescue};
+pub(crate) use tokens::issuer;
+pub use tokens::{issue_token, issue_token_for, token_document};
 
 /// The default UDP port of the mesh.
 pub const DEFAULT_PORT: u16 = 9700;
+
+/// Whether a keys directory belongs to a node of a cluster.
+pub fn is_in_cluster(keys: &Path) -> Result<bool, ClusterError> {
+    Ok(record::Record::read(keys)?.is_some())
+}
 
 /// The region that a node was given when it bootstrapped or joined its cluster. `None` for a single node.
 pub fn stored_region(keys: &Path) -> Result<Option<String>, ClusterError> {

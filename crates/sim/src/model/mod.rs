@@ -167,6 +167,7 @@ impl Model {
             Op::Transact(op) => Ok(self.transact(place, op)),
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
+            Op::Operate(_) => unreachable!("the workload has no operator"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
@@ -255,6 +256,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::PutAccessKey(op) => (11, access_key(&op.access_key)),
         Op::DeleteAccessKey(op) => (12, access_key(&op.access_key)),
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
+        Op::Operate(_) => (50, "operate".to_owned()),
         Op::Barrier => (17, "barrier".to_owned()),
         Op::AdmitNode(op) => (16, format!("node {}", op.label)),
         Op::BeginEpoch(_) => (14, "epoch".to_owned()),

@@ -4,6 +4,7 @@ mod buckets;
 mod cluster;
 mod erasure;
 mod objects;
+mod operate;
 mod uploads;
 
 use minicbor::{Decode, Encode};
@@ -12,6 +13,7 @@ pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
 pub use objects::{Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, VersionSelector};
+pub use operate::{Operate, REVOKED_TOKENS_MAX};
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
@@ -139,6 +141,9 @@ pub enum Op {
     /// Erases an object, and what is readable of it in the ledger. From version 4 of the logic on.
     #[n(21)]
     Erase(#[n(0)] Erase),
+    /// `*` Changes the maintenance permit, or revokes a gateway token. From cluster version 5 on.
+    #[n(50)]
+    Operate(#[n(0)] Operate),
 }
 
 /// Why bytes are not a command.
@@ -179,6 +184,7 @@ impl Op {
             | Self::PutAccessKey(_)
             | Self::DeleteAccessKey(_)
             | Self::PutNode(_)
+            | Self::Operate(_)
             | Self::AdmitNode(_)
             | Self::Barrier
             | Self::BeginEpoch(_)
@@ -225,6 +231,7 @@ impl Command {
             | Op::PutAccessKey(_)
             | Op::DeleteAccessKey(_)
             | Op::PutNode(_)
+            | Op::Operate(_)
             | Op::AdmitNode(_)
             | Op::Barrier
             | Op::BeginEpoch(_)

@@ -13,7 +13,7 @@ use super::certificate::{self, Member};
 use super::keypair::{Key, PublicKey};
 use super::names::Subject;
 use super::node::Identity;
-use super::token::{Ticket, Token, check_address, proof_key};
+use super::token::{Role, Ticket, Token, check_address, gateway_proof_key, proof_key};
 use super::{Grant, IdentityError, files};
 use crate::links::config::Clock;
 use crate::links::refusal::RefusalKind;
@@ -134,12 +134,21 @@ impl Authority {
     /// # Errors
     /// When an address is unusable.
     pub fn issue_token(&self, grant: &Grant, clock: &Clock) -> Result<Token, IdentityError> {
+        self.issue_token_for(Role::Node, grant, clock)
+    }
+
+    /// Makes a token with the given role.
+    ///
+    /// # Errors
+    /// When an address is unusable.
+    pub fn issue_token_for(&self, role: Role, grant: &Grant, clock: &Clock) -> Result<Token, IdentityError> {
         if !(1..=MESH_ADDRESSES_MAX).contains(&grant.addresses.len()) {
             return Err(IdentityError::Unusable(format!("a join token has 1 to {MESH_ADDRESSES_MAX} addresses")));
         }
         grant.addresses.iter().try_for_each(|address| check_address(address))?;
-        let ticket = Ticket::issue(&self.proofs, self.cluster, clock.now_s().saturating_add(grant.valid_s));
-        Ok(Token { cluster: self.cluster, pin: self.pin(), ticket, addresses: grant.addresses.clone() })
+        let key = if role == Role::Gateway { gateway_proof_key(self.key.seed()) } else { self.proofs.clone() };
+        let ticket = Ticket::issue(&key, self.cluster, clock.now_s().saturating_add(grant.valid_s));
+        Ok(Token { cluster: self.cluster, pin: self.pin(), ticket, role, addresses: grant.addresses.clone() })
     }
 
     /// Gives an identity without a token: for the first node of a cluster, which made the authority.
@@ -189,6 +198,14 @@ impl Authority {
             return refuse(RefusalKind::TokenExpired);
         }
         Ok((ticket.name(), ticket.expires_s()))
+    }
+
+    /// Checks the ticket of a gateway.
+    pub(in crate::links) fn check_gateway(&self, ticket: &Ticket, now_s: u64) -> Result<(), RefusalKind> {
+        if !ticket.is_of(&gateway_proof_key(self.key.seed()), self.cluster) {
+            return Err(RefusalKind::TokenUnknown);
+        }
+        if now_s > ticket.expires_s() { Err(RefusalKind::TokenExpired) } else { Ok(()) }
     }
 
     /// The certificate of a newcomer that was let in.

@@ -23,13 +23,14 @@ pub use authority::Authority;
 pub use join::join;
 pub use node::Identity;
 pub use tls::key_exchange_name;
-pub use token::{Token, TokenError};
+pub use token::{Role, Token, TokenError};
 
 pub(super) use certificate::{Member, key_of, read_certificate};
 pub(super) use join::{JoinAnswer, JoinRequest, newcomer_key};
 pub(super) use keypair::{PublicKey, random};
 pub(super) use names::replica_name;
-pub(super) use tls::{JOIN_PROTOCOL, MESH_PROTOCOL, client, member, member_of_link, server};
+pub(super) use tls::{GATEWAY_PROTOCOL, JOIN_PROTOCOL, MESH_PROTOCOL, client, gateway, member, member_of_link, server};
+pub(super) use token::Ticket;
 #[cfg(test)]
 pub(super) use token::example as example_token;
 

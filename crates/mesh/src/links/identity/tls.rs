@@ -25,6 +25,8 @@ use crate::links::config::Clock;
 pub(in crate::links) const MESH_PROTOCOL: &[u8] = b"entangle-mesh";
 /// What a newcomer says to a member.
 pub(in crate::links) const JOIN_PROTOCOL: &[u8] = b"entangle-join";
+/// The protocol between a gateway and a member.
+pub(in crate::links) const GATEWAY_PROTOCOL: &[u8] = b"entangle-gateway/1";
 
 /// The only key exchange: X25519 and ML-KEM-768 together (draft-ietf-tls-ecdhe-mlkem). What is recorded today cannot be
 /// opened by a quantum computer of tomorrow.
@@ -56,7 +58,7 @@ pub(in crate::links) fn server(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
         .with_single_cert(identity.chain(), identity.key())?;
-    config.alpn_protocols = vec![MESH_PROTOCOL.to_vec(), JOIN_PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![MESH_PROTOCOL.to_vec(), JOIN_PROTOCOL.to_vec(), GATEWAY_PROTOCOL.to_vec()];
     // a resumed session would skip the look at the certificate
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -78,6 +80,15 @@ pub(super) fn newcomer(
 ) -> Result<QuicClientConfig, TlsError> {
     let verifier = Arc::new(PinVerifier { pin: token.pin, cluster: token.cluster, clock: clock.clone() });
     client_with(verifier, (vec![shown.0], shown.1), JOIN_PROTOCOL)
+}
+
+/// For gateways: like a newcomer, with a key that is used once. Returns the server name too.
+pub(in crate::links) fn gateway(token: &Token, clock: &Clock) -> Result<(QuicClientConfig, String), TlsError> {
+    let key = super::keypair::Key::generate();
+    let shown = certificate::sign_newcomer(&key, token.cluster, clock.now_s())
+        .map_err(|error| rustls::Error::General(error.to_string()))?;
+    let verifier = Arc::new(PinVerifier { pin: token.pin, cluster: token.cluster, clock: clock.clone() });
+    Ok((client_with(verifier, (vec![shown], key.to_pkcs8()), GATEWAY_PROTOCOL)?, names::newcomer_name(token.cluster)))
 }
 
 fn client_with(

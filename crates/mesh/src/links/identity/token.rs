@@ -18,6 +18,12 @@ use super::keypair::random;
 const PREFIX: &str = "entangle_join_";
 /// Version of what stands behind it.
 const VERSION: u8 = 2;
+/// The version of a token with the role [`Role::Member`]. Its fields are the same.
+const VERSION_MEMBER: u8 = 3;
+/// The version of a token with the role [`Role::Gateway`]. Its fields are the same.
+const VERSION_GATEWAY: u8 = 4;
+/// Put before the authority's seed to make the key that proves gateway tokens. With a key of their own, they admit no node.
+const GATEWAY_KEY_DOMAIN: &[u8] = b"entangle/gateway-token-key/v1\n";
 /// Put before the bytes to make the checksum.
 const CHECK_DOMAIN: &[u8] = b"entangle/join-token-check/v1\n";
 /// Put before a ticket to make the name under which its use is remembered.
@@ -30,6 +36,18 @@ const PROOF_DOMAIN: &[u8] = b"entangle/join-token-proof/v2\n";
 const CHECK_LEN: usize = 4;
 /// The digits of RFC 4648, section 6, in lower case.
 const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+
+/// What a token is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Role {
+    /// Admits one node, which then waits to be made a member.
+    #[default]
+    Node,
+    /// Admits one node, which then asks to be made a member.
+    Member,
+    /// Connects any number of gateways, until it expires or is revoked.
+    Gateway,
+}
 
 /// What the holder of a token shows: a random number, when it expires (seconds since the Unix epoch), and the proof that an
 /// authority has given it out.
@@ -74,6 +92,11 @@ impl Ticket {
         verify_slices_are_equal(proof(authority, cluster, content).as_slice(), shown).is_ok()
     }
 
+    /// The start of [`Ticket::name`], by which a gateway token is revoked.
+    pub(in crate::links) fn id(&self) -> u64 {
+        self.name().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    }
+
     /// By which its use is remembered: who reads that cannot use it.
     pub(super) fn name(&self) -> [u8; 32] {
         Sha256::new().chain_update(NAME_DOMAIN).chain_update(self.0.as_slice()).finalize().into()
@@ -92,6 +115,12 @@ pub(super) fn proof_key(seed: &[u8; 32]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &key)
 }
 
+/// The key that proves gateway tokens.
+pub(super) fn gateway_proof_key(seed: &[u8; 32]) -> hmac::Key {
+    let key = Sha256::new().chain_update(GATEWAY_KEY_DOMAIN).chain_update(seed).finalize();
+    hmac::Key::new(hmac::HMAC_SHA256, &key)
+}
+
 fn proof(key: &hmac::Key, cluster: ClusterId, content: &[u8]) -> Zeroizing<[u8; 16]> {
     let mut context = hmac::Context::with_key(key);
     [PROOF_DOMAIN, &cluster.0, content].into_iter().for_each(|part| context.update(part));
@@ -106,7 +135,8 @@ fn proof(key: &hmac::Key, cluster: ClusterId, content: &[u8]) -> Zeroizing<[u8; 
 pub struct Token {
     pub(super) cluster: ClusterId,
     pub(super) pin: [u8; 32],
-    pub(super) ticket: Ticket,
+    pub(in crate::links) ticket: Ticket,
+    pub(super) role: Role,
     pub(super) addresses: Vec<String>,
 }
 
@@ -131,6 +161,18 @@ impl Token {
         self.cluster
     }
 
+    /// What the token is for.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        self.role
+    }
+
+    /// The ID by which a gateway token is revoked. It is no secret.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.ticket.id()
+    }
+
     /// Where to join, as `host:port`.
     #[must_use]
     pub fn addresses(&self) -> &[String] {
@@ -144,7 +186,12 @@ impl Token {
     }
 
     fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
-        let mut bytes = Zeroizing::new(vec![VERSION]);
+        let version = match self.role {
+            Role::Node => VERSION,
+            Role::Member => VERSION_MEMBER,
+            Role::Gateway => VERSION_GATEWAY,
+        };
+        let mut bytes = Zeroizing::new(vec![version]);
         bytes.extend_from_slice(&self.cluster.0);
         bytes.extend_from_slice(&self.pin);
         bytes.extend_from_slice(self.ticket.as_bytes());
@@ -164,14 +211,17 @@ impl Token {
         if checksum(content) != *check {
             return Err(TokenError::Damaged);
         }
-        if version != VERSION {
-            return Err(TokenError::Version(version));
-        }
-        fields(content).ok_or(TokenError::Damaged)
+        let role = match version {
+            VERSION => Role::Node,
+            VERSION_MEMBER => Role::Member,
+            VERSION_GATEWAY => Role::Gateway,
+            _ => return Err(TokenError::Version(version)),
+        };
+        fields(content, role).ok_or(TokenError::Damaged)
     }
 }
 
-fn fields(content: &[u8]) -> Option<Token> {
+fn fields(content: &[u8], role: Role) -> Option<Token> {
     let (_, rest) = content.split_first()?;
     let (cluster, rest) = rest.split_first_chunk::<16>()?;
     let (pin, rest) = rest.split_first_chunk::<32>()?;
@@ -188,6 +238,7 @@ fn fields(content: &[u8]) -> Option<Token> {
         cluster: ClusterId(*cluster),
         pin: *pin,
         ticket: Ticket(Zeroizing::new(*ticket)),
+        role,
         addresses,
     })
 }
@@ -263,7 +314,13 @@ pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u
     let pin = super::certificate::pin(key.public());
     let nonce = core::array::from_fn(|at| 0xa0 + at as u8);
     let ticket = Ticket::with_nonce(&proof_key(key.seed()), cluster, nonce, 1_800_003_600);
-    let token = Token { cluster, pin, ticket: ticket.clone(), addresses: vec!["tokyo.example:7001".to_owned()] };
+    let token = Token {
+        cluster,
+        pin,
+        ticket: ticket.clone(),
+        role: Role::Node,
+        addresses: vec!["tokyo.example:7001".to_owned()],
+    };
     let name = ticket.name();
     (pin, (token.to_string(), token.to_bytes().to_vec()), ticket, name)
 }

@@ -1,0 +1,69 @@
+//! `entangle gateway`
+
+use std::pin::pin;
+use std::time::Duration;
+
+use gateway::TlsConfig;
+use gateway::proxy::{Proxy, ProxyConfig};
+use serde_json::{Value, json};
+use server::cluster::Role;
+use server::gateways::MemberPool;
+
+use super::join::read_token;
+use super::serve::{endpoint, raise_open_files};
+use crate::cli::GatewayArgs;
+use crate::console::{Console, Report};
+use crate::exit::Failure;
+use crate::logs;
+use crate::settings::{Environment, Settings};
+use crate::signals::Shutdown;
+
+/// Time for the packets that tell the members of the gateway's exit to leave.
+const CLOSE_DELAY: Duration = Duration::from_millis(20);
+const NEW_TOKEN: &str = "print one at a member with `entangle cluster token --gateway`";
+
+pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let settings = Settings::load(args.layer(), environment, None)?;
+    let given = settings.join.as_ref().ok_or_else(|| Failure::usage(format!("--join needs a token; {NEW_TOKEN}")))?;
+    let token = read_token(given)?;
+    if token.role() != Role::Gateway {
+        return Err(Failure::usage(format!("{} is not a gateway token; {NEW_TOKEN}", given.origin)).into());
+    }
+    logs::start(&settings.log_filter, settings.log_format)?;
+    raise_open_files();
+    let mut shutdown = Shutdown::listen()?;
+    let config = ProxyConfig {
+        s3: settings.s3,
+        admin: settings.admin,
+        tls: settings.tls.clone().map(|files| TlsConfig { cert: files.cert, key: files.key }),
+        requests_max: args.requests.into(),
+        allows_administration: args.allow_admin,
+    };
+    let proxy = Proxy::bind(config).await.map_err(|error| Failure::failed(error.to_string()))?;
+    let (s3, admin) = proxy.addresses();
+    let (endpoint, token_id) = (endpoint(&settings, s3), format!("{:016x}", token.id()));
+    let pool = MemberPool::new(token);
+    let drain = async move {
+        let (signal, _) = shutdown.next().await;
+        tracing::info!("{signal}: draining; a second signal exits at once");
+        shutdown.exit_on_next();
+    };
+    let (mut serving, mut connecting) = (Box::pin(proxy.run(pool.clone(), drain)), pin!(pool.run()));
+    let mut is_announced = false;
+    loop {
+        tokio::select! {
+            () = &mut serving => break,
+            rejected = &mut connecting => return Err(Failure::failed(format!("{rejected}; {NEW_TOKEN}")).into()),
+            () = pool.ready(), if !is_announced => is_announced = true,
+        }
+        tracing::info!(%endpoint, token_id, "ready");
+        console.line(&if console.json {
+            json!({ "ok": true, "endpoint": endpoint, "s3": s3, "admin": admin, "token_id": token_id }).to_string()
+        } else {
+            format!("The gateway is ready at {endpoint}. The ID of its token is {token_id}.")
+        });
+    }
+    pool.close();
+    tokio::time::sleep(CLOSE_DELAY).await;
+    Ok(Report::done(Value::Null, ""))
+}

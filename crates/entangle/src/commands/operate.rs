@@ -1,0 +1,38 @@
+//! `entangle cluster revoke` and `entangle cluster maintenance`
+
+use serde_json::json;
+
+use super::join::read_token;
+use crate::cli::{ClusterRevokeArgs, MaintenanceCommand};
+use crate::console::Report;
+use crate::exit::Failure;
+use crate::remote::Remote;
+use crate::settings::{Environment, Origin, Sourced};
+
+pub(super) async fn run_revoke(args: &ClusterRevokeArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let id = if args.token.len() == 16 && args.token.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        args.token.to_ascii_lowercase()
+    } else {
+        let token = read_token(&Sourced { text: args.token.clone(), origin: Origin::Argument("TOKEN") })?;
+        if token.role() != server::cluster::Role::Gateway {
+            return Err(Failure::usage("only gateway tokens can be revoked; a join token expires").into());
+        }
+        format!("{:016x}", token.id())
+    };
+    let remote = Remote::open(&args.remote, environment)?;
+    remote.client.revoke_token(&id).await.map_err(|error| remote.failure(&error))?;
+    Ok(Report::done(json!({ "revoked": id }), format!("The gateway token {id} is revoked.")))
+}
+
+pub(super) async fn run_maintenance(command: &MaintenanceCommand, environment: &Environment) -> anyhow::Result<Report> {
+    let (args, action, outcome) = match command {
+        MaintenanceCommand::Begin(args) => (args, "begin", "holds the maintenance permit, and may be stopped"),
+        MaintenanceCommand::End(args) => (args, "end", "does not hold the maintenance permit any more"),
+    };
+    let remote = Remote::open(&args.remote, environment)?;
+    let members = remote.client.maintain(&json!({ action: args.node })).await;
+    Ok(Report::done(
+        members.map_err(|error| remote.failure(&error))?,
+        format!("{} {outcome}.", args.node.escape_debug()),
+    ))
+}

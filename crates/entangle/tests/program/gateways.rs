@@ -1,0 +1,134 @@
+//! Stateless gateways, one command per node, and the maintenance permit.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpStream, UdpSocket};
+use std::time::{Duration, Instant};
+
+use client::{Client, Error};
+use serde_json::json;
+
+use crate::support::{Place, Serving};
+
+fn token(place: &Place, role: &str, file: &str) -> String {
+    let made = place.run(&["--json", "cluster", "token", "--data", "data", role]).json();
+    std::fs::write(place.path(file), made["token"].as_str().unwrap()).unwrap();
+    made["id"].as_str().unwrap().to_owned()
+}
+
+fn free_udp() -> String {
+    UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
+async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> T {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Ok(done) => return done,
+            Err(error) => assert!(began.elapsed() < Duration::from_secs(120), "{what}: {error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Three members, each started with one command.
+async fn cluster(place: &Place) -> Vec<Serving> {
+    let mut nodes = vec![place.serve(&["--bootstrap", "--name", "n1", "--mesh", &free_udp(), "--bucket", "photos"])];
+    assert!(nodes[0].client().has_bucket("photos").await.unwrap());
+    for name in ["n2", "n3"] {
+        token(place, "--member", "token");
+        let node = place.serve(&["--data", name, "--name", name, "--join", "@token", "--mesh", &free_udp()]);
+        let client = node.client_with(place, "data-keys");
+        until("the node becomes a member", async || client.current_members().await).await;
+        nodes.push(node);
+    }
+    nodes
+}
+
+fn gateway(place: &Place, flags: &[&str]) -> (Serving, Client) {
+    let mut command =
+        place.command(&["--json", "gateway", "--join", "@pass", "--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
+    command.args(flags);
+    let gateway = Serving::spawn(command, place.path("gateway.log"));
+    let client = gateway.client_with(place, "data-keys");
+    (gateway, client)
+}
+
+fn raw(address: &str, request: &str) -> String {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
+    match result {
+        Err(Error::Refused(refused)) => refused.code,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_serves_fails_over_and_can_be_revoked() {
+    let place = Place::new();
+    let mut nodes = cluster(&place).await;
+    let id = token(&place, "--gateway", "pass");
+    let (running, client) = gateway(&place, &[]);
+    let large: Vec<u8> = (0..5_000_000_u32).map(|at| (at % 251) as u8).collect();
+    for body in [&b""[..], b"small", &large] {
+        assert!(!client.put_object("photos", "a b+c", body.to_vec()).await.unwrap().receipt.is_empty());
+        assert!(client.read_object("photos", "a b+c", large.len()).await.unwrap() == body);
+    }
+    assert_eq!(code(client.put_object("missing", "key", large).await), "NoSuchBucket");
+    // A refused upload is answered without `100 Continue`.
+    let head = "PUT /photos/key HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n";
+    assert!(raw(running.text("s3"), head).starts_with("HTTP/1.1 403"));
+    assert_eq!(code(client.access_keys().await), "AccessDenied");
+    let (permitted, administrator) = gateway(&place, &["--allow-admin"]);
+    assert_eq!(administrator.members().await.unwrap()["nodes"].as_array().unwrap().len(), 3);
+    permitted.stop();
+    let metrics = raw(running.text("admin"), "GET /metrics HTTP/1.0\r\n\r\n");
+    assert!(metrics.contains("\nentangle_gateway_requests_in_flight "), "{metrics}");
+
+    // A gateway token admits no node, and a join token no gateway.
+    assert_eq!(place.run(&["serve", "--data", "other", "--join", "@pass"]).code, 2);
+    assert_eq!(place.run(&["gateway", "--join", "@token"]).code, 2);
+
+    // Reads sent to the dead member are retried by the gateway. Writes are not, so they start once it has noticed.
+    nodes.remove(0).kill();
+    let survivor = nodes[0].client_with(&place, "data-keys");
+    until("the others write", async || survivor.put_object("photos", "after", "kill").await).await;
+    for _ in 0..6 {
+        assert_eq!(client.read_object("photos", "after", 10).await.unwrap(), "kill");
+    }
+    until("the gateway writes", async || client.put_object("photos", "after", "failover").await).await;
+
+    let revoked = place.run(&["cluster", "revoke", &id, "--keys", "data-keys", "--endpoint", nodes[0].endpoint()]);
+    assert_eq!(revoked.code, 0, "{revoked:?}");
+    assert_eq!(running.ended(), 1);
+    assert!(std::fs::read_to_string(place.path("gateway.log")).is_ok_and(|log| !log.contains("entangle_join_")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_member_at_a_time_holds_the_maintenance_permit() {
+    let place = Place::new();
+    let mut nodes = cluster(&place).await;
+    let [first, second] = [0, 1].map(|at| nodes[at].client_with(&place, "data-keys"));
+    let (begin_2, begin_3) = (json!({ "begin": "n2" }), json!({ "begin": "n3" }));
+    assert_eq!(until("n3 gets the permit", async || first.maintain(&begin_3).await).await["maintenance"], 3);
+    assert_eq!(code(second.maintain(&begin_2).await), "OperationRefused");
+    assert_eq!(second.maintain(&json!({ "end": "n2" })).await.unwrap()["maintenance"], 3);
+    assert!(second.maintain(&json!({ "end": "n3" })).await.unwrap()["maintenance"].is_null());
+
+    until("n3 gets the permit again", async || first.maintain(&begin_3).await).await;
+    first.change_members(&json!({ "remove": "n3" })).await.unwrap();
+    assert_eq!(nodes.remove(2).ended(), 0);
+    let members = until("a departed member's permit is void", async || first.maintain(&begin_2).await).await;
+    assert_eq!((&members["maintenance"], &members["nodes"][2]["departed"]), (&json!(2), &json!(true)));
+}
+
+#[test]
+fn a_node_that_must_not_stand_alone_exits_on_empty_directories() {
+    let ended = Place::new().run(&["serve", "--standalone=false", "--s3", "127.0.0.1:0", "--admin", "off"]);
+    assert!(ended.code == 4 && ended.err.contains("belongs to no cluster"), "{ended:?}");
+}

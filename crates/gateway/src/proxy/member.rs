@@ -1,0 +1,133 @@
+//! The member's end of a stream from a gateway: one HTTP/1.1 request, served like those of the member's own S3 port.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
+use http_body_util::{Either, Empty};
+use hyper::body::Incoming;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use node::Node;
+use tokio::sync::watch;
+
+use super::Duplex;
+use crate::context::Peer;
+use crate::edge::Edge;
+use crate::limits::{HTTP1_BUF_LEN_MAX, IDLE_TIMEOUT};
+
+/// Carries [`Forwarded`]. It has no meaning on a member's own S3 port.
+pub(super) const FORWARDED: HeaderName = HeaderName::from_static("entangle-forwarded");
+/// Marks a response to a request that the member has not looked at, so that another member may serve it.
+pub(super) const UNSERVED: HeaderName = HeaderName::from_static("entangle-unserved");
+
+/// What a gateway knows of a request and the member does not. It is among the extensions of a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Forwarded {
+    pub(crate) client: Option<IpAddr>,
+    pub(crate) is_secure: bool,
+    pub(crate) allows_administration: bool,
+}
+
+impl Forwarded {
+    pub(super) fn to_header(self) -> HeaderValue {
+        let client = self.client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
+        let scheme = if self.is_secure { "https" } else { "http" };
+        let scope = if self.allows_administration { "all" } else { "data" };
+        HeaderValue::try_from(format!("{client} {scheme} {scope}")).unwrap_or(HeaderValue::from_static(""))
+    }
+
+    /// Anything that is missing counts as the less trusted value.
+    fn of_header(value: Option<&HeaderValue>) -> Self {
+        let mut words = value.and_then(|value| value.to_str().ok()).unwrap_or_default().split(' ');
+        Self {
+            client: words.next().and_then(|client| client.parse().ok()),
+            is_secure: words.next() == Some("https"),
+            allows_administration: words.next() == Some("all"),
+        }
+    }
+}
+
+/// Serves the requests that gateways forward to this node.
+#[derive(Clone)]
+pub struct ForwardedRequests {
+    node: Node,
+    /// `None` before the node's ports are served, and from when they drain.
+    edge: Arc<watch::Sender<Option<Edge>>>,
+    /// Has one receiver for each request in flight.
+    in_flight: Arc<watch::Sender<()>>,
+}
+
+impl ForwardedRequests {
+    pub(crate) fn new(node: Node) -> Self {
+        Self { node, edge: Arc::new(watch::Sender::new(None)), in_flight: Arc::new(watch::Sender::new(())) }
+    }
+
+    pub(crate) fn start(&self, edge: Edge) {
+        self.edge.send_replace(Some(edge));
+    }
+
+    /// Sends new requests to other members, and waits for those in flight.
+    pub(crate) async fn drain(&self, timeout: Duration) {
+        self.edge.send_replace(None);
+        if tokio::time::timeout(timeout, self.in_flight.closed()).await.is_err() {
+            tracing::warn!("requests from gateways did not end within the drain timeout and are cut off");
+        }
+    }
+
+    /// Whether a request would be served now.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.edge.borrow().is_some() && self.node.ready().is_ok()
+    }
+
+    /// Resolves when the node starts or stops serving.
+    pub async fn changed(&self) {
+        // The sender is alive as long as `self` is.
+        let _ = self.edge.subscribe().changed().await;
+    }
+
+    /// Serves the request on one stream.
+    pub async fn serve(&self, stream: impl Duplex) {
+        let _in_flight = self.in_flight.subscribe();
+        let edge = self.edge.borrow().clone().filter(|_| self.node.ready().is_ok());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            let forwarded = Forwarded::of_header(request.headers_mut().remove(FORWARDED).as_ref());
+            request.extensions_mut().insert(forwarded);
+            if let Some(client) = forwarded.client {
+                request.extensions_mut().insert(Peer(client));
+            }
+            let served = edge.as_ref().map(|edge| edge.call(request));
+            async move {
+                let Some(served) = served else {
+                    let mut response = Response::new(Either::Right(Empty::new()));
+                    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+                    response.headers_mut().insert(UNSERVED, HeaderValue::from_static("1"));
+                    return Ok::<_, Infallible>(response);
+                };
+                Ok(served.await?.map(Either::Left))
+            }
+        });
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HTTP1_BUF_LEN_MAX);
+        if let Err(error) = builder.keep_alive(false).serve_connection(TokioIo::new(stream), service).await {
+            tracing::debug!(%error, "a stream from a gateway broke");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_round_trips_and_defaults_to_distrust() {
+        let forwarded = Forwarded { client: "2001:db8::1".parse().ok(), is_secure: true, allows_administration: true };
+        assert_eq!(Forwarded::of_header(Some(&forwarded.to_header())), forwarded);
+        let nothing = Forwarded { client: None, is_secure: false, allows_administration: false };
+        assert_eq!(Forwarded::of_header(None), nothing);
+        assert_eq!(Forwarded::of_header(Some(&nothing.to_header())), nothing);
+    }
+}

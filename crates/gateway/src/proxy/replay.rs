@@ -1,0 +1,135 @@
+//! A request body that can be sent to another member, as long as little of it was read.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::Bytes;
+use http_body::{Body, Frame};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+
+/// Bytes of a body that are kept for another attempt.
+const KEPT_LEN_MAX: usize = 256 * 1024;
+
+/// The body of a client's request.
+#[derive(Clone)]
+pub(super) struct Replay(Arc<Mutex<Source>>);
+
+struct Source {
+    /// `None` once it has ended or failed.
+    incoming: Option<Incoming>,
+    kept: Vec<Bytes>,
+    read_len: usize,
+    has_failed: bool,
+    /// Only the newest attempt may read.
+    attempt: u32,
+    /// The client waits for `100 Continue`, which reading would send before the member has agreed.
+    is_held: bool,
+    held_reader: Option<Waker>,
+}
+
+/// The body for one attempt.
+pub(super) struct Attempt {
+    source: Replay,
+    number: u32,
+    /// Kept pieces that this attempt has sent.
+    sent: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the request body ended early")]
+pub(super) struct Aborted;
+
+impl Replay {
+    pub(super) fn new(incoming: Incoming, expects_continue: bool) -> Self {
+        Self(Arc::new(Mutex::new(Source {
+            incoming: Some(incoming).filter(|body| !body.is_end_stream()),
+            kept: Vec::new(),
+            read_len: 0,
+            has_failed: false,
+            attempt: 0,
+            is_held: expects_continue,
+            held_reader: None,
+        })))
+    }
+
+    /// The body from its start. `None` if that is no longer available.
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        let mut source = self.0.lock();
+        if source.read_len > KEPT_LEN_MAX || source.has_failed {
+            return None;
+        }
+        source.attempt += 1;
+        Some(Attempt { source: self.clone(), number: source.attempt, sent: 0 })
+    }
+
+    /// Starts reading from a client that waits for `100 Continue`.
+    pub(super) fn release(&self) {
+        let mut source = self.0.lock();
+        source.is_held = false;
+        if let Some(reader) = source.held_reader.take() {
+            reader.wake();
+        }
+    }
+
+    /// Whether the client still waits to send its body.
+    pub(super) fn is_held(&self) -> bool {
+        let source = self.0.lock();
+        source.is_held && source.incoming.is_some()
+    }
+
+    pub(super) fn read_len(&self) -> u64 {
+        self.0.lock().read_len as u64
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        if let Some(unread) = self.incoming.take().filter(|body| !self.is_held && !body.is_end_stream()) {
+            crate::edge::discard(unread);
+        }
+    }
+}
+
+impl Body for Attempt {
+    type Data = Bytes;
+    type Error = Aborted;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Aborted>>> {
+        let Self { source, number, sent } = &mut *self;
+        let mut source = source.0.lock();
+        if source.attempt != *number || source.has_failed {
+            return Poll::Ready(Some(Err(Aborted)));
+        }
+        if let Some(piece) = source.kept.get(*sent) {
+            *sent += 1;
+            return Poll::Ready(Some(Ok(Frame::data(piece.clone()))));
+        }
+        if source.is_held && source.incoming.is_some() {
+            source.held_reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let Some(incoming) = &mut source.incoming else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(incoming).poll_frame(cx));
+        source.has_failed = matches!(frame, Some(Err(_)));
+        // HTTP trailers end the body too. S3 sends its own inside the data.
+        let Some(piece) = frame.and_then(Result::ok).and_then(|frame| frame.into_data().ok()) else {
+            source.incoming = None;
+            return Poll::Ready(source.has_failed.then_some(Err(Aborted)));
+        };
+        source.read_len = source.read_len.saturating_add(piece.len());
+        if source.read_len > KEPT_LEN_MAX {
+            source.kept = Vec::new();
+        } else if !piece.is_empty() {
+            source.kept.push(piece.clone());
+            *sent += 1;
+        }
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        let source = self.source.0.lock();
+        source.incoming.is_none() && !source.has_failed && self.sent >= source.kept.len()
+    }
+}

@@ -1,0 +1,102 @@
+//! What operators and their automation need from a node: the maintenance permit, revoked gateway tokens, and a joined
+//! node's request to become a member.
+
+use catalog::query;
+use types::command::Operate;
+use types::state::ReadError;
+use types::{Op, Outcome, Refusal, ReplicaId};
+
+use super::Node;
+use crate::error::WriteError;
+use crate::net::requests::Request;
+
+/// Bytes of the response to [`Request::Promote`].
+const PROMOTED_LEN_MAX: usize = 64;
+
+/// Why an operator's request was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum OperateError {
+    /// The node is not a member.
+    #[error("node {0} is not a member")]
+    NoMember(ReplicaId),
+    /// Taking one more member down would exceed the failures that the cluster tolerates.
+    #[error("member {0} is unreachable; bring it back or replace it first")]
+    Degraded(ReplicaId),
+    /// The state machine refused the command.
+    #[error("{0}")]
+    Refused(String),
+    /// No member could be asked, or the member refused.
+    #[error("{0}")]
+    NotPromoted(String),
+    /// The command was not executed, or its outcome is unknown.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// The state could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl Node {
+    /// The member that holds the maintenance permit, as far as this node knows.
+    pub fn maintenance(&self) -> Result<Option<ReplicaId>, ReadError> {
+        let holder = self.permit_holder()?;
+        Ok(holder.filter(|holder| self.membership().has(*holder)))
+    }
+
+    /// Grants the permit to take `member` down. One member holds it at a time, whichever nodes are asked.
+    pub async fn begin_maintenance(&self, principal: &str, member: ReplicaId) -> Result<(), OperateError> {
+        self.catch_up_shared().await?;
+        let membership = self.membership();
+        if !membership.has(member) {
+            return Err(OperateError::NoMember(member));
+        }
+        let is_down = |other: &ReplicaId| *other != member && self.group().members.is_suspected(*other);
+        let down: Vec<ReplicaId> = membership.members.iter().copied().filter(is_down).collect();
+        // A cluster that tolerates no failure still has to be upgraded.
+        if let Some(first) = down.first().filter(|_| down.len() as u64 >= u64::from(membership.f.max(1))) {
+            return Err(OperateError::Degraded(*first));
+        }
+        let left = self.departed()?;
+        let departed = self.permit_holder()?.filter(|holder| left.contains(holder));
+        self.operate(principal, Operate::BeginMaintenance { member, departed }).await
+    }
+
+    /// Returns the permit of `member`. Does nothing if another member holds it.
+    pub async fn end_maintenance(&self, principal: &str, member: ReplicaId) -> Result<(), OperateError> {
+        self.operate(principal, Operate::EndMaintenance(member)).await
+    }
+
+    /// Revokes a gateway token at every member.
+    pub async fn revoke_gateway_token(&self, principal: &str, id: u64) -> Result<(), OperateError> {
+        self.operate(principal, Operate::RevokeGatewayToken(id)).await
+    }
+
+    /// Whether a gateway token is revoked, as far as this node knows.
+    pub fn is_gateway_token_revoked(&self, id: u64) -> Result<bool, ReadError> {
+        self.group().state.read(|rows| query::is_token_revoked(rows, id))
+    }
+
+    /// Asks the nearest member to make this node a member.
+    pub async fn request_membership(&self) -> Result<(), OperateError> {
+        let mut reason = "no member is reachable".to_owned();
+        for link in self.group().links.nearest_first() {
+            match link.request(Request::Promote.to_bytes(), PROMOTED_LEN_MAX).await {
+                Ok(_) => return Ok(()),
+                Err(error) => reason = error.to_string(),
+            }
+        }
+        Err(OperateError::NotPromoted(reason))
+    }
+
+    fn permit_holder(&self) -> Result<Option<ReplicaId>, ReadError> {
+        Ok(self.group().state.read(|rows| query::maintenance(rows))?.map(|row| row.member))
+    }
+
+    async fn operate(&self, principal: &str, op: Operate) -> Result<(), OperateError> {
+        match self.group().writes.execute(principal, Op::Operate(op)).await? {
+            Outcome::Refused(Refusal::Invalid(reason)) => Err(OperateError::Refused(reason)),
+            Outcome::Refused(other) => Err(OperateError::Refused(format!("{other:?}"))),
+            _ => Ok(()),
+        }
+    }
+}

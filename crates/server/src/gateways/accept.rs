@@ -1,0 +1,140 @@
+//! The member's side: serves the streams of connected gateways, and sends them heartbeats.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gateway::proxy::ForwardedRequests;
+use mesh::links::RefusalKind;
+use mesh::links::gateway::{Accepted, Pass};
+use node::Node;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::Heartbeat;
+
+/// Gateways that have proved their token and wait to be served.
+pub(crate) const ACCEPT_QUEUE_MAX: usize = 64;
+/// Gateways that are connected to one member.
+const GATEWAYS_MAX: usize = 1024;
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// A member is busy if writes wait this long for the consensus loop, or tasks for a thread. Neither depends on the network.
+const BUSY_DELAY: Duration = Duration::from_millis(50);
+
+/// The connected gateways, with the IDs of their tokens. Nothing else is kept of a gateway.
+#[derive(Clone, Default)]
+pub(crate) struct Connected(Arc<Mutex<BTreeMap<SocketAddr, u64>>>);
+
+impl Connected {
+    pub(crate) fn report(&self) -> Value {
+        let entry =
+            |(address, token): (&SocketAddr, &u64)| json!({ "address": address, "token": format!("{token:016x}") });
+        self.0.lock().iter().map(entry).collect()
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Acceptor {
+    pub(crate) node: Node,
+    pub(crate) requests: ForwardedRequests,
+    pub(crate) connected: Connected,
+}
+
+impl Acceptor {
+    /// Runs until the mesh endpoint closes.
+    pub(crate) async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
+        let heartbeat = watch::Sender::new(Heartbeat::default());
+        let mut gateways = JoinSet::new();
+        let accept = async {
+            while let Some(gateway) = accepted.recv().await {
+                while gateways.try_join_next().is_some() {}
+                if gateways.len() >= GATEWAYS_MAX {
+                    gateway.link.close(RefusalKind::Busy, "this member has reached its limit of gateways");
+                } else {
+                    gateways.spawn(self.clone().serve(gateway, heartbeat.subscribe()));
+                }
+            }
+        };
+        tokio::select! {
+            () = accept => {}
+            () = self.publish(&heartbeat) => {}
+        }
+    }
+
+    /// Measures how busy this member is, while there are gateways to tell.
+    async fn publish(&self, heartbeat: &watch::Sender<Heartbeat>) {
+        let mut before = None;
+        loop {
+            let began = Instant::now();
+            tokio::select! {
+                () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
+                () = self.requests.changed() => {}
+            }
+            if heartbeat.is_closed() {
+                before = None;
+                continue;
+            }
+            let lateness = began.elapsed().saturating_sub(HEARTBEAT_INTERVAL);
+            let writes = self.node.status().counters.writes;
+            let now = (writes.count, writes.propose_us);
+            let (count, propose_us) = before.replace(now).unwrap_or(now);
+            let queued = Duration::from_micros(now.1.saturating_sub(propose_us) / now.0.saturating_sub(count).max(1));
+            heartbeat.send_replace(self.heartbeat(lateness.max(queued) >= BUSY_DELAY));
+        }
+    }
+
+    fn heartbeat(&self, busy: bool) -> Heartbeat {
+        let membership = self.node.membership();
+        let nodes = self.node.nodes().unwrap_or_default().into_iter().map(|row| row.node);
+        let members = nodes.filter(|node| membership.has(node.member.replica) && !node.mesh.is_empty());
+        let members = members.map(|node| node.mesh).collect();
+        Heartbeat { replica: self.node.replica().0, ready: self.requests.is_ready(), busy, members }
+    }
+
+    async fn serve(self, gateway: Accepted, mut heartbeats: watch::Receiver<Heartbeat>) {
+        let Accepted { link, mut control, pass } = gateway;
+        if let Err((kind, reason)) = self.check(&pass) {
+            return link.close(kind, &reason);
+        }
+        self.connected.0.lock().insert(link.address(), pass.id());
+        let inform = async {
+            let mut heartbeat = self.heartbeat(false);
+            loop {
+                // A gateway that has stopped listening may still finish its requests.
+                let _ = tokio::time::timeout(HEARTBEAT_INTERVAL, heartbeat.write(&mut control)).await;
+                if heartbeats.changed().await.is_err() {
+                    return;
+                }
+                if let Err((kind, reason)) = self.check(&pass) {
+                    return link.close(kind, &reason);
+                }
+                heartbeat = heartbeats.borrow_and_update().clone();
+            }
+        };
+        let mut requests = JoinSet::new();
+        let serve = async {
+            while let Ok(stream) = link.accept().await {
+                while requests.try_join_next().is_some() {}
+                let forwarded = self.requests.clone();
+                requests.spawn(async move { forwarded.serve(stream).await });
+            }
+        };
+        tokio::select! {
+            () = inform => {}
+            () = serve => {}
+        }
+        self.connected.0.lock().remove(&link.address());
+    }
+
+    fn check(&self, pass: &Pass) -> Result<(), (RefusalKind, String)> {
+        pass.check().map_err(|kind| (kind, kind.to_string()))?;
+        match self.node.is_gateway_token_revoked(pass.id()) {
+            Ok(false) => Ok(()),
+            Ok(true) => Err((RefusalKind::TokenUnknown, "the token is revoked".to_owned())),
+            Err(error) => Err((RefusalKind::Busy, error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Connects stateless gateways to members (`docs/formats/gateway.md`). `gateway::proxy` handles the requests themselves.
+
+mod accept;
+mod pool;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+pub(crate) use accept::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
+pub use pool::{MemberPool, Rejected};
+
+/// Bytes of a heartbeat.
+const HEARTBEAT_LEN_MAX: u32 = 64 * 1024;
+
+/// What a member tells each gateway, twice a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Heartbeat {
+    replica: u32,
+    ready: bool,
+    busy: bool,
+    /// The mesh addresses of all members.
+    members: Vec<String>,
+}
+
+impl Heartbeat {
+    async fn write(&self, stream: &mut (impl AsyncWrite + Unpin)) -> std::io::Result<()> {
+        let json = serde_json::to_vec(self)?;
+        let len = u32::try_from(json.len()).map_err(std::io::Error::other)?;
+        stream.write_all(&[&len.to_be_bytes()[..], &json].concat()).await
+    }
+
+    async fn read(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Self> {
+        let len = stream.read_u32().await?;
+        if len > HEARTBEAT_LEN_MAX {
+            return Err(std::io::ErrorKind::InvalidData.into());
+        }
+        let mut json = vec![0; len as usize];
+        stream.read_exact(&mut json).await?;
+        Ok(serde_json::from_slice(&json)?)
+    }
+}
