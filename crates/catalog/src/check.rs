@@ -17,6 +17,7 @@ use types::limits::{
 use types::object::{Body, Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placement, SealedKey};
 use types::transaction::{Operation, Transact};
 
+use crate::logic::principal_len_max;
 use crate::{content, lifecycle};
 
 type Checked = Result<(), Refusal>;
@@ -28,12 +29,15 @@ pub(crate) fn ensure(holds: bool, rule: &str) -> Checked {
 
 /// Checks all but the items of a `DeleteObjects`, which stand or fall one by one ([`delete_item`]).
 pub(crate) fn command(command: &Command) -> Checked {
-    ensure(command.principal.len() <= ACCESS_KEY_LEN_MAX, "the principal is too long")?;
+    ensure(command.principal.len() <= principal_len_max(command), "the principal is too long")?;
     if let Some(request) = &command.request {
         ensure((1..=REQUEST_ID_LEN_MAX).contains(&request.id.len()), "the request id is empty or too long")?;
     }
-    ensure(command.judged.len() <= JUDGED_MAX, "the command was judged by too many buckets")?;
-    ensure(command.judged.iter().all(|judged| is_bucket_name(&judged.bucket)), "it was judged by what is no bucket")?;
+    let buckets = || command.judged.iter().filter(|judged| !judged.is_identity());
+    ensure(buckets().count() <= JUDGED_MAX, "the command was judged by too many buckets")?;
+    ensure(buckets().all(|judged| is_bucket_name(&judged.bucket)), "it was judged by what is no bucket")?;
+    // A session depends on its role, and on the access key that assumed the role.
+    ensure(command.judged.len() - buckets().count() <= 2, "the command names more than two identities")?;
     match &command.op {
         Op::Genesis(genesis) => first_configuration(genesis),
         Op::CreateBucket(create) => {
@@ -69,6 +73,8 @@ pub(crate) fn command(command: &Command) -> Checked {
             ensure(put.description.len() <= TEXT_LEN_MAX, "the description is too long")
         }
         Op::DeleteAccessKey(delete) => access_key(&delete.access_key),
+        // `ops::identity` checks each change before it reads a row.
+        Op::ChangeIdentity(_) => Ok(()),
         Op::PutNode(put) => node(put),
         Op::AdmitNode(admit) => newcomer(admit),
         Op::Barrier => Ok(()),
@@ -302,6 +308,7 @@ fn bucket_change(change: &BucketChange) -> Checked {
         | BucketChange::Lifecycle(None)
         | BucketChange::Encrypted(_)
         | BucketChange::Acl(_)
+        | BucketChange::Quota(_)
         | BucketChange::Ownership(_) => Ok(()),
         BucketChange::Document(_, Some(document)) => {
             ensure((1..=BUCKET_DOCUMENT_LEN_MAX).contains(&document.0.len()), "the document is empty or too long")

@@ -10,7 +10,7 @@ use crate::draft::Draft;
 use crate::logic::LOGIC_WITH_ERASURE;
 use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::{BucketRow, key};
-use crate::{check, fact, ops};
+use crate::{check, fact, ops, query};
 
 /// What a command gave.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -143,8 +143,15 @@ impl Run<'_> {
     /// told to whom it may not be told any more. Of a bucket that is gone the operation says so.
     fn is_judged_well(&self) -> Result<bool, ReadError> {
         for judged in &self.command.judged {
-            let row: Option<BucketRow> = self.draft.row(&key::bucket(&judged.bucket))?;
-            if row.is_some_and(|row| row.access() != judged.access) {
+            let is_current = if let Some(id) = judged.as_key() {
+                query::access_key(&self.draft, id)?.is_some_and(|row| row.order == judged.access)
+            } else if let Some(name) = judged.as_role() {
+                query::role(&self.draft, name)?.is_some_and(|row| row.order == judged.access)
+            } else {
+                let row: Option<BucketRow> = self.draft.row(&key::bucket(&judged.bucket))?;
+                row.is_none_or(|row| row.access() == judged.access)
+            };
+            if !is_current {
                 return Ok(false);
             }
         }
@@ -178,6 +185,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         | Op::CreateBucket(_)
         | Op::PutAccessKey(_)
         | Op::DeleteAccessKey(_)
+        | Op::ChangeIdentity(_)
         | Op::PutNode(_)
         | Op::AdmitNode(_)
         | Op::Barrier

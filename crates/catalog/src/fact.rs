@@ -3,13 +3,14 @@
 
 use types::command::{Command, CopyObject, Op, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
+use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
 use types::object::Checksum;
 use types::outcome::{Aborted, Part};
 use types::transaction::{Compare, Operation};
 use types::{OrderKey, Refusal};
 
-use crate::logic::LOGIC_WITH_EFFECTS;
+use crate::logic::{LOGIC_WITH_EFFECTS, principal_len_max};
 use crate::rows::ObjectRow;
 use crate::{condition, rows};
 
@@ -23,7 +24,7 @@ pub(crate) fn of(command: &Command, order: OrderKey) -> Fact {
         salt: command.salt,
         bucket: String::new(),
         key: String::new(),
-        detail: FactDetail { principal: clip(&command.principal, ACCESS_KEY_LEN_MAX), ..FactDetail::default() },
+        detail: FactDetail { principal: clip(&command.principal, principal_len_max(command)), ..FactDetail::default() },
     };
     describe(&mut fact, command);
     fact
@@ -152,6 +153,8 @@ fn kind(op: &Op) -> FactKind {
         Op::AbortUpload(_) => FactKind::UploadAbort,
         Op::PutAccessKey(_) => FactKind::KeyPut,
         Op::DeleteAccessKey(_) => FactKind::KeyDelete,
+        Op::ChangeIdentity(op) if matches!(**op, IdentityChange::DeleteRole(_)) => FactKind::KeyDelete,
+        Op::ChangeIdentity(_) => FactKind::KeyPut,
         Op::PutNode(_) | Op::AdmitNode(_) => FactKind::NodePut,
         Op::BeginEpoch(_) => FactKind::EpochBegin,
         Op::Barrier => FactKind::Barrier,
@@ -217,6 +220,10 @@ fn describe(fact: &mut Fact, command: &Command) {
         Op::Erase(op) => detail.configuration = op.told.as_ref().map(told_entries),
         Op::PutAccessKey(op) => *key = clip(&op.access_key, ACCESS_KEY_LEN_MAX),
         Op::DeleteAccessKey(op) => *key = clip(&op.access_key, ACCESS_KEY_LEN_MAX),
+        Op::ChangeIdentity(op) => {
+            *key = clip(&op.name(), ACCESS_KEY_LEN_MAX);
+            detail.configuration = configuration(&without_secrets(command));
+        }
         Op::PutNode(op) => {
             *key = op.member.replica.to_string();
             detail.configuration = configuration(command);
@@ -273,6 +280,18 @@ fn configuration(command: &Command) -> Option<Vec<u8>> {
     command.to_bytes().ok().filter(|bytes| bytes.len() <= LEN_MAX)
 }
 
+/// The command with its sealed secrets emptied, so that the ledger can record the rights of a key.
+fn without_secrets(command: &Command) -> Command {
+    let mut command = command.clone();
+    if let Op::ChangeIdentity(change) = &mut command.op
+        && let IdentityChange::PutKey(put) = &mut **change
+    {
+        put.sealed.clear();
+        put.previous.iter_mut().for_each(|previous| previous.sealed.clear());
+    }
+    command
+}
+
 fn names(bucket: &str, key: &str) -> (String, String) {
     (clip(bucket, BUCKET_NAME_LEN_MAX), clip(key, KEY_LEN_MAX))
 }
@@ -307,6 +326,7 @@ fn refusal_words(refusal: &Refusal) -> String {
         Refusal::TooManyAccessKeys => "too many access keys".to_owned(),
         Refusal::NoSuchAccessKey => "no such access key".to_owned(),
         Refusal::LastAccessKey => "the last access key".to_owned(),
+        Refusal::NoSuchRole => "no such role".to_owned(),
         Refusal::TokenUsed => "the join token was used before".to_owned(),
         Refusal::TokenExpired => "the join token has expired".to_owned(),
         Refusal::NameTaken(replica) => format!("node {replica} has this name"),

@@ -24,11 +24,13 @@ mod retry;
 pub mod rows;
 #[doc(hidden)]
 pub mod testing;
+pub mod usage;
 mod versions;
 pub mod zone;
 
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
+pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_COSIGNATURES, LOGIC_WITH_ERASURE,
     LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_TOKENS, LOGIC_WITH_ZONES, logic_needed, logic_told,

@@ -1,8 +1,9 @@
 //! Versions of the logic: which build may propose what, and from when on.
 
 use types::Op;
-use types::attributes::{Attributes, BucketChange, CannedAcl, ObjectChange, Ownership, StorageClass};
-use types::command::Condition;
+use types::attributes::{Attributes, BucketChange, CannedAcl, ConfigureBucket, ObjectChange, Ownership, StorageClass};
+use types::command::{Command, Condition};
+use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
 use types::transaction::Operation;
 
 /// The version of the logic in this crate. It is raised with every change that lets a command give another
@@ -14,10 +15,12 @@ use types::transaction::Operation;
 /// | 2 | `PutZone`, `AdmitNode`, `Barrier` |
 /// | 3 | `ConfigureBucket`, `ChangeObject`, `Transact`; attributes of objects, object lock, encrypted bodies, conditions on the version, what a command was judged by; the lifecycle of buckets; what a change did to the versions of its key, in its fact; in the retry window, refusals make room first |
 /// | 4 | `Erase`; a copy that is refused does not tell its source |
-/// | 5 | storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
+/// | 5 | `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
 pub const LOGIC_VERSION: u32 = 5;
 /// The version that knows storage classes, customer-provided keys and the extended policy language.
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
+/// The version that knows limited access keys, roles, quotas and key rotation.
+pub const LOGIC_WITH_IDENTITIES: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version that orders listings.
@@ -42,6 +45,11 @@ pub fn logic_told(logic: u32) -> u32 {
     if logic < LOGIC_WITH_EFFECTS { 0 } else { logic.min(LOGIC_VERSION) }
 }
 
+/// Bytes that the principal of a command may have.
+pub(crate) fn principal_len_max(command: &Command) -> usize {
+    if command.logic >= LOGIC_WITH_IDENTITIES { PRINCIPAL_LEN_MAX } else { ACCESS_KEY_LEN_MAX }
+}
+
 /// The version that a group must go by before this may be proposed: older builds would execute it in another way, or not at all.
 #[must_use]
 pub fn logic_needed(op: &Op) -> u32 {
@@ -53,6 +61,9 @@ pub fn logic_needed(op: &Op) -> u32 {
     let is_old = match op {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
+        Op::ChangeIdentity(_) | Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Quota(_), .. }) => {
+            return LOGIC_WITH_IDENTITIES;
+        }
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {
             !create.lock && create.acl == CannedAcl::Private && create.ownership == Ownership::Unsaid

@@ -7,6 +7,7 @@ mod complete;
 mod configure;
 mod copy;
 mod erase;
+mod identity;
 mod object;
 mod transaction;
 mod upload;
@@ -42,6 +43,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::AbortUpload(op) => upload::abort(run, op, fact),
         Op::PutAccessKey(op) => cluster::put_access_key(run, op),
         Op::DeleteAccessKey(op) => cluster::delete_access_key(run, op),
+        Op::ChangeIdentity(op) => identity::change(run, op),
         Op::PutNode(op) => cluster::put_node(run, op),
         Op::AdmitNode(op) => cluster::admit_node(run, op, fact),
         Op::BeginEpoch(op) => cluster::begin_epoch(run, op),

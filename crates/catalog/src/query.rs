@@ -18,14 +18,15 @@ use core::ops::ControlFlow;
 use bytes::Bytes;
 use types::attributes::DocumentKind;
 use types::command::VersionSelector;
-use types::limits::{KEY_LEN_MAX, LIST_PAGE_MAX};
+use types::identity::Rotation;
+use types::limits::{KEY_LEN_MAX, LIST_PAGE_MAX, ROLE_NAME_LEN_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
 use crate::draft::Draft;
 use crate::rows::{
     AccessKeyRow, BucketRow, DocumentRow, EpochRow, ErasureRow, GenesisRow, LifecycleRow, NodeRow, ObjectRow, PartRow,
-    Row, UploadRow, ZoneRow, key,
+    RoleRow, RotationRow, Row, UploadRow, ZoneRow, key,
 };
 use crate::versions::{Name, named};
 use crate::{check, retry};
@@ -135,12 +136,36 @@ pub fn buckets(state: &dyn StateRead) -> Result<Vec<(String, BucketRow)>, ReadEr
 
 /// An access key.
 pub fn access_key(state: &dyn StateRead, id: &str) -> Result<Option<AccessKeyRow>, ReadError> {
-    if check::is_access_key(id) { row(state, &key::access_key(id)) } else { Ok(None) }
+    if !check::is_access_key(id) {
+        return Ok(None);
+    }
+    match row(state, &key::access_key(id))? {
+        None => row(state, &key::limited_key(id)),
+        found => Ok(found),
+    }
 }
 
 /// All access keys by id, in byte order. There are at most [`types::limits::ACCESS_KEYS_MAX`].
 pub fn access_keys(state: &dyn StateRead) -> Result<Vec<(String, AccessKeyRow)>, ReadError> {
-    all(state, &key::all_access_keys())
+    let mut keys = all(state, &key::all_access_keys())?;
+    keys.extend(all(state, &key::all_limited_keys())?);
+    keys.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(keys)
+}
+
+/// A role.
+pub fn role(state: &dyn StateRead, name: &str) -> Result<Option<RoleRow>, ReadError> {
+    if name.len() <= ROLE_NAME_LEN_MAX { row(state, &key::role(name)) } else { Ok(None) }
+}
+
+/// All roles, in byte order of their names. There are at most [`types::limits::ROLES_MAX`].
+pub fn roles(state: &dyn StateRead) -> Result<Vec<RoleRow>, ReadError> {
+    Ok(all(state, &key::all_roles())?.into_iter().map(|(_, row)| row).collect())
+}
+
+/// The newest rotation of the cluster key and the CA key.
+pub fn rotation(state: &dyn StateRead) -> Result<Option<Rotation>, ReadError> {
+    Ok(row::<RotationRow>(state, &key::rotation())?.map(|row| row.rotation))
 }
 
 fn all<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(String, R)>, ReadError> {

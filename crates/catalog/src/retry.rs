@@ -217,6 +217,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::AbortUpload(op) => (10, key::window(&op.bucket, &op.key)),
         Op::PutAccessKey(op) => (11, key::shared_window(b'k', &op.access_key)),
         Op::DeleteAccessKey(op) => (12, key::shared_window(b'k', &op.access_key)),
+        Op::ChangeIdentity(_) => (34, key::shared_window(b'I', "")),
         Op::PutNode(op) => (13, key::shared_window(b'n', &op.member.replica.to_string())),
         Op::Barrier => (17, key::shared_window(b'r', "")),
         Op::AdmitNode(op) => (16, key::shared_window(b'n', &op.label)),

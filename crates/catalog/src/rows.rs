@@ -7,8 +7,9 @@ pub(crate) mod key;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use types::attributes::{Attributes, CannedAcl, Document, LockRule, Ownership};
+use types::attributes::{Attributes, CannedAcl, Document, LockRule, Ownership, Quota};
 use types::command::{Genesis, PutNode, PutZone, Told, VersionSelector, Versioning};
+use types::identity::{PreviousSecret, Rights, Role, Rotation};
 use types::lifecycle::Lifecycle;
 use types::object::{
     Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placement, PlacementId, Salt, SealedKey, cbor_bytes,
@@ -63,6 +64,8 @@ row!(UploadRow, "upload");
 row!(PartRow, "part");
 row!(PartIndexRow, "part index");
 row!(AccessKeyRow, "access key");
+row!(RoleRow, "role");
+row!(RotationRow, "key rotation");
 row!(NodeRow, "node");
 row!(EpochRow, "epoch");
 row!(ZoneRow, "zone");
@@ -171,6 +174,9 @@ pub struct BucketRow {
     /// The last command that changed who may do what with it; `None`: the one that made it.
     #[n(8)]
     pub access_changed: Option<OrderKey>,
+    /// Its quota.
+    #[cbor(n(9), skip_if = "is_default")]
+    pub quota: Quota,
 }
 
 impl BucketRow {
@@ -430,8 +436,8 @@ pub struct IndexedPart {
     pub salt: Option<Salt>,
 }
 
-/// An access key (`k`).
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+/// An access key: an administrator without an expiry (`k`), or any other (`K`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct AccessKeyRow {
     /// The command that wrote it.
     #[n(0)]
@@ -442,6 +448,63 @@ pub struct AccessKeyRow {
     /// A note for people.
     #[n(2)]
     pub description: String,
+    /// What it may do; `None` for an administrator.
+    #[n(3)]
+    pub limits: Option<Rights>,
+    /// When it stops working, in Unix milliseconds.
+    #[n(4)]
+    pub expires_ms: Option<u64>,
+    /// Its secret before the last rotation.
+    #[n(5)]
+    pub previous: Option<PreviousSecret>,
+    /// The command that added it; `None`: the one that wrote it.
+    #[n(6)]
+    pub created: Option<OrderKey>,
+}
+
+impl AccessKeyRow {
+    /// What it may do.
+    #[must_use]
+    pub fn rights(&self) -> Rights {
+        self.limits.clone().unwrap_or_else(Rights::administrator)
+    }
+
+    /// The command that added it.
+    #[must_use]
+    pub fn created(&self) -> OrderKey {
+        self.created.unwrap_or(self.order)
+    }
+
+    /// Whether it is an administrator without an expiry. A cluster keeps at least one such key.
+    #[must_use]
+    pub fn is_permanent_administrator(&self) -> bool {
+        self.limits.is_none() && self.expires_ms.is_none()
+    }
+}
+
+/// A role (`R`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RoleRow {
+    /// The command that wrote it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The command that added it. Sessions name this, so a later role of the same name does not revive them.
+    #[n(1)]
+    pub created: OrderKey,
+    /// The role.
+    #[n(2)]
+    pub role: Role,
+}
+
+/// The newest rotation of the cluster key and the CA key (`C`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RotationRow {
+    /// The command that wrote it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The rotation.
+    #[n(1)]
+    pub rotation: Rotation,
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

@@ -35,6 +35,7 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         | Op::SetVersioning(_)
         | Op::PutAccessKey(_)
         | Op::DeleteAccessKey(_)
+        | Op::ChangeIdentity(_)
         | Op::PutNode(_)
         | Op::AdmitNode(_)
         | Op::Barrier

@@ -9,13 +9,26 @@ use zeroize::Zeroizing;
 pub struct Credentials {
     access_key: String,
     secret_key: Zeroizing<String>,
+    session_token: Option<Zeroizing<String>>,
 }
 
 impl Credentials {
     /// Takes both as they are; the server judges them.
     #[must_use]
     pub fn new(access_key: impl Into<String>, secret_key: impl Into<String>) -> Self {
-        Self { access_key: access_key.into(), secret_key: Zeroizing::new(secret_key.into()) }
+        Self { access_key: access_key.into(), secret_key: Zeroizing::new(secret_key.into()), session_token: None }
+    }
+
+    /// Makes these the temporary credentials of a role. [`Client`](crate::Client) sends the token with every request.
+    #[must_use]
+    pub fn with_session_token(self, token: impl Into<String>) -> Self {
+        Self { session_token: Some(Zeroizing::new(token.into())), ..self }
+    }
+
+    /// The session token of temporary credentials. It must not be logged.
+    #[must_use]
+    pub fn session_token(&self) -> Option<&str> {
+        self.session_token.as_deref().map(String::as_str)
     }
 
     /// The access key id: public.

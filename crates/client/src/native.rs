@@ -139,6 +139,27 @@ impl Client {
         Ok(())
     }
 
+    /// Calls a native route that speaks JSON, such as `roles/NAME` (`docs/native.md`). An empty response is `null`.
+    pub async fn call_native(
+        &self,
+        method: Method,
+        route: &str,
+        query: &[(&str, String)],
+        document: Option<&Value>,
+    ) -> Result<Value, Error> {
+        let mut request = Request::new(method, format!("{ROOT}/{route}"));
+        request.query = query.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        if let Some(document) = document {
+            request = request.header(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            request = request.body(document.to_string());
+        }
+        let body = self.read(request).await?;
+        if body.is_empty() {
+            return Ok(Value::Null);
+        }
+        serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("no JSON: {error}")))
+    }
+
     /// The members of the group, and the nodes of the cluster.
     pub async fn members(&self) -> Result<Value, Error> {
         self.json(Request::new(Method::GET, format!("{ROOT}/members"))).await

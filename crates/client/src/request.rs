@@ -115,6 +115,7 @@ pub struct Client {
 struct Inner {
     pool: Pool,
     signer: Option<Signer>,
+    session_token: Option<HeaderValue>,
     timeout: Duration,
 }
 
@@ -123,8 +124,11 @@ impl Client {
     pub fn new(options: Options) -> Result<Self, Error> {
         let Options { endpoint, credentials, region, ca, timeout } = options;
         let tls = if endpoint.is_https() { Some(tls::client_config(ca.as_deref())?) } else { None };
+        let token = credentials.as_ref().and_then(Credentials::session_token).map(HeaderValue::from_str);
+        let mut session_token = token.transpose().map_err(|error| Error::Malformed(error.to_string()))?;
+        session_token.iter_mut().for_each(|token| token.set_sensitive(true));
         let signer = credentials.map(|credentials| Signer::new(credentials, region));
-        Ok(Self { inner: Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, timeout }) })
+        Ok(Self { inner: Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, session_token, timeout }) })
     }
 
     /// Where the node is.
@@ -187,6 +191,9 @@ impl Client {
         let malformed = |error: &dyn std::fmt::Display| Error::Malformed(error.to_string());
         let host = HeaderValue::from_str(&self.endpoint().authority()).map_err(|error| malformed(&error))?;
         headers.insert(HOST, host);
+        if let Some(token) = &self.inner.session_token {
+            headers.insert("x-amz-security-token", token.clone());
+        }
         if let Some(signer) = &self.inner.signer {
             let signed = match payload {
                 Payload::Auto => !self.endpoint().is_https(),

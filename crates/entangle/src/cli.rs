@@ -4,6 +4,7 @@ mod bench;
 mod cluster;
 mod erase;
 mod evidence;
+mod identity;
 mod mesh;
 #[cfg(test)]
 mod reference;
@@ -20,6 +21,10 @@ pub(crate) use cluster::{
 };
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
+pub(crate) use identity::{
+    BucketCommand, BucketQuotaArgs, ClusterRotateKeysArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs,
+    LedgerLogArgs, RightsArgs, RoleArgs, RolesAddArgs, RolesCommand,
+};
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshStatusArgs};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
@@ -83,6 +88,12 @@ pub(crate) enum Command {
     /// Manage access keys
     #[command(subcommand)]
     Keys(KeysCommand),
+    /// Manage roles, which give temporary credentials
+    #[command(subcommand)]
+    Roles(RolesCommand),
+    /// Show usage and set quotas
+    #[command(subcommand)]
+    Bucket(BucketCommand),
     /// Back up a stopped single node
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it
@@ -122,6 +133,9 @@ pub(crate) struct ServeArgs {
     /// Whether S3 requests may be signed with Signature Version 2 [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     s3_signature_v2: Option<String>,
+    /// File that gets a line of JSON for every request
+    #[arg(long, value_name = "FILE")]
+    s3_access_log: Option<String>,
     /// Listen address for health checks and metrics, or `off` [default: 127.0.0.1:9600]
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
@@ -245,6 +259,7 @@ impl ServeArgs {
             ("s3.listen", &self.s3),
             ("s3.domains", &domains),
             ("s3.signature_v2", &self.s3_signature_v2),
+            ("s3.access_log", &self.s3_access_log),
             ("s3.tls_cert", &self.s3_tls_cert),
             ("s3.tls_key", &self.s3_tls_key),
             ("admin.listen", &self.admin),
@@ -379,6 +394,8 @@ pub(crate) struct PolicyArgs {
 pub(crate) enum LedgerCommand {
     /// Verify the whole ledger of a running node or a stopped data directory
     Verify(LedgerVerifyArgs),
+    /// List who wrote what, oldest first
+    Log(LedgerLogArgs),
     /// Print the newest signed checkpoint of a running node
     Checkpoint(LedgerCheckpointArgs),
     /// Print the cluster's verification policy; compare it with another source before you trust it
@@ -420,48 +437,6 @@ pub(crate) struct LedgerPolicyArgs {
     /// Make the policy require this many witness cosignatures
     #[arg(long, value_name = "COUNT")]
     pub(crate) witnesses: Option<usize>,
-    #[command(flatten)]
-    pub(crate) remote: RemoteArgs,
-}
-
-/// `entangle keys …`
-#[derive(Subcommand, Debug)]
-pub(crate) enum KeysCommand {
-    /// Add an access key, and print its secret once
-    Add(KeysAddArgs),
-    /// List access keys, without secrets
-    List(KeysListArgs),
-    /// Remove an access key
-    Remove(KeysRemoveArgs),
-}
-
-/// `entangle keys add`
-#[derive(Args, Debug)]
-pub(crate) struct KeysAddArgs {
-    /// Access key id [default: generated]
-    pub(crate) new_key: Option<String>,
-    /// Read the secret from this file, or `-` for standard input [default: generated]
-    #[arg(long, value_name = "FILE", requires = "new_key")]
-    pub(crate) secret_file: Option<PathBuf>,
-    /// Description shown by `keys list`
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    pub(crate) description: String,
-    #[command(flatten)]
-    pub(crate) remote: RemoteArgs,
-}
-
-/// `entangle keys list`
-#[derive(Args, Debug)]
-pub(crate) struct KeysListArgs {
-    #[command(flatten)]
-    pub(crate) remote: RemoteArgs,
-}
-
-/// `entangle keys remove`
-#[derive(Args, Debug)]
-pub(crate) struct KeysRemoveArgs {
-    /// Access key id
-    pub(crate) old_key: String,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

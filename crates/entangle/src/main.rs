@@ -12,6 +12,7 @@ mod progress;
 mod remote;
 mod settings;
 mod signals;
+mod when;
 
 use std::process::ExitCode;
 

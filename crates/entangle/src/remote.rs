@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::{Client, Credentials, Endpoint, Error, Options};
+use serde_json::Value;
 use server::credentials;
 
 use crate::cli::RemoteArgs;
@@ -55,6 +56,16 @@ impl Remote {
         Ok(Self { client, origin, ca_given })
     }
 
+    /// Calls a native route that speaks JSON.
+    pub(crate) async fn call(
+        &self,
+        method: http::Method,
+        route: &str,
+        document: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        self.client.call_native(method, route, &[], document).await.map_err(|error| self.failure(&error))
+    }
+
     /// What an error means to the user, and what to do.
     pub(crate) fn failure(&self, error: &Error) -> Failure {
         let endpoint = self.client.endpoint();
@@ -94,7 +105,9 @@ impl Remote {
         let advice = "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the keys folder with --keys";
         let message = refused.message.trim_end_matches('.');
         match (refused.status, refused.code.as_str()) {
-            (_, "InvalidAccessKeyId") => Failure::failed(format!("the node does not know {asked_by}; {advice}")),
+            (_, "InvalidAccessKeyId") => {
+                Failure::failed(format!("the node does not know {asked_by}, or it has expired; {advice}"))
+            }
             (_, "SignatureDoesNotMatch") => {
                 Failure::failed(format!("the node refuses {asked_by}: its secret is another one; {advice}"))
             }
@@ -146,7 +159,11 @@ pub(crate) fn find_credentials(
     {
         match (environment.get(access), environment.get(secret)) {
             (Some(access_key), Some(secret_key)) => {
-                return Ok(Some((Credentials::new(access_key, secret_key), access.to_owned())));
+                let mut credentials = Credentials::new(access_key, secret_key);
+                if let Some(token) = environment.get("AWS_SESSION_TOKEN").filter(|_| access_key.starts_with("ASIA")) {
+                    credentials = credentials.with_session_token(token);
+                }
+                return Ok(Some((credentials, access.to_owned())));
             }
             (None, None) => {}
             (Some(_), None) => return Err(Failure::usage(format!("{access} is set, but {secret} is not; set both"))),

@@ -66,6 +66,10 @@ pub struct GatewayConfig {
     pub ledger_public: bool,
     /// Whether S3 requests may be signed with Signature Version 2.
     pub signature_v2: bool,
+    /// A file to which a line of JSON is appended for every request.
+    pub access_log: Option<PathBuf>,
+    /// How long a node without contact to a quorum serves stale reads to principals that are not administrators.
+    pub revocation_bound: Duration,
     /// Time after which a copy or a completion sends the status 200 and keeps its connection alive.
     pub keep_alive_after: Duration,
     /// Time without a byte after which a request body counts as stalled.
@@ -105,6 +109,8 @@ impl GatewayConfig {
             region: "us-east-1".to_owned(),
             ledger_public: false,
             signature_v2: true,
+            access_log: None,
+            revocation_bound: limits::REVOCATION_BOUND,
             keep_alive_after: limits::KEEP_ALIVE_AFTER,
             body_idle_timeout: limits::BODY_IDLE_TIMEOUT,
             idle_timeout: limits::IDLE_TIMEOUT,

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use s3s::{S3Request, S3Result, s3_error};
 
 use crate::access::{Circumstances, Claim};
-use crate::auth::Signer;
+use crate::auth::{Caller, Signer};
 use crate::body::{Document, Inbound, Payload};
 use crate::preflight::{PayloadHash, Preflight};
 use crate::request::SetAside;
@@ -67,6 +67,7 @@ pub(crate) struct RequestContext {
     pub(crate) inbound: Arc<Inbound>,
     /// `None` for an anonymous request.
     pub(crate) signer: Option<Signer>,
+    pub(crate) caller: Caller,
     /// What the head said, checked.
     pub(crate) preflight: Preflight,
     pub(crate) aside: SetAside,
@@ -79,6 +80,9 @@ pub(crate) struct RequestContext {
     shown: Mutex<Option<Arc<CachedObject>>>,
     as_of: OnceLock<AsOf>,
     late_status: OnceLock<StatusCode>,
+    /// For the access log, if there is one: the bucket and the key, also of a request that is refused.
+    target: Option<OnceLock<(String, Option<String>)>>,
+    error_code: OnceLock<String>,
 }
 
 impl RequestContext {
@@ -88,6 +92,7 @@ impl RequestContext {
             id,
             inbound,
             signer: None,
+            caller: Caller::default(),
             preflight: Preflight::default(),
             aside: SetAside::default(),
             about: Circumstances::default(),
@@ -98,7 +103,39 @@ impl RequestContext {
             shown: Mutex::default(),
             as_of: OnceLock::new(),
             late_status: OnceLock::new(),
+            target: None,
+            error_code: OnceLock::new(),
         }
+    }
+
+    /// Notes who signed the request; `None` for an anonymous one.
+    pub(crate) fn set_signer(&mut self, signed: Option<(Signer, Caller)>) {
+        if let Some((signer, caller)) = signed {
+            (self.signer, self.caller) = (Some(signer), caller);
+        }
+    }
+
+    /// Makes the context keep what only the access log needs.
+    pub(crate) fn enable_logging(&mut self) {
+        self.target = Some(OnceLock::new());
+    }
+
+    pub(crate) fn set_target(&self, bucket: &str, key: Option<&str>) {
+        if let Some(target) = &self.target {
+            let _ = target.set((bucket.to_owned(), key.map(str::to_owned)));
+        }
+    }
+
+    pub(crate) fn target(&self) -> Option<&(String, Option<String>)> {
+        self.target.as_ref()?.get()
+    }
+
+    pub(crate) fn set_error_code(&self, code: &str) {
+        let _ = self.error_code.set(code.to_owned());
+    }
+
+    pub(crate) fn error_code(&self) -> Option<&str> {
+        self.error_code.get().map(String::as_str)
     }
 
     /// The context of a request that s3s passed on. `None` cannot happen to a request that came in through
@@ -177,6 +214,10 @@ impl RequestContext {
 
     pub(crate) fn set_form_file(&self, file: Payload) {
         *self.form_file.lock() = Some(Box::new(file));
+    }
+
+    pub(crate) fn has_form_file(&self) -> bool {
+        self.form_file.lock().is_some()
     }
 
     /// The unread file of a form upload.

@@ -15,6 +15,7 @@ use s3s::{Body, S3Error, S3Result, s3_error};
 use tokio::time::timeout;
 
 use crate::access::{Circumstances, circumstances};
+use crate::access_log::AccessLog;
 use crate::auth::{self, Authenticator, requires_v4};
 use crate::body::{BodyFault, Documents, Inbound, Payload};
 use crate::context::{Peer, RequestContext, RequestIds};
@@ -26,6 +27,7 @@ use crate::preflight::Preflight;
 use crate::request::{Address, Query, Resource, normalize};
 use crate::response::{self, CountedBody};
 use crate::s3::Frontend;
+use crate::sts::{self, Sts};
 use crate::{form, health, keep_alive};
 
 /// The service of the S3 port.
@@ -40,6 +42,8 @@ pub(crate) struct Pipeline {
     pub(crate) frontend: Frontend,
     pub(crate) service: S3Service,
     pub(crate) origins: Origins,
+    pub(crate) sts: Sts,
+    pub(crate) access_log: Option<AccessLog>,
     pub(crate) ids: RequestIds,
     pub(crate) metrics: Arc<Metrics>,
     /// Time after which a copy or a completion sends its status before its outcome.
@@ -67,6 +71,10 @@ impl Edge {
         let path = head.uri.path().to_owned();
         let asked = pipeline.origins.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
+        let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
+        if logged.is_some() {
+            context.enable_logging();
+        }
         let plan = pipeline.prepare(&mut head, &mut context).await;
         let context = Arc::new(context);
         let response = match plan.unwrap_or_else(|error| Plan::Respond(response::of_error(error))) {
@@ -86,7 +94,7 @@ impl Edge {
         drop(context.take_form_file());
         settle(&context.inbound, version, &mut response);
         let status = response.status();
-        response.map(|body| CountedBody::new(body, in_flight, context, status, started))
+        response.map(|body| CountedBody::new(body, in_flight, context, status, started, logged))
     }
 
     async fn call_long(&self, head: Parts, context: &Arc<RequestContext>, path: &str) -> Response<Body> {
@@ -121,18 +129,21 @@ impl Pipeline {
             context.set_operation("Health");
             return Ok(Plan::Respond(response));
         }
+        if sts::is_addressed(head, &address, &query) {
+            return Box::pin(self.call_sts(head, &query, context)).await.map(Plan::Respond);
+        }
         let mut plan = Plan::Call;
         if let Some(parser) = form::parser(head, &address, &query)? {
             context.set_operation("PostObject");
             let body = (parser, Payload::of_form(&context.inbound, self.frontend.body_idle));
             let upload =
                 Box::pin(form::accept(head, &address, body, &self.authenticator, self.frontend.scheme())).await?;
-            context.signer = upload.signer;
+            context.set_signer(upload.signer);
             context.set_form_file(upload.file);
             (address.resource, query, plan) =
                 (Resource::Object, Query::default(), Plan::CallForm(Box::new(upload.success)));
         } else {
-            context.signer = self.authenticator.verify_head(head, &query, address.host_bucket.as_deref()).await?;
+            context.set_signer(self.authenticator.verify_head(head, &query, address.host_bucket.as_deref()).await?);
         }
         let signer = context.signer.as_ref();
         context.aside = normalize(head, &query, signer, self.frontend.owner_id())?;
@@ -155,6 +166,16 @@ impl Pipeline {
             plan = Plan::CallLong;
         }
         Ok(plan)
+    }
+
+    /// The signature of an STS request covers its body, so the body is read first, within the limits for anonymous clients.
+    async fn call_sts(&self, head: &Parts, query: &Query, context: &mut RequestContext) -> S3Result<Response<Body>> {
+        if context.inbound.is_unread() {
+            context.set_document(self.documents.read(&head.headers, context, false).await?);
+        }
+        let response = self.sts.respond((head, query), &self.authenticator, context).await;
+        context.drop_document();
+        Ok(response)
     }
 
     /// Refuses requests that the transport or the signature does not protect well enough.

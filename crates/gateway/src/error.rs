@@ -72,15 +72,16 @@ pub(crate) fn refusal(refusal: &Refusal) -> S3Error {
         Refusal::LastAccessKey => custom(
             "LastAccessKey",
             StatusCode::CONFLICT,
-            "The last access key cannot be removed; add another one first.",
+            "This is the last administrator key without an expiry, so it cannot be removed or limited; add another one first.",
         ),
+        Refusal::NoSuchRole => custom("NoSuchRole", StatusCode::NOT_FOUND, "The specified role does not exist."),
         Refusal::TokenUsed => custom("TokenUsed", StatusCode::CONFLICT, "The join token was used before."),
         Refusal::TokenExpired => custom("TokenExpired", StatusCode::CONFLICT, "The join token has expired."),
         Refusal::NameTaken(replica) => {
             custom("NameTaken", StatusCode::CONFLICT, format!("Node {replica} has this name; choose another one."))
         }
         Refusal::AccessChanged => {
-            s3_error!(ServiceUnavailable, "Who may do what with the bucket has just changed; try again.")
+            s3_error!(ServiceUnavailable, "Access rights changed during the request; try again.")
         }
         Refusal::TooManyRows => s3_error!(SlowDown, "The request changes too much at once; ask again for this key."),
         Refusal::Locked => s3_error!(AccessDenied, "Access Denied because object protected by object lock."),

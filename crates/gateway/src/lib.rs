@@ -4,12 +4,13 @@
 //! S3 is parsed and serialized by the `s3s` crate, whose types stay inside this one. `edge` takes each request through these stages:
 //! `auth` verifies the signature (`form` does so for browser uploads), `request` normalizes the head and the document, s3s routes,
 //! `access` authorizes, `s3` or `native` runs the operation with the payload from `body`, and `response` and `origins` complete the
-//! response. `docs/s3.md` is the reference.
+//! response. `sts` issues temporary credentials. `docs/s3.md` is the reference.
 //!
 //! Traces of the crate `s3s` should be turned off (`s3s=off` in a filter): it logs every refused request as
 //! an error.
 
 mod access;
+mod access_log;
 mod auth;
 mod body;
 mod config;
@@ -32,6 +33,8 @@ mod request;
 mod response;
 mod s3;
 mod server;
+mod sts;
+mod usage_metrics;
 
 pub use config::{GatewayConfig, LinksReport, TlsConfig};
 pub use host::DomainError;

@@ -82,7 +82,35 @@ pub const BUCKET_TAGS_MAX: usize = 50;
 pub const WATCH_HEARTBEAT: Duration = Duration::from_secs(15);
 /// Time after which a watcher whose connection broke is to connect again.
 pub const WATCH_RETRY: Duration = Duration::from_secs(1);
-/// Secrets of access keys that are kept unsealed in memory.
-pub const SECRETS_CACHED_MAX: usize = 1024;
+/// Bytes of the access keys, and of the roles, that are cached with their parsed rights.
+pub const IDENTITIES_KEPT_LEN_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of a request that describes an access key or a role.
+pub const IDENTITY_REQUEST_LEN_MAX: usize = 256 * 1024;
+/// Bytes of a session policy (AWS).
+pub const SESSION_POLICY_LEN_MAX: usize = 2048;
+/// Session policies that are cached in parsed form.
+pub const SESSION_POLICIES_KEPT_MAX: usize = 1024;
+/// Bytes of a session token.
+pub const SESSION_TOKEN_LEN_MAX: usize = 8 * 1024;
+/// How long a node without contact to a quorum serves stale reads to principals that are not administrators.
+pub const REVOCATION_BOUND: Duration = Duration::from_secs(30);
+/// By how many seconds the clock of an OIDC issuer may differ from that of the node.
+pub const WEB_TOKEN_LEEWAY_SECONDS: u64 = 60;
+/// Time for fetching the discovery document and the keys of an issuer.
+pub const ISSUER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest time between two fetches from an issuer.
+pub const ISSUER_FETCH_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Time after which the keys of an issuer are fetched again.
+pub const ISSUER_KEYS_FRESH: Duration = Duration::from_secs(300);
+/// Time for which the keys of an issuer are used while it is unreachable.
+pub const ISSUER_KEYS_USABLE: Duration = Duration::from_secs(3600);
+/// Bytes of the discovery document, and of the key set, of an issuer.
+pub const ISSUER_DOCUMENT_LEN_MAX: usize = 256 * 1024;
+/// Keys of an issuer (AWS).
+pub const ISSUER_KEYS_MAX: usize = 100;
+/// Lines of the access log that wait for the disk; more are dropped.
+pub const ACCESS_LOG_LINES_MAX: usize = 8192;
+/// Bytes of a path or a header in the access log; the rest is cut off.
+pub const ACCESS_LOG_TEXT_LEN_MAX: usize = 2048;
 /// Time after which changed TLS files are noticed.
 pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -17,6 +17,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::config::LinksReport;
 use crate::link_metrics::LinkCollector;
+use crate::usage_metrics::UsageCollector;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Answered {
@@ -71,6 +72,7 @@ impl Metrics {
         registry.register("s3_connections", "Open connections on the S3 port", metrics.connections.clone());
         registry.register_with_unit("s3_received", "Bytes of request bodies", Unit::Bytes, metrics.received.clone());
         registry.register_with_unit("s3_sent", "Bytes of answer bodies", Unit::Bytes, metrics.sent.clone());
+        registry.register_collector(Box::new(UsageCollector(node.clone())));
         registry.register_collector(Box::new(NodeCollector(node)));
         metrics
     }
@@ -80,6 +82,12 @@ impl Metrics {
         if let Some(links) = links {
             self.registry.register_collector(Box::new(LinkCollector(links)));
         }
+        self
+    }
+
+    /// Adds the counter of the lines that the access log has dropped.
+    pub(crate) fn with_access_log(mut self, dropped: Counter) -> Self {
+        self.registry.register("access_log_dropped", "Lines that could not be written to the access log", dropped);
         self
     }
 

@@ -11,7 +11,8 @@ use http_body::{Frame, SizeHint};
 use node::AsOf;
 use s3s::{Body, S3Error};
 
-use crate::context::{RequestContext, RequestId};
+use crate::access_log::Pending;
+use crate::context::RequestContext;
 use crate::error::default_message;
 use crate::metrics::InFlight;
 
@@ -46,7 +47,7 @@ pub(crate) fn complete(
         *response.body_mut() = Body::empty();
         response.headers_mut().remove(header::CONTENT_TYPE);
     } else if status.is_client_error() || status.is_server_error() {
-        complete_error(&mut response, method, path, context.id);
+        complete_error(&mut response, method, path, context);
     } else if *method == Method::HEAD && response.headers().contains_key(header::CONTENT_RANGE) {
         // s3s answers 206 to GET only.
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -72,15 +73,16 @@ fn age(as_of: AsOf) -> HeaderValue {
     HeaderValue::from(u64::try_from(ms).unwrap_or(u64::MAX))
 }
 
-fn complete_error(response: &mut Response<Body>, method: &Method, path: &str, id: RequestId) {
+fn complete_error(response: &mut Response<Body>, method: &Method, path: &str, context: &RequestContext) {
     let body = response.body().bytes().unwrap_or_default();
     let Some(text) = core::str::from_utf8(&body).ok().and_then(|text| text.strip_suffix(ERROR_END)) else { return };
+    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>")).map_or("", |(code, _)| code);
+    context.set_error_code(code);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     if *method == Method::HEAD {
         *response.body_mut() = Body::empty();
         return;
     }
-    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>")).map_or("", |(code, _)| code);
     let mut document = text.to_owned();
     if code == "PreconditionFailed" {
         // By the condition s3fs tells a file that exists from one that has changed.
@@ -94,7 +96,7 @@ fn complete_error(response: &mut Response<Body>, method: &Method, path: &str, id
     document.push_str("<Resource>");
     document.push_str(&escape(path));
     document.push_str("</Resource><RequestId>");
-    document.push_str(id.as_str());
+    document.push_str(context.id.as_str());
     document.push_str("</RequestId>");
     document.push_str(ERROR_END);
     *response.body_mut() = Body::from(document);
@@ -126,6 +128,7 @@ pub(crate) struct CountedBody {
     status: u16,
     started: Instant,
     sent: u64,
+    logged: Option<Box<Pending>>,
 }
 
 impl CountedBody {
@@ -135,8 +138,9 @@ impl CountedBody {
         context: Arc<RequestContext>,
         status: StatusCode,
         started: Instant,
+        logged: Option<Box<Pending>>,
     ) -> Self {
-        Self { inner, in_flight, context, status: status.as_u16(), started, sent: 0 }
+        Self { inner, in_flight, context, status: status.as_u16(), started, sent: 0, logged }
     }
 }
 
@@ -173,6 +177,9 @@ impl Drop for CountedBody {
         let operation = self.context.operation();
         let status = self.context.late_status().map_or(self.status, |status| status.as_u16());
         self.in_flight.ended(operation, status, took, self.context.inbound.received_len(), self.sent);
+        if let Some(logged) = &self.logged {
+            logged.finish(&self.context, status, took, self.sent);
+        }
         tracing::debug!(
             request = self.context.id.as_str(),
             operation,

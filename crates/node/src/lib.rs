@@ -55,6 +55,7 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
+pub use api::{LogPage, LogQuery};
 pub use api::{Node, NodeStatus, ZoneState};
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
 pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};
@@ -69,4 +70,6 @@ pub use group::write::ack::Written;
 pub use host::keys::Secret;
 pub use host::{clock, keys};
 pub use jobs::erase::{Erasure, Standing};
+pub use jobs::rotation::RotationError;
 pub use offline::{backup, progress, rescue, verify};
+pub use replica::usage::Usage;

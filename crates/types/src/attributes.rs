@@ -221,6 +221,20 @@ pub enum BucketChange {
     /// Sets the rules by which objects go by themselves, or removes them.
     #[n(5)]
     Lifecycle(#[n(0)] Option<Lifecycle>),
+    /// Sets or removes the quota. From version 5 of the logic on.
+    #[n(130)]
+    Quota(#[n(0)] Quota),
+}
+
+/// Limits on what a bucket stores, which gateways enforce. The default is no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
+pub struct Quota {
+    /// Bytes of all object versions.
+    #[n(0)]
+    pub bytes: Option<u64>,
+    /// Object versions.
+    #[n(1)]
+    pub objects: Option<u64>,
 }
 
 impl BucketChange {
@@ -229,7 +243,7 @@ impl BucketChange {
     pub fn is_about_access(&self) -> bool {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
-            Self::Acl(_) | Self::Ownership(_) => true,
+            Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
             Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) => false,
         }
     }

@@ -45,6 +45,24 @@ pub const COMMAND_LEN_MAX: usize = 4 * 1024 * 1024;
 pub const BUCKET_NAME_LEN_MAX: usize = 63;
 /// Bytes of an access key id.
 pub const ACCESS_KEY_LEN_MAX: usize = 128;
+/// Bytes of the principal of a command, from cluster version 5 on: an access key ID, or a role and a subject.
+pub const PRINCIPAL_LEN_MAX: usize = 384;
+/// Roles of a cluster.
+pub const ROLES_MAX: usize = 1000;
+/// Bytes of the name of a role (AWS).
+pub const ROLE_NAME_LEN_MAX: usize = 64;
+/// Grants of an access key or a role.
+pub const IDENTITY_GRANTS_MAX: usize = 100;
+/// Access keys, and subjects, that a role trusts.
+pub const TRUSTED_MAX: usize = 100;
+/// Bytes of the URL of an OIDC issuer.
+pub const ISSUER_LEN_MAX: usize = 1024;
+/// Bytes of the policy of an access key or a role, and of the certificates of an issuer.
+pub const IDENTITY_DOCUMENT_LEN_MAX: usize = 20 * 1024;
+/// The shortest session of a role, in seconds (AWS).
+pub const SESSION_S_MIN: u32 = 900;
+/// The longest session of a role, in seconds (AWS).
+pub const SESSION_S_MAX: u32 = 43_200;
 /// Bytes of a sealed secret.
 pub const SEALED_LEN_MAX: usize = 1024;
 /// Bytes of other short texts: a region, an origin, a member's name, the note beside an access key.

@@ -200,7 +200,7 @@ pub enum Refusal {
     /// No such access key.
     #[n(20)]
     NoSuchAccessKey,
-    /// The last access key cannot be removed.
+    /// The last administrator key without an expiry cannot be removed or limited.
     #[n(21)]
     LastAccessKey,
     /// The command contradicts a rule that the gateway should have checked; says which.
@@ -234,4 +234,7 @@ pub enum Refusal {
     /// Who may do what with the bucket has changed since the gateway judged the command: judge again.
     #[n(31)]
     AccessChanged,
+    /// No such role.
+    #[n(130)]
+    NoSuchRole,
 }

@@ -33,7 +33,7 @@ pub(super) fn create(run: &mut Run<'_>, op: &CreateBucket) -> Result<Outcome, St
         encrypted: false,
         acl: op.acl,
         ownership: op.ownership,
-        access_changed: None,
+        ..BucketRow::default()
     };
     run.draft.put_row(place, &row);
     Ok(Outcome::Done)

@@ -4,12 +4,14 @@ use core::ops::ControlFlow;
 
 use types::command::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Member, PutAccessKey, PutNode, PutZone};
 use types::fact::Fact;
-use types::limits::{ACCESS_KEYS_MAX, NODES_MAX, ZONES_MAX};
+use types::limits::{NODES_MAX, ZONES_MAX};
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal, ReplicaId};
 
+use super::identity;
 use crate::draft::Draft;
 use crate::execute::{Run, Stop};
+use crate::query;
 use crate::rows::{AccessKeyRow, EpochRow, GenesisRow, NodeRow, Row, TokenRow, ZoneRow, key};
 
 /// Counts rows whose key starts with `prefix`, up to `enough`. Only `*` commands may: the count spans slots.
@@ -32,28 +34,22 @@ pub(super) fn genesis(run: &mut Run<'_>, op: &Genesis) -> Result<Outcome, Stop> 
     Ok(Outcome::Done)
 }
 
-/// Adds or replaces an access key.
+/// Adds or replaces an access key, as an administrator.
 pub(super) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Outcome, Stop> {
-    let place = key::access_key(&op.access_key);
-    let new = run.draft.row::<AccessKeyRow>(&place)?.is_none();
-    if new && count(&run.draft, &key::all_access_keys(), ACCESS_KEYS_MAX)? >= ACCESS_KEYS_MAX {
-        return Err(Refusal::TooManyAccessKeys.into());
+    match query::access_key(&run.draft, &op.access_key)? {
+        None if identity::is_full(&run.draft)? => return Err(Refusal::TooManyAccessKeys.into()),
+        Some(before) if !before.is_permanent_administrator() => identity::remove_key(&mut run.draft, &op.access_key)?,
+        _ => {}
     }
-    let row = AccessKeyRow { order: run.order(0), sealed: op.sealed.clone(), description: op.description.clone() };
-    run.draft.put_row(place, &row);
+    let (order, sealed, description) = (run.order(0), op.sealed.clone(), op.description.clone());
+    let row = AccessKeyRow { order, sealed, description, ..AccessKeyRow::default() };
+    run.draft.put_row(key::access_key(&op.access_key), &row);
     Ok(Outcome::Done)
 }
 
-/// Removes an access key, but never the last: nobody could add one afterwards.
+/// Removes an access key.
 pub(super) fn delete_access_key(run: &mut Run<'_>, op: &DeleteAccessKey) -> Result<Outcome, Stop> {
-    let place = key::access_key(&op.access_key);
-    if run.draft.row::<AccessKeyRow>(&place)?.is_none() {
-        return Err(Refusal::NoSuchAccessKey.into());
-    }
-    if count(&run.draft, &key::all_access_keys(), 2)? < 2 {
-        return Err(Refusal::LastAccessKey.into());
-    }
-    run.draft.delete(Table::Catalog, place);
+    identity::remove_key(&mut run.draft, &op.access_key)?;
     Ok(Outcome::Done)
 }
 

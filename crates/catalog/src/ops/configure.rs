@@ -37,6 +37,7 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
         }
         BucketChange::Encrypted(encrypted) => row.encrypted = *encrypted,
         BucketChange::Lock(rule) => turn_lock_on(&mut row, *rule)?,
+        BucketChange::Quota(quota) => row.quota = *quota,
         BucketChange::Acl(acl) => row.acl = *acl,
         BucketChange::Ownership(ownership) => row.ownership = *ownership,
     }

@@ -19,6 +19,9 @@ const BUCKET: u8 = b'b';
 const DOCUMENT: u8 = b'f';
 const LIFECYCLE: u8 = b'l';
 const ACCESS_KEY: u8 = b'k';
+const LIMITED_KEY: u8 = b'K';
+const ROLE: u8 = b'R';
+const ROTATION: u8 = b'C';
 const OBJECT: u8 = b'o';
 const VERSION: u8 = b'v';
 const UPLOAD: u8 = b'u';
@@ -128,6 +131,27 @@ pub(crate) const fn all_lifecycles() -> [u8; 1] {
 
 pub(crate) fn access_key(id: &str) -> Vec<u8> {
     named(ACCESS_KEY, id)
+}
+
+/// An access key that is not an administrator, or that expires.
+pub(crate) fn limited_key(id: &str) -> Vec<u8> {
+    named(LIMITED_KEY, id)
+}
+
+pub(crate) const fn all_limited_keys() -> [u8; 1] {
+    [LIMITED_KEY]
+}
+
+pub(crate) fn role(name: &str) -> Vec<u8> {
+    named(ROLE, name)
+}
+
+pub(crate) const fn all_roles() -> [u8; 1] {
+    [ROLE]
+}
+
+pub(crate) fn rotation() -> Vec<u8> {
+    vec![ROTATION]
 }
 
 pub(crate) fn object(bucket: &str, object: &str) -> Vec<u8> {

@@ -29,6 +29,8 @@ pub(crate) enum ClusterCommand {
     Upgrade(ClusterNodesArgs),
     /// Set how many member failures are tolerated. With five or more members, tolerating fewer lowers write latency
     Faults(ClusterFaultsArgs),
+    /// Replace the cluster key and the CA key, which removed nodes still have
+    RotateKeys(super::ClusterRotateKeysArgs),
     /// Build a new one-node cluster from a surviving member after the permanent loss of a quorum
     Rescue(ClusterRescueArgs),
 }

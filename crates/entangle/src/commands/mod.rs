@@ -1,6 +1,8 @@
 //! The commands, one file each.
 
+mod audit;
 mod bench;
+mod bucket;
 mod cluster;
 mod completions;
 mod demo;
@@ -17,6 +19,8 @@ mod mesh;
 mod race;
 mod receipt;
 mod rescue;
+mod rights;
+mod roles;
 mod serve;
 mod status;
 mod upgrade;
@@ -24,7 +28,7 @@ mod watch;
 mod witness;
 mod zones;
 
-use crate::cli::{ClusterCommand, Command, KeysCommand, LedgerCommand, MeshCommand, ReceiptCommand};
+use crate::cli::{ClusterCommand, Command, LedgerCommand, MeshCommand, ReceiptCommand};
 use crate::console::{Console, Report};
 use crate::settings::Environment;
 
@@ -59,9 +63,13 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Ledger(LedgerCommand::Prove(args)) => evidence::run_prove(&args, environment).await,
         Command::Ledger(LedgerCommand::Evidence(args)) => evidence::run_evidence(&args, console, environment),
         Command::Erase(args) => erase::run(&args, console, environment).await,
-        Command::Keys(KeysCommand::Add(args)) => keys::run_add(&args, console, environment).await,
-        Command::Keys(KeysCommand::List(args)) => keys::run_list(&args, console, environment).await,
-        Command::Keys(KeysCommand::Remove(args)) => keys::run_remove(&args, environment).await,
+        Command::Keys(command) => Box::pin(keys::run(&command, console, environment)).await,
+        Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
+        Command::Bucket(command) => Box::pin(bucket::run(&command, console, environment)).await,
+        Command::Ledger(LedgerCommand::Log(args)) => audit::run(&args, environment).await,
+        Command::Cluster(ClusterCommand::RotateKeys(args)) => {
+            keys::run_rotate_cluster(&args, console, environment).await
+        }
         Command::Backup(args) => folder::run_backup(args, console).await,
         Command::Restore(args) => folder::run_restore(args, console).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,

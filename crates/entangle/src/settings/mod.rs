@@ -65,6 +65,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("s3.listen", "s3", "ENTANGLE_S3", "127.0.0.1:9000"),
     setting("s3.domains", "s3-domain", "ENTANGLE_S3_DOMAINS", ""),
     setting("s3.signature_v2", "s3-signature-v2", "ENTANGLE_S3_SIGNATURE_V2", "true"),
+    setting("s3.access_log", "s3-access-log", "ENTANGLE_S3_ACCESS_LOG", ""),
     setting("s3.tls_cert", "s3-tls-cert", "ENTANGLE_S3_TLS_CERT", ""),
     setting("s3.tls_key", "s3-tls-key", "ENTANGLE_S3_TLS_KEY", ""),
     setting("admin.listen", "admin", "ENTANGLE_ADMIN", "127.0.0.1:9600"),
@@ -134,6 +135,7 @@ pub(crate) struct Settings {
     pub(crate) s3: SocketAddr,
     pub(crate) domains: Vec<String>,
     pub(crate) signature_v2: bool,
+    pub(crate) access_log: Option<PathBuf>,
     pub(crate) tls: Option<TlsFiles>,
     /// `None`: no admin port.
     pub(crate) admin: Option<SocketAddr>,
@@ -193,6 +195,7 @@ impl Settings {
             s3: address(&layers.find("s3.listen"))?,
             domains: parse::domains(&layers.find("s3.domains"))?,
             signature_v2: parse::boolean(&layers.find("s3.signature_v2"))?,
+            access_log: layers.optional("s3.access_log").map(|found| found.text.into()),
             tls: layers.tls()?,
             admin: layers.admin()?,
             engine: parse::engine(&layers.find("engine"), layers.optional("raft.leader").as_ref())?,

@@ -44,6 +44,7 @@ fn gateway_config(settings: &Settings) -> GatewayConfig {
     config.domains.clone_from(&settings.domains);
     config.region.clone_from(&settings.region);
     config.signature_v2 = settings.signature_v2;
+    config.access_log.clone_from(&settings.access_log);
     config.ledger_public = settings.ledger_public;
     config
 }

@@ -11,6 +11,10 @@ pub(crate) enum Target {
     Object,
     /// An object, by what always takes an access key: uploads in parts, and locks.
     Keyed,
+    /// The set of buckets. Only the policies of identities can name these actions.
+    Account,
+    /// The cluster itself. No policy can name these actions.
+    Cluster,
 }
 
 macro_rules! actions {
@@ -94,6 +98,14 @@ actions! {
         PutObjectLegalHold
         PutObjectRetention
     }
+    Account {
+        CreateBucket
+        ListAllMyBuckets
+    }
+    Cluster {
+        Administer
+        Monitor
+    }
 }
 
 impl Action {
@@ -108,7 +120,7 @@ impl Action {
 
     /// Whether only those with an access key ever may, whatever a bucket says of everyone.
     pub(crate) fn takes_key(self) -> bool {
-        matches!(self.target(), Target::Configuration | Target::Keyed)
+        !matches!(self.target(), Target::Bucket | Target::Object)
     }
 
     /// Its name, without `s3:`.
@@ -118,7 +130,7 @@ impl Action {
     }
 }
 
-/// Actions of AWS that authorize nothing here. A policy may name them, to no effect.
+/// Actions of AWS that authorize nothing in a bucket policy. A policy may name them, to no effect.
 const UNIMPLEMENTED: [&str; 22] = [
     "CreateBucket",
     "DeleteBucketWebsite",
@@ -161,15 +173,31 @@ pub(crate) struct Actions(u128);
 const _: () = assert!(ACTIONS.len() <= 128, "a set has a bit for each action");
 
 impl Actions {
-    /// Those whose names match, as policies write them: in any case, with wildcards.
+    /// All that the policy of an identity can name.
+    pub(crate) fn of_identities() -> Self {
+        Self::of(ACTIONS.iter().filter(|(.., target)| *target != Target::Cluster).map(|(action, ..)| *action))
+    }
+
+    /// All that a bucket policy can name.
+    pub(crate) fn of_buckets() -> Self {
+        Self::of(Self::of_identities().iter().filter(|action| action.target() != Target::Account))
+    }
+
+    /// Those of [`Actions::of_buckets`] whose names match.
+    #[cfg(test)]
     pub(crate) fn named(pattern: &str) -> Self {
+        Self::of_buckets().matching(pattern)
+    }
+
+    /// Those of this set whose names match, as policies write them: in any case, with wildcards.
+    pub(crate) fn matching(self, pattern: &str) -> Self {
         if pattern.len() > PATTERN_LEN_MAX {
             return Self::default();
         }
         let pattern = pattern.to_ascii_lowercase();
         let pattern = super::pattern::Pattern::new(if pattern == "*" { "s3:*".to_owned() } else { pattern });
         let matches = |name: &str| pattern.matches(&format!("s3:{}", name.to_ascii_lowercase()));
-        Self::of(ACTIONS.iter().filter(|(_, name, _)| matches(name)).map(|(action, ..)| *action))
+        Self::of(self.iter().filter(|action| matches(action.row().1)))
     }
 
     pub(crate) fn of(actions: impl IntoIterator<Item = Action>) -> Self {
@@ -184,9 +212,8 @@ impl Actions {
         Self(self.0 | other.0)
     }
 
-    /// All others.
-    pub(crate) fn others(self) -> Self {
-        Self::of(ACTIONS.iter().map(|(action, ..)| *action).filter(|&action| !self.has(action)))
+    pub(crate) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = Action> {
@@ -208,16 +235,18 @@ mod tests {
         for nothing in ["GetObject", "s3:ReplicateObject", "ec2:*", "", "s3:"] {
             assert!(names(nothing).is_empty(), "{nothing}");
         }
-        assert_eq!(names("*").len(), ACTIONS.len());
-        assert_eq!(names("s3:*").len(), ACTIONS.len());
+        assert_eq!(names("*").len(), ACTIONS.len() - 4);
+        assert_eq!(names("s3:*"), names("*"));
+        assert!(!Actions::of_identities().matching("*").has(Action::Administer));
     }
 
     #[test]
     fn sets_know_what_is_in_them() {
         let get = Actions::named("s3:GetObject");
         assert!(get.has(Action::GetObject) && !get.has(Action::PutObject));
-        assert!(!get.others().has(Action::GetObject) && get.others().has(Action::PutObject));
-        assert_eq!(get.and(get.others()), Actions::named("*"));
+        let others = Actions::of_buckets().without(get);
+        assert!(!others.has(Action::GetObject) && others.has(Action::PutObject));
+        assert_eq!(get.and(others), Actions::named("*"));
         for (index, (action, ..)) in ACTIONS.iter().enumerate() {
             assert_eq!(*action as usize, index, "rows stand in the order of the actions");
         }

@@ -5,17 +5,19 @@ use s3s::access::S3AccessContext;
 use s3s::dto::CopySource;
 use types::command::VersionSelector;
 
-use super::action::Action;
-use super::policy::{Ask, Circumstances, HEADER_KEYS, Observed};
+use super::action::{Action, Target};
+use super::authorize::{Context, Resource, authorize};
+use super::policy::{Circumstances, HEADER_KEYS, Observed};
+use super::principal::{HEAD_BUCKET, Principal};
 use super::rules::{Rules, Verdict};
-use crate::auth::{Location, Signer, Version};
+use crate::auth::{Caller, Location, Signer, Version};
+use crate::context::RequestContext;
 use crate::request::SetAside;
 
 /// What is asked of one bucket. All of it must be granted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claim {
-    /// The access key id; `None`: nobody known.
-    pub(crate) key: Option<String>,
+    pub(crate) caller: Caller,
     /// Empty where no bucket's rules are concerned.
     pub(crate) bucket: String,
     pub(crate) object: Option<String>,
@@ -23,7 +25,7 @@ pub(crate) struct Claim {
     pub(crate) version: Option<VersionSelector>,
     pub(crate) actions: Vec<Action>,
     pub(crate) about: Circumstances,
-    /// Nothing is changed.
+    /// An S3 read: its response is checked again before it is released, so the ACL of the object can grant it.
     pub(crate) reads: bool,
 }
 
@@ -35,7 +37,7 @@ struct Operation {
 }
 
 impl Operation {
-    /// `None` for what is no bucket's affair, and for what is not built.
+    /// `None` for DeleteObjects, whose keys are authorized one by one, and for what is not implemented.
     fn named(name: &str) -> Option<Self> {
         use Action::*;
         // A write that only confirms a default changes nothing, and is authorized like the read of that setting.
@@ -47,6 +49,7 @@ impl Operation {
             | "PutObject"
             | "UploadPart"
             | "UploadPartCopy" => (PutObject, None),
+            "CreateBucket" => (CreateBucket, None),
             "DeleteBucket" => (DeleteBucket, None),
             "DeleteBucketCors" | "PutBucketCors" => (PutBucketCORS, None),
             "DeleteBucketEncryption" | "PutBucketEncryption" => (PutEncryptionConfiguration, None),
@@ -96,6 +99,7 @@ impl Operation {
             "GetObjectTagging" => (GetObjectTagging, Some(GetObjectVersionTagging)),
             "GetPublicAccessBlock" => (GetBucketPublicAccessBlock, None),
             "HeadBucket" | "ListObjects" | "ListObjectsV2" => (ListBucket, None),
+            "ListBuckets" => (ListAllMyBuckets, None),
             "ListMultipartUploads" => (ListBucketMultipartUploads, None),
             "ListObjectVersions" => (ListBucketVersions, None),
             "ListParts" => (ListMultipartUploadParts, None),
@@ -120,14 +124,13 @@ const TELLING: [&str; 4] = ["if-match", "if-none-match", "x-amz-if-match-last-mo
 
 impl Claim {
     /// What the head of a request claims for an access key, or for nobody known; `None` if nobody unknown may do this, whatever is said of the bucket.
-    pub(crate) fn of(request: &S3AccessContext<'_>, key: Option<String>, about: Circumstances) -> Option<Self> {
+    pub(crate) fn of(request: &S3AccessContext<'_>, caller: Caller, about: Circumstances) -> Option<Self> {
         let operation = Operation::named(request.s3_op().name());
-        if key.is_none() && !operation.as_ref().is_some_and(|operation| operation.open) {
+        if caller.is_anonymous() && !operation.as_ref().is_some_and(|operation| operation.open) {
             return None;
         }
         let method = request.method();
-        let mut claim = Self { key, about, reads: method.is_safe(), ..Self::default() };
-        // Making a bucket, and what is done to a key of several, is judged when more is known.
+        let mut claim = Self { caller, about, reads: method.is_safe(), ..Self::default() };
         let Some(operation) = operation else { return Some(claim) };
         let path = request.s3_path();
         claim.bucket = path.get_bucket_name().unwrap_or_default().to_owned();
@@ -145,10 +148,13 @@ impl Claim {
                 _ => {}
             }
         }
+        if request.s3_op().name() == "HeadBucket" {
+            claim.about.set(HEAD_BUCKET, Some(""));
+        }
         let action = if versioned { operation.versioned } else { operation.action };
         claim.actions.push(action);
         claim.add_implied(action, request.headers());
-        (claim.key.is_some() || !claim.actions.iter().any(|action| action.takes_key())).then_some(claim)
+        (!claim.caller.is_anonymous() || !claim.actions.iter().any(|action| action.takes_key())).then_some(claim)
     }
 
     /// What headers, or the operation itself, ask for beside it.
@@ -158,6 +164,14 @@ impl Claim {
         match action {
             Action::GetObjectAttributes => add(true, Action::GetObject),
             Action::GetObjectVersionAttributes => add(true, Action::GetObjectVersion),
+            Action::CreateBucket => {
+                add(headers.get("x-amz-acl").is_some_and(|acl| acl != "private"), Action::PutBucketAcl);
+                add(has("x-amz-object-ownership"), Action::PutBucketOwnershipControls);
+                let lock = headers.get("x-amz-bucket-object-lock-enabled");
+                let locks = lock.is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"false"));
+                add(locks, Action::PutBucketObjectLockConfiguration);
+                add(locks, Action::PutBucketVersioning);
+            }
             Action::PutObject => {
                 add(has("x-amz-acl"), Action::PutObjectAcl);
                 add(has("x-amz-tagging"), Action::PutObjectTagging);
@@ -188,11 +202,22 @@ impl Claim {
         self.actions.push(if is_version { Action::GetObjectVersion } else { Action::GetObject });
     }
 
-    /// What an access key claims that comes by another way than S3's operations: nothing yet ([`Claim::to`]).
-    pub(crate) fn by_key(key: &str, mut about: Circumstances, reads: bool) -> Self {
+    /// What a request on a native route claims: nothing yet ([`Claim::to`]).
+    pub(crate) fn native(context: &RequestContext) -> Self {
+        let mut about = context.about.clone();
         // These routes ignore the headers of S3 operations, so the headers must not satisfy a condition.
         about.values.retain(|(name, _)| *name == "x-amz-content-sha256");
-        Self { key: Some(key.to_owned()), about, reads, ..Self::default() }
+        Self { caller: context.caller.clone(), about, ..Self::default() }
+    }
+
+    /// The same caller's claim to an action on a bucket.
+    pub(crate) fn to_bucket(&self, action: Action, bucket: &str) -> Self {
+        Self { object: None, ..self.to(action, bucket, "") }
+    }
+
+    /// Whether the rules of its bucket apply. They do not to creating and listing buckets.
+    pub(crate) fn is_in_bucket(&self) -> bool {
+        self.actions.first().is_some_and(|action| action.target() != Target::Account)
     }
 
     /// The same one's claim to do something else.
@@ -201,7 +226,7 @@ impl Claim {
         about.set("versionId", None::<String>);
         about.set("creates-object", (action == Action::PutObject).then_some("true"));
         Self {
-            key: self.key.clone(),
+            caller: self.caller.clone(),
             bucket: bucket.to_owned(),
             object: Some(object.to_owned()),
             version: None,
@@ -221,11 +246,17 @@ impl Claim {
         Self { version, ..self }
     }
 
-    /// Whether the rules of its bucket grant it.
-    pub(crate) fn judge(&self, rules: &Rules, observed: Observed<'_>) -> Verdict {
+    /// Whether all its actions are authorized. `rules` is `None` if the bucket does not exist.
+    pub(crate) fn judge(&self, principal: &Principal, rules: Option<&Rules>, observed: Observed<'_>) -> Verdict {
+        let resource = Resource::S3 { bucket: &self.bucket, object: self.object.as_deref(), rules };
         let mut verdict = Verdict::Granted;
         for &action in &self.actions {
-            match rules.judge_within(&self.ask(action, observed), self.actions[0]) {
+            match authorize(
+                principal,
+                action,
+                resource,
+                Context { operation: self.actions[0], about: &self.about, observed },
+            ) {
                 Verdict::Refused => return Verdict::Refused,
                 Verdict::IfPublic if self.reads => verdict = Verdict::IfPublic,
                 // What an object says of itself is looked at when it is given out; a write gives out nothing.
@@ -237,14 +268,16 @@ impl Claim {
     }
 
     /// Whether it may be told that a key of the bucket does not exist (AWS: who may list may know).
-    pub(crate) fn may_know_what_is_missing(&self, rules: &Rules, observed: Observed<'_>) -> bool {
+    pub(crate) fn may_know_what_is_missing(
+        &self,
+        principal: &Principal,
+        rules: &Rules,
+        observed: Observed<'_>,
+    ) -> bool {
         let about = Circumstances { prefix: self.object.clone(), ..self.about.clone() };
-        rules.judge(&Ask { object: None, about: &about, ..self.ask(Action::ListBucket, observed) }) == Verdict::Granted
-    }
-
-    fn ask<'a>(&'a self, action: Action, observed: Observed<'a>) -> Ask<'a> {
-        let object = self.object.as_deref();
-        Ask { key: self.key.as_deref(), action, bucket: &self.bucket, object, about: &self.about, observed }
+        let resource = Resource::S3 { bucket: &self.bucket, object: None, rules: Some(rules) };
+        let context = Context { operation: Action::ListBucket, about: &about, observed };
+        authorize(principal, Action::ListBucket, resource, context) == Verdict::Granted
     }
 }
 

@@ -1,4 +1,4 @@
-//! Bucket policies: what they mean. `policy/text.rs` reads them.
+//! The policies of buckets, identities and sessions: what they mean. `policy/text.rs` reads them.
 //!
 //! A statement says who (`Principal`) may, or may not, do what (`Action`) to what (`Resource`), and when (`Condition`). What any
 //! statement denies is denied, whatever others allow. Nothing here reads a clock, the state, or a request.
@@ -15,11 +15,12 @@ use super::action::{Action, Actions};
 use super::pattern::Pattern;
 pub(super) use condition::HEADER_KEYS;
 use condition::{Condition, Key};
+pub(crate) use text::PolicyError;
 
 /// What is asked: who wants to do what, to what, and under which circumstances.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ask<'a> {
-    /// The access key id; `None`: nobody known.
+    /// The access key ID, or `role/NAME`; `None` for an anonymous client.
     pub(crate) key: Option<&'a str>,
     pub(crate) action: Action,
     pub(crate) bucket: &'a str,
@@ -77,7 +78,7 @@ pub(crate) enum Effect {
     Deny,
 }
 
-/// A bucket policy.
+/// A policy. That of an identity or a session has no principals, and applies to its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     statements: Vec<Statement>,
@@ -99,7 +100,7 @@ struct Statement {
 enum Principal {
     /// With an access key or without.
     Everyone,
-    /// Those with one of these access keys.
+    /// These access keys, and the sessions of these roles (`role/NAME`).
     Keys(Vec<String>),
 }
 
@@ -115,7 +116,7 @@ impl Policy {
     /// Denies everything to everyone: what holds while a policy cannot be read.
     pub(crate) fn closed() -> Self {
         let resources = Resources { patterns: Vec::new(), inverted: true };
-        let actions = Actions::default().others();
+        let actions = Actions::of_identities();
         let principal = Principal::Everyone;
         let statement = Statement {
             effect: Effect::Deny,
@@ -130,6 +131,36 @@ impl Policy {
 
     /// What it says; `None`: nothing.
     pub(crate) fn judge(&self, ask: &Ask<'_>) -> Option<Effect> {
+        self.judge_by(ask, |_| true)
+    }
+
+    /// Whether a statement that names the principal allows the request.
+    pub(super) fn allows_by_name(&self, ask: &Ask<'_>) -> bool {
+        self.judge_by(ask, |statement| statement.principal != Principal::Everyone) == Some(Effect::Allow)
+    }
+
+    /// Whether a statement allows anything to this principal by name.
+    pub(super) fn allows_something_to(&self, name: &str) -> bool {
+        let names =
+            |principal: &Principal| matches!(principal, Principal::Keys(keys) if keys.iter().any(|key| key == name));
+        self.statements.iter().any(|statement| statement.effect == Effect::Allow && names(&statement.principal))
+    }
+
+    /// Whether a statement allows the use of a bucket or of objects in it, under whatever conditions.
+    pub(super) fn reaches(&self, bucket: &str) -> bool {
+        // Clients need these two for every bucket, so policies commonly allow them on `*`.
+        let lookups = Actions::of([Action::ListAllMyBuckets, Action::GetBucketLocation]);
+        let objects = format!("{bucket}/");
+        self.statements.iter().any(|Statement { effect, actions, resources, .. }| {
+            let has_objects =
+                || !resources.inverted && resources.patterns.iter().any(|pattern| pattern.matches_beyond(&objects));
+            *effect == Effect::Allow
+                && actions.without(lookups) != Actions::default()
+                && (resources.have(bucket) || has_objects())
+        })
+    }
+
+    fn judge_by(&self, ask: &Ask<'_>, counts: impl Fn(&Statement) -> bool) -> Option<Effect> {
         let named;
         let resource = match ask.object {
             None => ask.bucket,
@@ -139,7 +170,9 @@ impl Policy {
             }
         };
         let mut effect = None;
-        for statement in self.statements.iter().filter(|statement| statement.applies(ask, resource)) {
+        for statement in
+            self.statements.iter().filter(|statement| counts(statement) && statement.applies(ask, resource))
+        {
             match statement.effect {
                 Effect::Deny => return Some(Effect::Deny),
                 Effect::Allow => effect = Some(Effect::Allow),
@@ -168,7 +201,7 @@ impl Policy {
         self.statements.iter().any(|statement| statement.is_extended)
     }
 
-    /// The access keys that it names.
+    /// The access keys and roles that it names.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.statements
             .iter()

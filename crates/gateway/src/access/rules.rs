@@ -9,7 +9,7 @@ use types::OrderKey;
 use types::attributes::{CannedAcl, DocumentKind, Ownership};
 use types::state::{ReadError, StateRead};
 
-use super::action::Action;
+use super::action::{Action, Target};
 use super::cors::Cors;
 use super::documents;
 use super::policy::{Ask, Effect, Policy};
@@ -71,6 +71,11 @@ pub(crate) enum Verdict {
     Refused,
 }
 
+/// Whether an ACL lets a principal read, who has signed the request or is anonymous.
+pub(crate) fn acl_lets_read(acl: CannedAcl, is_signed: bool) -> bool {
+    acl.is_readable_by_anyone() || (is_signed && acl == CannedAcl::AuthenticatedRead)
+}
+
 impl Kept for Rules {
     fn held_len(&self) -> usize {
         size_of::<Self>() + self.len
@@ -113,13 +118,8 @@ impl Rules {
         Self { access, acl, ownership, block, policy: None, cors: None, len: 0 }
     }
 
-    /// Who has an access key may do what is not denied; anyone else what is allowed. The policy itself every access key can always
-    /// read, replace and remove, whatever it says: else nobody could open again what was closed by mistake.
-    pub(crate) fn judge(&self, ask: &Ask<'_>) -> Verdict {
-        self.judge_within(ask, ask.action)
-    }
-
-    /// The same for an action that is part of `operation`. An ACL that grants an upload also grants its ACL and its tags, as in AWS.
+    /// The verdict for an administrator or an anonymous client, on an action that is part of `operation`. An administrator may do what
+    /// is not denied, and can always read, replace and remove the policy: else nobody could reopen a bucket that was closed by mistake.
     pub(super) fn judge_within(&self, ask: &Ask<'_>, operation: Action) -> Verdict {
         let is_rescue =
             matches!(ask.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
@@ -131,10 +131,19 @@ impl Rules {
             (Some(Effect::Deny), _) => Verdict::Refused,
             (_, Some(_)) => Verdict::Granted,
             (Some(Effect::Allow), None) if !self.is_restricted() => Verdict::Granted,
-            (_, None) => self.acl_grants(match (operation, ask.action) {
-                (Action::PutObject, Action::PutObjectAcl | Action::PutObjectTagging) => operation,
-                (_, action) => action,
-            }),
+            (_, None) => self.acl_grants(ask, operation),
+        }
+    }
+
+    /// The verdict for a limited key or role. `is_allowed`: its own rights allow the action. What the policy allows to everyone never
+    /// includes the bucket's configuration.
+    pub(super) fn judge_limited(&self, ask: &Ask<'_>, operation: Action, is_allowed: bool) -> Verdict {
+        let is_public = || ask.action.target() != Target::Configuration && !self.is_restricted();
+        match self.policy.as_ref().and_then(|policy| Some((policy.judge(ask)?, policy))) {
+            Some((Effect::Deny, _)) => Verdict::Refused,
+            _ if is_allowed => Verdict::Granted,
+            Some((Effect::Allow, policy)) if is_public() || policy.allows_by_name(ask) => Verdict::Granted,
+            _ => self.acl_grants(ask, operation),
         }
     }
 
@@ -153,15 +162,19 @@ impl Rules {
         self.block.policies && self.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    /// What ACLs allow to everyone.
-    fn acl_grants(&self, action: Action) -> Verdict {
+    /// What ACLs allow. An ACL that grants an upload also grants its ACL and its tags, as in AWS.
+    fn acl_grants(&self, ask: &Ask<'_>, operation: Action) -> Verdict {
+        let action = match (operation, ask.action) {
+            (Action::PutObject, Action::PutObjectAcl | Action::PutObjectTagging) => operation,
+            (_, action) => action,
+        };
         if self.block.acls || !self.has_acls() {
             return Verdict::Refused;
         }
         let is_granted = match action {
             Action::GetObject | Action::GetObjectVersion => return Verdict::IfPublic,
             Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads => {
-                self.acl.is_readable_by_anyone()
+                acl_lets_read(self.acl, ask.key.is_some())
             }
             Action::PutObject => self.acl == CannedAcl::PublicReadWrite,
             _ => false,
@@ -185,15 +198,9 @@ mod tests {
     }
 
     fn judge(rules: &Rules, key: Option<&str>, action: Action) -> Verdict {
-        let object = Some("a").filter(|_| action.target() == super::super::action::Target::Object);
-        rules.judge(&Ask {
-            key,
-            action,
-            bucket: "bkt",
-            object,
-            about: &Circumstances::default(),
-            observed: Observed::default(),
-        })
+        let object = Some("a").filter(|_| action.target() == Target::Object);
+        let about = &Circumstances::default();
+        rules.judge_within(&Ask { key, action, bucket: "bkt", object, about, observed: Observed::default() }, action)
     }
 
     #[test]
@@ -250,7 +257,7 @@ mod tests {
             about: &about,
             observed: Observed::default(),
         };
-        assert_eq!(local.judge(&ask), Verdict::Granted, "it is not public");
+        assert_eq!(local.judge_within(&ask, ask.action), Verdict::Granted, "it is not public");
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! The gateway verifies signatures itself, on the request exactly as it arrived. Everything after this step, including s3s, sees a
 //! normalized request without a signature.
 
-mod secrets;
+mod identities;
+mod session;
 mod v2;
 mod v4;
 
@@ -16,7 +17,8 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::body::ChunkScope;
 use crate::limits::CLOCK_SKEW_SECONDS_MAX;
 use crate::request::{Query, dates};
-pub(crate) use secrets::{Secrets, Unsigned};
+pub(crate) use identities::{Caller, Identities, Unsigned};
+pub(crate) use session::{Session, SourceKey};
 pub(crate) use v4::signing_key;
 
 /// The access key that signed a request, and how.
@@ -59,13 +61,13 @@ impl Signer {
 
 /// Verifies signatures against the access keys of the cluster.
 pub(crate) struct Authenticator {
-    secrets: Secrets,
+    identities: Identities,
     accepts_v2: bool,
 }
 
 impl Authenticator {
-    pub(crate) fn new(secrets: Secrets, accepts_v2: bool) -> Self {
-        Self { secrets, accepts_v2 }
+    pub(crate) fn new(identities: Identities, accepts_v2: bool) -> Self {
+        Self { identities, accepts_v2 }
     }
 
     /// Returns the signer of a request, or `None` if the request is anonymous. `host_bucket` is the bucket that the host names.
@@ -74,11 +76,8 @@ impl Authenticator {
         head: &Parts,
         query: &Query,
         host_bucket: Option<&str>,
-    ) -> S3Result<Option<Signer>> {
-        let token = head.headers.get("x-amz-security-token").is_some_and(|token| !token.is_empty())
-            || query
-                .pairs()
-                .any(|(name, value)| name.eq_ignore_ascii_case("x-amz-security-token") && !value.is_empty());
+    ) -> S3Result<Option<(Signer, Caller)>> {
+        let token = session_token(head, query);
         let presigned_v4 = query.get("X-Amz-Signature").is_some() || query.get("X-Amz-Credential").is_some();
         let presigned_v2 = query.get("Signature").is_some() || query.get("AWSAccessKeyId").is_some();
         let mut values = head.headers.get_all(AUTHORIZATION).iter().filter(|value| !value.is_empty());
@@ -90,30 +89,37 @@ impl Authenticator {
                 "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query string parameter or the Authorization header should be specified"
             ));
         }
-        if token {
-            return Err(invalid_token());
-        }
         let now = dates::now_secs();
         let claimed = match header {
             Some(value) if value.starts_with(v4::ALGORITHM) => v4::Claimed::of_header(head, value, now)?,
             None if presigned_v4 => v4::Claimed::of_query(head, query, now)?,
-            None if !presigned_v2 => return Ok(None),
+            None if !presigned_v2 => return anonymous(token),
             _ => {
                 self.expect_v2()?;
                 let claimed = match header {
                     Some(value) => v2::Claimed::of_header(head, value, now)?,
                     None => v2::Claimed::of_query(query, now)?,
                 };
-                let credentials = self.secrets.credentials(claimed.access_key).await?;
-                return claimed.verify(head, query, host_bucket, credentials).map(Some);
+                let verify = |credentials| claimed.verify(head, query, host_bucket, credentials);
+                return self.identities.authenticate(claimed.access_key, token, verify).await.map(Some);
             }
         };
-        let credentials = self.secrets.credentials(claimed.access_key).await?;
-        claimed.verify(head, query, credentials).map(Some)
+        let verify = |credentials| claimed.verify(head, query, credentials);
+        self.identities.authenticate(claimed.access_key, token, verify).await.map(Some)
+    }
+
+    /// Returns the signer of an STS request, or `None` if it has no `Authorization` header. The signature covers `body`.
+    pub(crate) async fn verify_sts(&self, head: &Parts, query: &Query, body: &[u8]) -> S3Result<Option<Caller>> {
+        let Some(value) = head.headers.get(AUTHORIZATION) else { return Ok(None) };
+        let hash = hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, body));
+        let claimed = v4::Claimed::of_sts_header(head, value.to_str().unwrap_or_default(), dates::now_secs(), &hash)?;
+        let verify = |credentials| claimed.verify(head, query, credentials);
+        let (_, caller) = self.identities.authenticate(claimed.access_key, session_token(head, query), verify).await?;
+        Ok(Some(caller))
     }
 
     /// Returns the signer of the policy of a form upload, or `None` if the form is anonymous. The names of `fields` are in lower case.
-    pub(crate) async fn verify_form(&self, fields: &[(String, String)]) -> S3Result<Option<Signer>> {
+    pub(crate) async fn verify_form(&self, fields: &[(String, String)]) -> S3Result<Option<(Signer, Caller)>> {
         let field = |name: &str| fields.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
         let required = |name: &str| {
             field(name).ok_or_else(|| {
@@ -123,34 +129,39 @@ impl Authenticator {
                 )
             })
         };
-        if field("x-amz-security-token").is_some_and(|token| !token.is_empty()) {
-            return Err(invalid_token());
-        }
-        let (credentials, version, expected, signature);
+        let token = field("x-amz-security-token").filter(|token| !token.is_empty());
+        // Only SigV4 has a scope.
+        let (access_key, scope, policy, signature);
         if ["x-amz-signature", "x-amz-credential", "x-amz-algorithm"].into_iter().any(|name| field(name).is_some()) {
             if required("x-amz-algorithm")? != v4::ALGORITHM {
                 return Err(s3_error!(InvalidArgument, "X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\"."));
             }
-            let (policy, date) = (required("policy")?, required("x-amz-date")?);
+            policy = required("policy")?;
+            let date = required("x-amz-date")?;
             signature = required("x-amz-signature")?;
-            let (access_key, scope) = v4::split_credential(required("x-amz-credential")?)
-                .filter(|(_, scope)| v4::is_for_s3(scope) && date.get(..8) == scope.get(..8))
+            (access_key, scope) = v4::split_credential(required("x-amz-credential")?)
+                .filter(|(_, scope)| v4::is_for(scope, "s3") && date.get(..8) == scope.get(..8))
+                .map(|(access_key, scope)| (access_key, Some(scope)))
                 .ok_or_else(|| s3_error!(InvalidArgument, "The field x-amz-credential is malformed."))?;
-            credentials = self.secrets.credentials(access_key).await?;
-            (version, expected) = (Version::V4, v4::sign(credentials.secret_key.expose(), scope, policy));
         } else if ["signature", "awsaccesskeyid", "policy"].into_iter().any(|name| field(name).is_some()) {
-            let (access_key, policy) = (required("awsaccesskeyid")?, required("policy")?);
+            (access_key, scope, policy) = (required("awsaccesskeyid")?, None, required("policy")?);
             signature = required("signature")?;
             self.expect_v2()?;
-            credentials = self.secrets.credentials(access_key).await?;
-            (version, expected) = (Version::V2, v2::sign(credentials.secret_key.expose(), policy.as_bytes()));
         } else {
-            return Ok(None);
+            return anonymous(token);
         }
-        if !signatures_match(&expected, signature) {
-            return Err(s3_error!(SignatureDoesNotMatch));
-        }
-        Ok(Some(Signer { credentials, version, location: Location::Form, scope: None, plus_is_space: false }))
+        let verify = |credentials: Credentials| {
+            let secret = credentials.secret_key.expose();
+            let (version, expected) = match scope {
+                Some(scope) => (Version::V4, v4::sign(secret, scope, policy)),
+                None => (Version::V2, v2::sign(secret, policy.as_bytes())),
+            };
+            if !signatures_match(&expected, signature) {
+                return Err(s3_error!(SignatureDoesNotMatch));
+            }
+            Ok(Signer { credentials, version, location: Location::Form, scope: None, plus_is_space: false })
+        };
+        self.identities.authenticate(access_key, token, verify).await.map(Some)
     }
 
     fn expect_v2(&self) -> S3Result<()> {
@@ -166,8 +177,15 @@ pub(crate) fn requires_v4() -> S3Error {
     )
 }
 
-fn invalid_token() -> S3Error {
-    s3_error!(InvalidToken, "The provided token is malformed or otherwise invalid: this server issues none.")
+fn session_token<'a>(head: &'a Parts, query: &'a Query) -> Option<&'a str> {
+    let in_header = head.headers.get("x-amz-security-token").map(|token| token.to_str().unwrap_or("not ASCII"));
+    let in_query = query.pairs().filter(|(name, _)| name.eq_ignore_ascii_case("x-amz-security-token"));
+    in_header.into_iter().chain(in_query.map(|(_, token)| token)).find(|token| !token.is_empty())
+}
+
+/// The result for a request without a signature.
+fn anonymous<T>(token: Option<&str>) -> S3Result<Option<T>> {
+    token.map_or(Ok(None), |_| Err(s3_error!(InvalidToken, "A session token needs a signature.")))
 }
 
 fn missing_date() -> S3Error {

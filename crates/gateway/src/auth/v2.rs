@@ -99,7 +99,7 @@ impl<'a> Claimed<'a> {
     }
 
     pub(super) fn verify(
-        self,
+        &self,
         head: &Parts,
         query: &Query,
         host_bucket: Option<&str>,

@@ -32,6 +32,19 @@ pub(super) struct Claimed<'a> {
 impl<'a> Claimed<'a> {
     /// Reads `AWS4-HMAC-SHA256 Credential=KEY/SCOPE, SignedHeaders=a;b, Signature=HEX`.
     pub(super) fn of_header(head: &'a Parts, value: &'a str, now: i64) -> S3Result<Self> {
+        let claimed = Self::parse_header(head, value, now, "s3")?;
+        let payload = head.headers.get("x-amz-content-sha256").filter(|value| !value.is_empty()).ok_or_else(|| {
+            s3_error!(InvalidRequest, "Missing required header for this request: x-amz-content-sha256")
+        })?;
+        Ok(Self { payload: payload.as_bytes(), ..claimed })
+    }
+
+    /// The same for STS, whose clients sign the hash of the body without sending it in a header.
+    pub(super) fn of_sts_header(head: &Parts, value: &'a str, now: i64, body_hash: &'a str) -> S3Result<Self> {
+        Ok(Self { payload: body_hash.as_bytes(), ..Self::parse_header(head, value, now, "sts")? })
+    }
+
+    fn parse_header(head: &Parts, value: &'a str, now: i64, service: &str) -> S3Result<Self> {
         let malformed =
             || s3_error!(AuthorizationHeaderMalformed, "The authorization header that you provided is not valid.");
         let (mut credential, mut headers, mut signature) = ("", "", "");
@@ -47,13 +60,9 @@ impl<'a> Claimed<'a> {
             return Err(malformed());
         }
         let (access_key, scope) = split_credential(credential).ok_or_else(malformed)?;
-        let headers = signed_headers(head, scope, headers)?;
+        let headers = signed_headers(head, (scope, service), headers)?;
         let date = dates::format_basic(signed_at(head, now)?);
-        let payload = head.headers.get("x-amz-content-sha256").filter(|value| !value.is_empty()).ok_or_else(|| {
-            s3_error!(InvalidRequest, "Missing required header for this request: x-amz-content-sha256")
-        })?;
-        let payload = payload.as_bytes();
-        Ok(Self { access_key, scope, headers, signature, date, payload, location: Location::Header })
+        Ok(Self { access_key, scope, headers, signature, date, payload: b"", location: Location::Header })
     }
 
     /// Reads the parameters of a presigned URL.
@@ -85,7 +94,7 @@ impl<'a> Claimed<'a> {
             wrong("Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\".")
         })?;
         let signature = get("X-Amz-Signature")?;
-        let headers = signed_headers(head, scope, get("X-Amz-SignedHeaders")?)?;
+        let headers = signed_headers(head, (scope, "s3"), get("X-Amz-SignedHeaders")?)?;
         if at - now > i64::from(CLOCK_SKEW_SECONDS_MAX) {
             return Err(s3_error!(RequestTimeTooSkewed));
         }
@@ -96,7 +105,7 @@ impl<'a> Claimed<'a> {
         Ok(Self { access_key, scope, headers, signature, date, payload, location: Location::Query })
     }
 
-    pub(super) fn verify(self, head: &Parts, query: &Query, credentials: Credentials) -> S3Result<Signer> {
+    pub(super) fn verify(&self, head: &Parts, query: &Query, credentials: Credentials) -> S3Result<Signer> {
         if self.date.get(..8) != self.scope.split('/').next() {
             return Err(s3_error!(
                 SignatureDoesNotMatch,
@@ -124,7 +133,8 @@ impl<'a> Claimed<'a> {
         } else {
             return Err(s3_error!(SignatureDoesNotMatch));
         };
-        let scope = ChunkScope { date: self.date, scope: self.scope.to_owned(), seed: self.signature.to_owned() };
+        let scope =
+            ChunkScope { date: self.date.clone(), scope: self.scope.to_owned(), seed: self.signature.to_owned() };
         Ok(Signer { credentials, version: Version::V4, location: self.location, scope: Some(scope), plus_is_space })
     }
 
@@ -180,8 +190,8 @@ pub(super) fn split_credential(credential: &str) -> Option<(&str, &str)> {
     (scope.split('/').count() == 4 && scope.ends_with("/aws4_request")).then_some((access_key, scope))
 }
 
-pub(super) fn is_for_s3(scope: &str) -> bool {
-    scope.split('/').nth(2) == Some("s3")
+pub(super) fn is_for(scope: &str, service: &str) -> bool {
+    scope.split('/').nth(2) == Some(service)
 }
 
 /// The key that signs within a credential scope.
@@ -197,11 +207,11 @@ pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {
 
 /// The sorted names of the signed headers. They must include `host` and every `x-amz-*` header; otherwise the holder of a presigned
 /// URL could turn it into another request.
-fn signed_headers<'a>(head: &Parts, scope: &str, list: &'a str) -> S3Result<Vec<&'a str>> {
-    if !is_for_s3(scope) {
+fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<Vec<&'a str>> {
+    if !is_for(scope, service) {
         return Err(s3_error!(
             AuthorizationHeaderMalformed,
-            "The credential scope is wrong: this endpoint belongs to the service \"s3\"."
+            "The credential scope is wrong: this endpoint belongs to the service \"{service}\"."
         ));
     }
     let mut names: Vec<&str> = list.split(';').collect();

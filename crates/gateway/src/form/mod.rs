@@ -17,7 +17,7 @@ use s3s::{Body, S3Error, S3Result, s3_error};
 use types::limits::{KEY_LEN_MAX, PUT_LEN_MAX};
 
 use crate::access::documents;
-use crate::auth::{Authenticator, Signer};
+use crate::auth::{Authenticator, Caller, Signer};
 use crate::body::{Form, FormParser, Payload};
 use crate::error;
 use crate::request::{Address, PATH_ESCAPES, QUERY_ESCAPES, Query, Resource, dates, host, xml};
@@ -48,7 +48,7 @@ const HEADER_FIELDS: [&str; 19] = [
 
 /// A form whose fields were accepted.
 pub(crate) struct Upload {
-    pub(crate) signer: Option<Signer>,
+    pub(crate) signer: Option<(Signer, Caller)>,
     /// The content of the file, still unread.
     pub(crate) file: Payload,
     pub(crate) success: Success,

@@ -4,7 +4,7 @@ use http::StatusCode;
 use node::{Erasure, Wait, WriteRequest};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
-use types::command::{Erase, Judged};
+use types::command::Erase;
 use types::{Op, OrderKey, Outcome, Refusal};
 
 use super::{NativeRoutes, document, json, keys};
@@ -47,16 +47,17 @@ impl NativeRoutes {
         let principal = keys::principal(&request).to_owned();
         let Wanted { bucket, key } = document(context, ("object", NOTE_LEN_MAX))?;
         // All there is of an object is its versions.
-        let claim = Claim::by_key(&principal, context.about.clone(), false);
+        let claim = Claim::native(context);
         let claim = claim.to(Action::DeleteObjectVersion, &bucket, &key);
         for _ in 0..JUDGEMENTS_MAX {
-            let judged: Judged = self.frontend.admit(&claim).await?;
+            let mut judged = self.administrator_versions(context)?;
+            judged.push(self.frontend.admit(&claim).await?);
             let request = WriteRequest {
                 principal: principal.clone(),
                 request: None,
                 op: Op::Erase(Erase { bucket: bucket.clone(), key: key.clone(), told: None }),
                 wait: Wait::Commit,
-                judged: vec![judged],
+                judged,
             };
             let written = self.frontend.node.write(request).await.map_err(|error| error::write(&error))?;
             match written.outcome {

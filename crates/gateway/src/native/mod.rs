@@ -1,13 +1,17 @@
 //! The native routes under `/_entangle/v1/`, on the S3 port and with S3's signatures, where the host names
 //! no bucket.
 
+mod audit;
 mod erase;
 mod keys;
 mod members;
 mod objects;
 mod outcome;
 mod receipt;
+mod rights;
+mod roles;
 mod transaction;
+mod usage;
 mod watch;
 mod zones;
 
@@ -21,13 +25,12 @@ use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use tokio::sync::watch::Receiver;
 use types::Epoch;
 
-use crate::access::Claim;
-use crate::auth::Secrets;
 use crate::config::{GatewayConfig, LinksReport, Status};
 use crate::context::RequestContext;
 use crate::error;
 use crate::host::Domains;
 use crate::s3::Frontend;
+use rights::Right;
 
 /// What every native path starts with.
 pub(crate) const ROOT: &str = "/_entangle";
@@ -37,7 +40,6 @@ pub(crate) struct NativeRoutes {
     frontend: Frontend,
     /// S3's own operations, for requests whose signature is checked.
     objects: S3Service,
-    secrets: Secrets,
     domains: Domains,
     ledger_public: bool,
     links: Option<LinksReport>,
@@ -60,6 +62,13 @@ enum Route<'a> {
     Erasure(&'a str),
     Keys,
     Key(&'a str),
+    KeySecret(&'a str),
+    Roles,
+    Role(&'a str),
+    Rotation,
+    Log,
+    Usage,
+    Quota(&'a str),
     Members,
     Zones,
     Watch,
@@ -76,6 +85,10 @@ impl<'a> Route<'a> {
             "checkpoint" => Self::Checkpoint,
             "policy" => Self::Policy,
             "keys" => Self::Keys,
+            "roles" => Self::Roles,
+            "rotation" => Self::Rotation,
+            "log" => Self::Log,
+            "usage" => Self::Usage,
             "members" => Self::Members,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
@@ -89,7 +102,9 @@ impl<'a> Route<'a> {
                 Some(("proof", order)) => Self::Proof(order),
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
-                Some(("keys", key)) => Self::Key(key),
+                Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
+                Some(("roles", name)) => Self::Role(name),
+                Some(("quotas", bucket)) => Self::Quota(bucket),
                 Some(("o", object)) => Self::Object(object),
                 _ => return None,
             },
@@ -106,7 +121,12 @@ impl<'a> Route<'a> {
             Self::Proof(_) => "NativeProof",
             Self::Place(_) => "NativePlace",
             Self::Erasures | Self::Erasure(_) => "NativeErasure",
-            Self::Keys | Self::Key(_) => "NativeKeys",
+            Self::Keys | Self::Key(_) | Self::KeySecret(_) => "NativeKeys",
+            Self::Roles | Self::Role(_) => "NativeRoles",
+            Self::Rotation => "NativeRotation",
+            Self::Log => "NativeLog",
+            Self::Usage => "NativeUsage",
+            Self::Quota(_) => "NativeQuota",
             Self::Members => "NativeMembers",
             Self::Zones => "NativeZones",
             Self::Watch => "NativeWatch",
@@ -114,6 +134,21 @@ impl<'a> Route<'a> {
             Self::Object(_) => "NativeObject",
             Self::Transaction => "NativeTransaction",
             Self::Outcome => "NativeOutcome",
+        }
+    }
+
+    /// The right that the route needs. A new route also needs a row in `tests/s3/matrix.rs`.
+    fn right(self) -> Right {
+        match self {
+            Self::Checkpoint | Self::Policy | Self::Handover(_) | Self::Proof(_) | Self::Place(_) => {
+                Right::Authenticated
+            }
+            Self::Object(_) | Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => {
+                Right::PerResource
+            }
+            Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
+            Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
+            Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
         }
     }
 
@@ -127,20 +162,18 @@ impl NativeRoutes {
     pub(crate) fn new(
         frontend: Frontend,
         objects: S3Service,
-        secrets: Secrets,
         domains: Domains,
         config: &GatewayConfig,
         stopped: Receiver<bool>,
     ) -> Self {
         let (ledger_public, links) = (config.ledger_public, config.links.clone());
-        Self { frontend, objects, secrets, domains, ledger_public, links, stopped }
+        Self { frontend, objects, domains, ledger_public, links, stopped }
     }
 
     async fn answer(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
         let context = RequestContext::of(&request)?;
         let path = request.uri.path().to_owned();
         let route = Route::of(&path).ok_or_else(no_such_route)?;
-        context.set_operation(route.operation());
         // What is rare and has a large future is boxed: every request would carry and copy the largest.
         match (request.method.clone(), route) {
             (_, Route::Object(object)) => self.object(&context, request, object).await,
@@ -169,22 +202,30 @@ impl NativeRoutes {
                 answer.headers.insert(header::CACHE_CONTROL, immutable);
                 Ok(answer)
             }
-            (Method::GET, Route::Receipt(object)) => {
-                let claim = Claim::by_key(keys::principal(&request), context.about.clone(), true);
-                self.receipt(&claim, object, request.uri.query()).await
-            }
+            (Method::GET, Route::Receipt(object)) => self.receipt(&context, object, request.uri.query()).await,
             (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
             (Method::GET, Route::Place(order)) => self.place(order).await,
             (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, request)).await,
             (Method::GET, Route::Erasure(order)) => self.erasure(order).await,
             (Method::GET, Route::Keys) => self.list_keys(),
-            (Method::POST, Route::Keys) => Box::pin(self.add_key(&context, request)).await,
+            (Method::POST, Route::Keys) => Box::pin(self.add_key(&context)).await,
+            (Method::GET, Route::Key(key)) => Box::pin(self.show_key(&decode(key)?)).await,
+            (Method::PUT, Route::Key(key)) => Box::pin(self.update_key(&context, &decode(key)?)).await,
+            (Method::POST, Route::KeySecret(key)) => Box::pin(self.rotate_secret(&context, &decode(key)?)).await,
+            (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,
+            (Method::GET, Route::Role(name)) => Box::pin(self.show_role(&decode(name)?)).await,
+            (Method::PUT, Route::Role(name)) => Box::pin(self.put_role(&context, &decode(name)?)).await,
+            (Method::DELETE, Route::Role(name)) => Box::pin(self.remove_role(&context, &decode(name)?)).await,
+            (Method::POST, Route::Rotation) => Box::pin(self.rotate_cluster_keys(&context)).await,
+            (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
+            (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context)).await,
+            (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, &decode(bucket)?)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
-            (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&decode(key)?, &request)).await,
+            (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }
     }
@@ -209,9 +250,22 @@ impl S3Route for NativeRoutes {
     }
 
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
-        request.credentials = RequestContext::of(request)?.signer.as_ref().map(|signer| signer.credentials.clone());
-        let public = self.ledger_public && Route::of(request.uri.path()).is_some_and(Route::is_ledger);
-        if request.credentials.is_some() || public { Ok(()) } else { Err(s3_error!(AccessDenied)) }
+        let context = RequestContext::of(request)?;
+        request.credentials = context.caller.credentials().cloned();
+        let route = Route::of(request.uri.path());
+        if let Some(route) = route {
+            context.set_operation(route.operation());
+        }
+        if self.ledger_public && route.is_some_and(Route::is_ledger) {
+            return Ok(());
+        }
+        if context.caller.is_anonymous() {
+            return Err(s3_error!(AccessDenied));
+        }
+        match route.ok_or_else(no_such_route)?.right().action(&request.method) {
+            Some(action) => Box::pin(self.frontend.admit_to_cluster(&context, action)).await,
+            None => Ok(()),
+        }
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {

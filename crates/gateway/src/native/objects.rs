@@ -13,7 +13,6 @@ use s3s::{Body, S3, S3Error, S3Request, S3Response, S3Result, s3_error};
 use types::limits::KEY_LEN_MAX;
 
 use super::NativeRoutes;
-use super::keys::principal;
 use crate::access::{Action, Claim};
 use crate::context::RequestContext;
 use crate::names::is_bucket_name;
@@ -62,8 +61,9 @@ impl NativeRoutes {
         bucket: &str,
         key: String,
     ) -> S3Result<S3Response<Body>> {
-        let asker = Claim::by_key(principal(&request), context.about.clone(), false);
+        let asker = Claim::native(context);
         let claim = asker.to(Action::PutObject, bucket, &key);
+        context.set_target(bucket, Some(&key));
         self.frontend.admit(&claim).await?;
         context.set_claim(claim);
         let input = |_| PutObjectInput { bucket: bucket.to_owned(), key, ..PutObjectInput::default() };

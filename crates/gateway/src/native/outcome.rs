@@ -59,9 +59,9 @@ impl NativeRoutes {
             ));
         }
         let principal = keys::principal(request);
-        let claim = Claim::by_key(principal, context.about.clone(), true);
+        let claim = Claim::native(context);
         let claim = if key.is_empty() {
-            Claim { object: None, ..claim.to(Action::ListBucket, &bucket, "") }
+            claim.to_bucket(Action::ListBucket, &bucket)
         } else {
             claim.to(Action::GetObject, &bucket, &key)
         };

@@ -13,6 +13,7 @@ use types::OrderKey;
 
 use super::{NativeRoutes, decode, not_in_ledger, proof, text};
 use crate::access::{Action, Claim};
+use crate::context::RequestContext;
 use crate::error;
 use crate::s3::version_selector;
 
@@ -43,16 +44,24 @@ impl NativeRoutes {
 
     /// `object` is `bucket/key` as it stands in the path. A key that makes the path longer than S3's limit
     /// for keys can be given as `?key=` instead.
-    pub(super) async fn receipt(&self, claim: &Claim, object: &str, query: Option<&str>) -> S3Result<S3Response<Body>> {
+    pub(super) async fn receipt(
+        &self,
+        context: &RequestContext,
+        object: &str,
+        query: Option<&str>,
+    ) -> S3Result<S3Response<Body>> {
+        let claim = &Claim::native(context);
         let query: Vec<(String, String)> =
             form_urlencoded::parse(query.unwrap_or_default().as_bytes()).into_owned().collect();
         let parameter = |name: &str| query.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
         let (bucket, key) = object.split_once('/').unwrap_or((object, ""));
         let (bucket, path_key) = (decode(bucket)?, decode(key)?);
         let key = parameter("key").unwrap_or(&path_key);
+        context.set_target(&bucket, Some(key));
         let order = match parameter("order") {
             Some(order) => {
                 self.frontend.expect_bucket(&bucket).await?;
+                self.frontend.bound_staleness(context, &bucket, key).await?;
                 self.frontend.admit(&claim.to(Action::GetObjectVersion, &bucket, key)).await?;
                 order_key(order)?
             }

@@ -18,7 +18,7 @@ use types::object::{Body, Metadata};
 use types::outcome::{Changed, DeleteResult, Written};
 use types::transaction::{Compare, Operation, Transact};
 
-use super::{NativeRoutes, document, json, keys};
+use super::{NativeRoutes, document, json};
 use crate::access::Claim;
 use crate::context::RequestContext;
 use crate::limits::DOCUMENT_LEN_MAX;
@@ -178,7 +178,7 @@ impl NativeRoutes {
             operations: wanted.operations.0.into_iter().map(operation).collect::<S3Result<_>>()?,
         };
         // What it does to which bucket the operation claims by itself.
-        context.set_claim(Claim::by_key(keys::principal(&request), context.about.clone(), false));
+        context.set_claim(Claim::native(context));
         let call = Call::of(&mut request)?;
         let (changes, headers) = self.frontend.transact(call, op).await?;
         let mut answer = json(StatusCode::OK, &Done { results: changes.into_iter().map(Change::from).collect() })?;

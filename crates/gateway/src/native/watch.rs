@@ -16,7 +16,7 @@ use types::OrderKey;
 use types::command::VersionSelector;
 
 use super::NativeRoutes;
-use crate::access::{Action, Circumstances, Claim};
+use crate::access::{Action, Claim};
 use crate::context::RequestContext;
 use crate::error;
 use crate::limits::{WATCH_HEARTBEAT, WATCH_RETRY};
@@ -110,15 +110,18 @@ impl NativeRoutes {
             "0" | "beginning" => WatchFrom::Beginning,
             _ => WatchFrom::Position(after),
         };
-        let signed_by = self.signed_by(request)?;
-        let claim = claim(context, request, &bucket, &prefix);
+        // Whoever is told of every version of an object must be allowed to list them.
+        let mut claim = Claim::native(context).to_bucket(Action::ListBucketVersions, &bucket);
+        claim.about.prefix = Some(prefix.clone());
+        context.set_target(&bucket, None);
+        self.frontend.bound_staleness(context, &bucket, "").await?;
         self.frontend.admit(&claim).await?;
         // Whoever goes on hears of the end of the bucket, too.
         if !matches!(from, WatchFrom::Position(_)) {
             self.frontend.read_bucket(&bucket).await?;
         }
         let watch = self.frontend.node.watch(&bucket, &prefix, from).await.map_err(|error| refused(&error))?;
-        let asked = Asked { watch, frontend: self.frontend.clone(), claim, signed_by };
+        let asked = Asked { watch, frontend: self.frontend.clone(), claim };
         let frames = events(asked, self.stopped.clone()).map(|piece| Ok::<_, StdError>(Frame::data(piece)));
         let mut answer = S3Response::new(Body::http_body_unsync(StreamBody::new(frames)));
         for (name, value) in [
@@ -131,29 +134,6 @@ impl NativeRoutes {
         }
         Ok(answer)
     }
-
-    /// The command that wrote the access key with which a request is signed, if that still has this secret.
-    fn signed_by(&self, request: &S3Request<Body>) -> S3Result<OrderKey> {
-        let signer = request.credentials.as_ref().ok_or_else(|| s3_error!(AccessDenied))?;
-        let node = &self.frontend.node;
-        let order = node.access_key_order(&signer.access_key).map_err(|error| error::read(&error))?;
-        let secret = node.secret(&signer.access_key).map_err(|error| error::read(&error))?;
-        let is_same = secret.is_some_and(|secret| secret.expose() == signer.secret_key.expose());
-        order.filter(|_| is_same).ok_or_else(|| s3_error!(InvalidAccessKeyId))
-    }
-}
-
-/// Whoever is told of every version of an object must be allowed to list them.
-fn claim(context: &RequestContext, request: &S3Request<Body>, bucket: &str, prefix: &str) -> Claim {
-    Claim {
-        key: request.credentials.as_ref().map(|credentials| credentials.access_key.clone()),
-        bucket: bucket.to_owned(),
-        object: None,
-        version: None,
-        actions: vec![Action::ListBucketVersions],
-        about: Circumstances { prefix: Some(prefix.to_owned()), ..context.about.clone() },
-        reads: true,
-    }
 }
 
 /// A watch, and by what right.
@@ -161,17 +141,6 @@ struct Asked {
     watch: Watch,
     frontend: Frontend,
     claim: Claim,
-    /// The command that wrote the access key.
-    signed_by: OrderKey,
-}
-
-impl Asked {
-    /// Whether the access key is still the one that it was, and may still watch.
-    fn is_allowed(&self) -> bool {
-        let key = self.claim.key.as_deref().unwrap_or_default();
-        let order = self.frontend.node.access_key_order(key);
-        order.is_ok_and(|order| order == Some(self.signed_by)) && self.frontend.still_grants(&self.claim)
-    }
 }
 
 /// The text of the stream. It ends when the gateway stops or the node does, or the right to watch is taken back; then clients connect again.
@@ -184,7 +153,7 @@ fn events(asked: Asked, stopped: Receiver<bool>) -> impl Stream<Item = Bytes> + 
         };
         let text = match heard {
             // What comes behind the change that took the right back is told nobody whom it was taken from: that is executed here.
-            Ok(_) if !asked.is_allowed() => return None,
+            Ok(_) if !asked.frontend.still_grants(&asked.claim) => return None,
             Ok(changes) if changes.is_empty() => heartbeat(&asked.watch),
             Ok(changes) => changes.iter().map(|change| event(&asked.watch, change)).collect(),
             Err(error) => {

@@ -70,6 +70,19 @@ pub(crate) fn format_basic(secs: i64) -> String {
 }
 
 /// Clamps to the years that four digits can hold.
+/// The time now, in Unix milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// `YYYY-MM-DDTHH:MM:SS.mmmZ`.
+pub(crate) fn format_iso(ms: u64) -> String {
+    let at = moment(i64::try_from(ms / 1000).unwrap_or(i64::MAX));
+    let ((hour, minute, second), month) = (at.to_hms(), u8::from(at.month()));
+    format!("{:04}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", at.year(), at.day(), ms % 1000)
+}
+
 fn moment(secs: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(secs.clamp(0, 253_402_300_799)).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }

@@ -63,6 +63,7 @@ impl SetAside {
 pub(crate) fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>, owner: &str) -> S3Result<SetAside> {
     let mut aside = SetAside::default();
     head.headers.remove(AUTHORIZATION);
+    head.headers.remove("x-amz-security-token");
     normalize_uri(head, query, signer, &mut aside)?;
     let is_read = head.method.is_safe();
     let headers = &mut head.headers;

@@ -1,10 +1,10 @@
 //! Whether a request may do what it wants: asked before an operation begins, when a write is proposed, and when a read is answered.
 //!
-//! Each time the rules count that are known here. That is enough:
+//! Each time the rules of the bucket, and the key or role of the caller, count as they are known here. That is enough:
 //!
 //! - A *read* waits anyway until this node has all that anyone was told of, so that the rules are the newest ones when its answer
-//!   is judged. Who was told that a bucket is closed sees nothing of it afterwards, at any node. Only access keys may ask for old state, and
-//!   are judged by that ([`super::freshness`]).
+//!   is judged. Who was told that a bucket is closed sees nothing of it afterwards, at any node. Only signed requests may ask for old state,
+//!   and are judged by that ([`super::freshness`]).
 //! - A *write* says by which rules it was judged. If they are others where it is executed, it is refused there, and judged again: no
 //!   message more than without rules.
 //! - Nobody is refused by rules that may be old: only by those that hold after catching up.
@@ -19,8 +19,11 @@ use types::OrderKey;
 use types::attributes::CannedAcl;
 use types::command::{DeleteItem, Judged, Source};
 
-use super::{Call, Frontend};
-use crate::access::{Action, Claim, Observed, Rules, Verdict};
+use super::quota::Growth;
+use super::{Call, Frontend, OPERATIONS};
+use crate::access::{
+    self, Action, Claim, Context, Observed, Principal, Resource, Rules, Verdict, acl_lets_read, authorize,
+};
 use crate::context::RequestContext;
 use crate::error;
 use crate::request::dates;
@@ -47,12 +50,27 @@ impl S3Access for Door {
         expect_whole(request.s3_op().name(), request.uri())?;
         let context = request.extensions_mut().get::<Arc<RequestContext>>().cloned();
         let context = context.ok_or_else(|| s3_error!(InternalError, "request without context"))?;
-        let key = context.signer.as_ref().map(|signer| signer.credentials.access_key.clone());
-        let mut claim = Claim::of(request, key, context.about.clone()).ok_or_else(denied)?;
+        let operation = request.s3_op().name();
+        // So that metrics and the access log name the operation of a refused request too.
+        if let Some(name) = OPERATIONS.iter().find(|name| **name == operation) {
+            context.set_operation(name);
+        }
+        if let Some(bucket) = request.s3_path().get_bucket_name() {
+            context.set_target(bucket, request.s3_path().get_object_key());
+        }
+        let is_upload = matches!(operation, "PutObject" | "UploadPart");
+        let mut claim = Claim::of(request, context.caller.clone(), context.about.clone()).ok_or_else(denied)?;
         expect_owner(request.headers(), self.0.owner_id())?;
         self.0.describe(&mut claim, request, &context).await?;
-        if !claim.bucket.is_empty() {
+        if !claim.actions.is_empty() {
             self.0.admit(&claim).await?;
+        }
+        // Before the body is received. The length of a form upload is that of the whole form, and says too little.
+        if is_upload
+            && !context.has_form_file()
+            && let (Some(key), Some(len)) = (&claim.object, context.payload_len())
+        {
+            self.0.check_growth(&claim.bucket, &Growth::object(key, len))?;
         }
         context.set_claim(claim);
         Ok(())
@@ -95,45 +113,89 @@ impl Frontend {
         rules.map_err(|error| error::read(&error))
     }
 
-    /// The rules that grant a claim, or the refusal.
+    /// Authorizes a claim, and returns the version of the bucket's rules that granted it.
     pub(crate) async fn admit(&self, claim: &Claim) -> S3Result<Judged> {
-        let judged = |rules: &Rules| Judged { bucket: claim.bucket.clone(), access: rules.access };
+        let current = || -> S3Result<_> {
+            let rules = if claim.is_in_bucket() { self.rules(&claim.bucket)? } else { None };
+            Ok((self.identities.principal(&claim.caller)?, rules))
+        };
+        // Without a bucket the operation fails by itself; should one be created meanwhile, its version differs from the default.
+        let judged = |rules: Option<Arc<Rules>>| Judged {
+            bucket: claim.bucket.clone(),
+            access: rules.map_or_else(OrderKey::default, |rules| rules.access),
+        };
+        let (principal, rules) = current()?;
         // A write is checked against the rules again when it is executed, but not against tags. So tags must be current here.
-        if let Some(rules) = self.rules(&claim.bucket)?
-            && !rules.reads_object_tags()
-            && self.verdict(claim, &rules, None)? != Verdict::Refused
+        if (rules.is_some() || !claim.is_in_bucket())
+            && !reads_object_tags(&principal, rules.as_deref())
+            && self.verdict(claim, &principal, rules.as_deref(), None)? != Verdict::Refused
         {
-            return Ok(judged(&rules));
+            return Ok(judged(rules));
         }
         self.catch_up(&claim.bucket, claim.object.as_deref().unwrap_or_default()).await?;
-        match self.rules(&claim.bucket)? {
-            Some(rules) if self.verdict(claim, &rules, None)? != Verdict::Refused => Ok(judged(&rules)),
-            Some(_) => Err(denied()),
-            // The operation says that there is no such bucket; should one be made meanwhile, it has other rules than none.
-            None if claim.key.is_some() => Ok(Judged { bucket: claim.bucket.clone(), access: OrderKey::default() }),
-            None => Err(s3_error!(NoSuchBucket)),
+        let (principal, rules) = current()?;
+        match self.verdict(claim, &principal, rules.as_deref(), None)? {
+            Verdict::Refused if rules.is_none() && claim.is_in_bucket() => Err(s3_error!(NoSuchBucket)),
+            Verdict::Refused => Err(denied()),
+            Verdict::Granted | Verdict::IfPublic => Ok(judged(rules)),
         }
     }
 
+    /// Authorizes an action on the cluster. Administration first catches up, so a revoked key has none at any node. Monitoring goes by
+    /// what this node knows, because it has to work without a quorum.
+    pub(crate) async fn admit_to_cluster(&self, context: &RequestContext, action: Action) -> S3Result<()> {
+        if action == Action::Monitor && self.expect_cluster_right(context, action).is_ok() {
+            return Ok(());
+        }
+        self.catch_up_shared().await?;
+        self.expect_cluster_right(context, action)
+    }
+
+    /// The same by what this node knows.
+    pub(crate) fn expect_cluster_right(&self, context: &RequestContext, action: Action) -> S3Result<()> {
+        let principal = self.identities.principal(&context.caller)?;
+        let context = Context { operation: action, about: &context.about, observed: observed(&[]) };
+        match authorize(&principal, action, Resource::Cluster, context) {
+            Verdict::Granted => Ok(()),
+            _ if action == Action::Monitor => {
+                Err(s3_error!(AccessDenied, "Access Denied: this needs the monitor right"))
+            }
+            _ => Err(s3_error!(AccessDenied, "Access Denied: this needs an administrator")),
+        }
+    }
+
+    /// Whether ListBuckets shows a bucket.
+    pub(super) fn may_use(&self, principal: &Principal, claim: &Claim, bucket: &str) -> bool {
+        let context = Context { operation: Action::ListBucket, about: &claim.about, observed: observed(&[]) };
+        principal.is_administrator()
+            || self.rules(bucket).is_ok_and(|rules| access::may_use(principal, bucket, rules.as_deref(), context))
+    }
+
     /// Evaluates a claim now. Conditions see the tags of `shown`, or else of the version that the claim addresses.
-    fn verdict(&self, claim: &Claim, rules: &Rules, shown: Option<Arc<CachedObject>>) -> S3Result<Verdict> {
+    fn verdict(
+        &self,
+        claim: &Claim,
+        principal: &Principal,
+        rules: Option<&Rules>,
+        shown: Option<Arc<CachedObject>>,
+    ) -> S3Result<Verdict> {
         let object = match (shown, &claim.object) {
-            (None, Some(key)) if rules.reads_object_tags() => {
+            (None, Some(key)) if reads_object_tags(principal, rules) => {
                 self.node.object(&claim.bucket, key, claim.version).map_err(|error| error::read(&error))?
             }
             (shown, _) => shown,
         };
         let object_tags = object.as_ref().map_or(&[][..], |object| &object.row.attributes.tags);
-        Ok(claim.judge(rules, Observed { now_secs: dates::now_secs(), object_tags }))
+        Ok(claim.judge(principal, rules, observed(object_tags)))
     }
 
-    /// Whether the rules that are known here grant a claim: for who has been admitted, and is told more and more.
+    /// Whether a claim is granted by what this node knows, without catching up.
     pub(crate) fn still_grants(&self, claim: &Claim) -> bool {
-        match self.rules(&claim.bucket) {
-            Ok(Some(rules)) => matches!(self.verdict(claim, &rules, None), Ok(Verdict::Granted)),
-            Ok(None) => claim.key.is_some(),
-            Err(_) => false,
-        }
+        let verdict = || {
+            let (principal, rules) = (self.identities.principal(&claim.caller)?, self.rules(&claim.bucket)?);
+            self.verdict(claim, &principal, rules.as_deref(), None)
+        };
+        matches!(verdict(), Ok(Verdict::Granted))
     }
 
     /// Whether the source of a copy may be read, now and when the copy is executed.
@@ -148,14 +210,15 @@ impl Frontend {
     /// By what a write is judged, or its refusal.
     pub(super) async fn admit_write(&self, call: &Call) -> S3Result<Vec<Judged>> {
         let claim = call.context.claim()?;
-        let mut judged = Vec::with_capacity(1 + call.others.len());
-        for claim in [claim].into_iter().chain(&call.others).filter(|claim| !claim.bucket.is_empty()) {
+        let mut judged = self.identities.versions(&claim.caller)?;
+        for claim in [claim].into_iter().chain(&call.others).filter(|claim| !claim.actions.is_empty()) {
             let by = self.admit(claim).await?;
-            if !judged.contains(&by) {
+            if claim.is_in_bucket() && !judged.contains(&by) {
                 judged.push(by);
             }
         }
         if call.publishes != Publishes::Nothing
+            && claim.is_in_bucket()
             && let Some(rules) = self.rules(&claim.bucket)?
         {
             may_publish(&rules, call.publishes)?;
@@ -169,35 +232,34 @@ impl Frontend {
         call: &Call,
         bucket: &str,
         items: &[DeleteItem],
-    ) -> S3Result<(Judged, Vec<bool>)> {
+    ) -> S3Result<(Vec<Judged>, Vec<bool>)> {
         let claim = call.context.claim()?;
-        let is_granted = |rules: &Rules, item: &DeleteItem| {
+        let mut judged = self.identities.versions(&claim.caller)?;
+        let is_granted = |principal: &Principal, rules: Option<&Rules>, item: &DeleteItem| {
             let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
             let mut claim = claim.to(action, bucket, &item.key).of_version(item.version);
             claim.actions.extend(item.bypass.then_some(Action::BypassGovernanceRetention));
             if item.condition.tells_content() {
                 claim.add_reading();
             }
-            matches!(self.verdict(&claim, rules, None), Ok(Verdict::Granted))
+            matches!(self.verdict(&claim, principal, rules, None), Ok(Verdict::Granted))
         };
-        let judge = |rules: Option<Arc<Rules>>| match rules {
-            Some(rules) => {
-                let is_free = claim.key.is_some() && rules.policy.is_none();
-                let granted = items.iter().map(|item| is_free || is_granted(&rules, item)).collect();
-                (rules.access, granted)
-            }
-            None => (OrderKey::default(), vec![claim.key.is_some(); items.len()]),
+        let judge = || -> S3Result<(OrderKey, Vec<bool>)> {
+            let (principal, rules) = (self.identities.principal(&claim.caller)?, self.rules(bucket)?);
+            let is_free = principal.is_administrator() && rules.as_ref().is_none_or(|rules| rules.policy.is_none());
+            let granted = items.iter().map(|item| is_free || is_granted(&principal, rules.as_deref(), item)).collect();
+            Ok((rules.map_or_else(OrderKey::default, |rules| rules.access), granted))
         };
-        let known = self.rules(bucket)?;
-        if known.as_ref().is_some_and(|rules| rules.reads_object_tags()) {
+        if reads_object_tags(&self.identities.principal(&claim.caller)?, self.rules(bucket)?.as_deref()) {
             self.node.read_caught_up(Some(bucket)).await.map_err(|error| error::write(&error))?;
         }
-        let (mut access, mut granted): (_, Vec<bool>) = judge(known);
+        let (mut access, mut granted) = judge()?;
         if access == OrderKey::default() || granted.contains(&false) {
             self.catch_up(bucket, "").await?;
-            (access, granted) = judge(self.rules(bucket)?);
+            (access, granted) = judge()?;
         }
-        Ok((Judged { bucket: bucket.to_owned(), access }, granted))
+        judged.push(Judged { bucket: bucket.to_owned(), access });
+        Ok((judged, granted))
     }
 
     /// Gives the answer to a read if the rules grant it now.
@@ -207,22 +269,32 @@ impl Frontend {
         answer: S3Result<S3Response<T>>,
     ) -> S3Result<S3Response<T>> {
         let (claim, shown) = (context.claim()?, context.take_shown());
-        if !claim.reads || claim.bucket.is_empty() {
+        if !claim.reads || !claim.is_in_bucket() {
             return answer;
         }
+        let principal = self.identities.principal(&claim.caller)?;
         let Some(rules) = self.rules(&claim.bucket)? else {
-            return if claim.key.is_some() { answer } else { Err(s3_error!(NoSuchBucket)) };
+            let is_granted = self.verdict(claim, &principal, None, shown)? == Verdict::Granted;
+            return if is_granted { answer } else { Err(s3_error!(NoSuchBucket)) };
         };
         let is_missing = answer.as_ref().is_err_and(is_about_what_is_missing);
-        let is_public = shown.as_ref().is_some_and(|object| object.row.attributes.acl.is_readable_by_anyone());
-        let observed = Observed { now_secs: dates::now_secs(), ..Observed::default() };
-        match self.verdict(claim, &rules, shown)? {
+        let is_signed = !claim.caller.is_anonymous();
+        let is_public = shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
+        match self.verdict(claim, &principal, Some(&rules), shown)? {
             Verdict::Refused => Err(denied()),
-            _ if is_missing && !claim.may_know_what_is_missing(&rules, observed) => Err(denied()),
+            _ if is_missing && !claim.may_know_what_is_missing(&principal, &rules, observed(&[])) => Err(denied()),
             Verdict::IfPublic if !is_missing && !is_public => Err(denied()),
             Verdict::IfPublic | Verdict::Granted => answer,
         }
     }
+}
+
+fn observed(object_tags: &[(String, String)]) -> Observed<'_> {
+    Observed { now_secs: dates::now_secs(), object_tags }
+}
+
+fn reads_object_tags(principal: &Principal, rules: Option<&Rules>) -> bool {
+    principal.reads_object_tags() || rules.is_some_and(Rules::reads_object_tags)
 }
 
 /// Whether an error tells that a key or a version is not there, or was deleted.
@@ -254,15 +326,15 @@ fn may_publish(rules: &Rules, publishes: Publishes) -> S3Result<()> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::OPERATIONS;
     use super::super::configuration::UNSET;
+    use super::OPERATIONS;
     use crate::access::is_judged;
 
     #[test]
     fn every_operation_on_a_bucket_is_judged() {
         let unjudged: Vec<_> = OPERATIONS.iter().filter(|name| !is_judged(name)).collect();
-        // There is no bucket yet, or none in particular; and deletions of several keys are judged one by one.
-        assert_eq!(unjudged, [&"CreateBucket", &"DeleteObjects", &"ListBuckets"]);
+        // Its keys are authorized one by one.
+        assert_eq!(unjudged, [&"DeleteObjects"]);
     }
 
     /// Reads of what nobody can set have a table of their own, by what stands in their URLs.

@@ -18,6 +18,7 @@ use types::limits::BUCKETS_MAX;
 use super::list::blocking;
 use super::permissions::ownership;
 use super::{Call, Frontend, tags, timestamp};
+use crate::context::RequestContext;
 use crate::names::is_bucket_name;
 
 /// The region whose location is the empty string.
@@ -112,6 +113,7 @@ impl Frontend {
         &self,
         request: S3Request<ListBucketsInput>,
     ) -> S3Result<S3Response<ListBucketsOutput>> {
+        let context = RequestContext::of(&request)?;
         let input = request.input;
         let max = match input.max_buckets {
             None => BUCKETS_MAX,
@@ -122,6 +124,7 @@ impl Frontend {
         };
         let after = input.continuation_token.as_deref().map(read_token).transpose()?;
         let all = blocking(&self.node, None, |view| query::buckets(view)).await?;
+        let (principal, claim) = (self.identities.principal(&context.caller)?, context.claim()?);
         let prefix = input.prefix.as_deref().unwrap_or_default();
         // Every bucket is in the region of this node.
         let elsewhere = input.bucket_region.as_deref().is_some_and(|region| region != &*self.region);
@@ -130,6 +133,7 @@ impl Frontend {
             .filter(|(name, _)| {
                 !elsewhere && name.starts_with(prefix) && after.as_ref().is_none_or(|after| name > after)
             })
+            .filter(|(name, _)| self.may_use(&principal, claim, name))
             .take(max + 1)
             .map(|(name, row)| Bucket {
                 creation_date: Some(timestamp(row.created_ms())),

@@ -71,8 +71,19 @@ impl Frontend {
         if let Freshness::After(position) = freshness {
             self.node.reach(position, bucket, key).await.map_err(|error| error::write(&error))?;
         }
+        self.bound_staleness(context, bucket, key).await?;
         context.set_as_of(self.node.as_of(bucket, key));
         Ok(())
+    }
+
+    /// A node that is cut off does not learn of revocations. Past the bound it serves old state only to administrators, who may need it
+    /// to recover from the outage.
+    pub(crate) async fn bound_staleness(&self, context: &RequestContext, bucket: &str, key: &str) -> S3Result<()> {
+        let is_recent = self.node.as_of(bucket, key).age().is_some_and(|age| age <= self.revocation_bound);
+        if is_recent || self.identities.principal(&context.caller)?.is_administrator() {
+            return Ok(());
+        }
+        self.catch_up(bucket, key).await
     }
 
     /// The state that a listing of a bucket asks for.

@@ -297,7 +297,7 @@ async fn room_to_send(rooms: &Arc<Semaphore>, len: u64) -> S3Result<OwnedSemapho
 fn expect_known_to_override(context: &RequestContext, uri: &Uri) -> S3Result<()> {
     let mut names = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).map(|(name, _)| name);
     let mut overrides = || context.aside.response_expires.is_some() || names.any(|name| name.starts_with("response-"));
-    if context.claim()?.key.is_none() && overrides() {
+    if context.caller.is_anonymous() && overrides() {
         return Err(s3_error!(
             InvalidRequest,
             "Request specific response headers cannot be used for anonymous GET requests."

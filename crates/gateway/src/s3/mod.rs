@@ -23,6 +23,7 @@ mod locks;
 mod multipart;
 mod permissions;
 mod put;
+mod quota;
 mod storage_class;
 mod tags;
 mod transaction;
@@ -50,6 +51,7 @@ use types::transaction::{Operation, Transact};
 use types::{Op, OrderKey, Outcome, Refusal};
 
 use crate::access::{Claim, Rules};
+use crate::auth::Identities;
 use crate::config::GatewayConfig;
 use crate::context::RequestContext;
 use crate::error;
@@ -65,13 +67,12 @@ const RECEIPT_HEADER: HeaderName = HeaderName::from_static("x-entangle-receipt")
 /// The order key of the write, in hex.
 const ORDER_HEADER: HeaderName = HeaderName::from_static("x-entangle-order");
 
-/// Who writes without an access key, as commands and the ledger name them. No access key has a space in it.
-const ANONYMOUS: &str = "anonymous client";
-
 /// The S3 side of a node.
 #[derive(Clone)]
 pub(crate) struct Frontend {
     pub(crate) node: Node,
+    pub(crate) identities: Identities,
+    revocation_bound: Duration,
     pub(crate) region: Arc<str>,
     pub(crate) body_idle: Duration,
     /// The rules of buckets, read and understood.
@@ -107,7 +108,7 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn of<T>(request: &mut S3Request<T>) -> S3Result<Self> {
         let context = RequestContext::of(request)?;
-        let principal = context.claim()?.key.clone().unwrap_or_else(|| ANONYMOUS.to_owned());
+        let principal = context.caller.name().to_owned();
         let mut headers = core::mem::take(&mut request.headers);
         headers.extend(context.aside.stored.clone());
         let acl = headers.remove("x-amz-acl").map(|header| acls::canned(&header)).transpose()?;
@@ -145,6 +146,8 @@ impl Frontend {
         let kept_rules = Arc::new(BucketCache::new(RULES_KEPT_LEN_MAX));
         let kept_lifecycles = Arc::new(BucketCache::new(LIFECYCLES_KEPT_LEN_MAX));
         Self {
+            identities: Identities::new(node.clone()),
+            revocation_bound: config.revocation_bound,
             node,
             region: config.region.as_str().into(),
             body_idle: config.body_idle_timeout,
@@ -196,6 +199,7 @@ impl Frontend {
         }
         for _ in 0..JUDGEMENTS_MAX {
             let judged = self.admit_write(call).await?;
+            self.check_quota(&op)?;
             match self.propose(call, op, judged).await? {
                 Ok((outcome, mut headers)) => {
                     self.tell_expiration(call, &outcome, &mut headers);
@@ -221,6 +225,8 @@ impl Frontend {
         let request = WriteRequest { principal: call.principal.clone(), request, op, wait, judged };
         let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
         if let Some(refused) = written.refused {
+            // Another member may have coordinated the write, and executed the change before this node.
+            Box::pin(self.catch_up_shared()).await?;
             return Ok(Err(Misjudged(refused)));
         }
         let headers = evidence(written.order, written.receipt.as_deref());
@@ -259,6 +265,11 @@ impl Frontend {
     /// of.
     pub(crate) async fn catch_up(&self, bucket: &str, key: &str) -> S3Result<()> {
         self.node.catch_up(bucket, key).await.map_err(|error| error::write(&error))
+    }
+
+    /// The same for what all keys share: buckets, access keys and roles.
+    pub(crate) async fn catch_up_shared(&self) -> S3Result<()> {
+        self.node.catch_up_shared().await.map_err(|error| error::write(&error))
     }
 }
 
@@ -414,8 +425,7 @@ macro_rules! operations {
             })*
         }
 
-        #[cfg(test)]
-        pub(crate) const OPERATIONS: &[&str] = &[$($name),*];
+        const OPERATIONS: &[&str] = &[$($name),*];
     };
 }
 

@@ -47,13 +47,17 @@ impl Frontend {
         if policy.keys().next().is_none() {
             return Ok(());
         }
-        self.node.catch_up_shared().await.map_err(|error| error::write(&error))?;
-        let known = self.node.access_keys().map_err(|error| error::read(&error))?;
-        let unknown = policy.keys().find(|key| !known.iter().any(|(id, _)| id == key));
-        match unknown {
-            None => Ok(()),
-            Some(key) => Err(s3_error!(MalformedPolicy, "Principal: there is no access key {key} in this cluster")),
+        self.catch_up_shared().await?;
+        for name in policy.keys() {
+            let (what, exists) = match name.strip_prefix(types::identity::ROLE_PREFIX) {
+                Some(role) => (format!("role {role}"), self.node.role(role).map(|row| row.is_some())),
+                None => (format!("access key {name}"), self.node.access_key(name).map(|row| row.is_some())),
+            };
+            if !exists.map_err(|error| error::read(&error))? {
+                return Err(s3_error!(MalformedPolicy, "Principal: there is no {what} in this cluster"));
+            }
         }
+        Ok(())
     }
 
     pub(super) async fn get_bucket_policy(

@@ -15,7 +15,8 @@ use s3s::service::S3ServiceBuilder;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::auth::{Authenticator, Secrets, Unsigned};
+use crate::access_log::AccessLog;
+use crate::auth::{Authenticator, Unsigned};
 use crate::body::Documents;
 use crate::config::GatewayConfig;
 use crate::context::RequestIds;
@@ -27,6 +28,7 @@ use crate::names::Names;
 use crate::native::NativeRoutes;
 use crate::origins::Origins;
 use crate::s3::{Door, Frontend};
+use crate::sts::Sts;
 use admin::Admin;
 use listen::Port;
 use tls::Tls;
@@ -59,6 +61,14 @@ pub enum BindError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The access log cannot be opened.
+    #[error("cannot write the access log {path}: {source}; choose a file in a directory that this user may write to")]
+    AccessLog {
+        /// The file.
+        path: PathBuf,
+        /// Why not.
+        source: std::io::Error,
+    },
     /// A domain is none.
     #[error(transparent)]
     Domain(#[from] DomainError),
@@ -73,6 +83,7 @@ pub struct Gateway {
     admin: Option<(TcpListener, SocketAddr)>,
     tls: Option<Tls>,
     domains: Domains,
+    access_log: Option<(AccessLog, std::thread::JoinHandle<()>)>,
 }
 
 impl std::fmt::Debug for Gateway {
@@ -97,7 +108,11 @@ impl Gateway {
                 "the S3 port is served without TLS to other machines: anyone on the way can read what is stored; give --s3-tls-cert and --s3-tls-key"
             );
         }
-        Ok(Self { config, node, s3, s3_address, admin, tls, domains })
+        let open = |path: &PathBuf| {
+            AccessLog::open(path).map_err(|source| BindError::AccessLog { path: path.clone(), source })
+        };
+        let access_log = config.access_log.as_ref().map(open).transpose()?;
+        Ok(Self { config, node, s3, s3_address, admin, tls, domains, access_log })
     }
 
     /// Where the S3 port listens (the port that was chosen, if 0 was asked for).
@@ -115,7 +130,9 @@ impl Gateway {
     /// Serves until `shutdown` resolves; then takes no more connections, lets the requests in flight end
     /// within the drain time-out, and returns.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
-        let metrics = Arc::new(Metrics::new(self.node.clone()).with_links(self.config.links.clone()));
+        let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
+        let metrics =
+            Arc::new(Metrics::new(self.node.clone()).with_links(self.config.links.clone()).with_access_log(dropped));
         let (stop, stopped) = watch::channel(false);
         let edge = self.edge(&metrics, stopped.clone());
         let s3 = Port {
@@ -150,11 +167,14 @@ impl Gateway {
             stop.send_replace(true);
         };
         tokio::join!(s3.serve(edge, stopped), serve_admin, told);
+        if let Some((log, writer)) = self.access_log {
+            // `close` reports its own failure.
+            let _ = tokio::task::spawn_blocking(move || log.close(writer)).await;
+        }
     }
 
     fn edge(&self, metrics: &Arc<Metrics>, stopped: watch::Receiver<bool>) -> Edge {
         let frontend = Frontend::new(self.node.clone(), &self.config);
-        let secrets = Secrets::new(self.node.clone());
         let (domains, config) = (self.domains.clone(), &self.config);
         let operations = || {
             let mut builder = S3ServiceBuilder::new(frontend.clone());
@@ -164,7 +184,7 @@ impl Gateway {
             builder
         };
         let objects = operations().build();
-        let routes = NativeRoutes::new(frontend.clone(), objects, secrets.clone(), domains, config, stopped);
+        let routes = NativeRoutes::new(frontend.clone(), objects, domains, config, stopped);
         let origins = Origins::new(frontend.clone(), self.domains.clone());
         let mut builder = operations();
         builder.set_host(self.domains.clone());
@@ -177,7 +197,9 @@ impl Gateway {
         }
         let ids = RequestIds::new(u64::from_le_bytes(seed));
         Edge(Arc::new(Pipeline {
-            authenticator: Authenticator::new(secrets, config.signature_v2),
+            authenticator: Authenticator::new(frontend.identities.clone(), config.signature_v2),
+            sts: Sts::new(self.node.clone(), frontend.identities.clone()),
+            access_log: self.access_log.as_ref().map(|(log, _)| log.clone()),
             documents: Documents::new(config.body_idle_timeout, config.documents_len_max),
             domains: self.domains.clone(),
             service: builder.build(),

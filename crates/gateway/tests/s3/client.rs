@@ -14,11 +14,12 @@ use tokio_rustls::TlsConnector;
 pub(crate) struct Credentials {
     access_key: String,
     secret: String,
+    token: Option<String>,
 }
 
 impl Credentials {
     pub(crate) fn new(access_key: &str, secret: &str) -> Self {
-        Self { access_key: access_key.to_owned(), secret: secret.to_owned() }
+        Self { access_key: access_key.to_owned(), secret: secret.to_owned(), token: None }
     }
 }
 
@@ -59,6 +60,7 @@ pub(crate) struct Request {
     /// The time of signing is in `Date`, not in `x-amz-date`.
     dated: bool,
     chunk_len: usize,
+    service: &'static str,
     /// Sent instead of the body, with the head as it would be for the body.
     wire_body: Option<Vec<u8>>,
 }
@@ -83,6 +85,16 @@ impl Client {
         Self { credentials: Credentials::new(access_key, secret), ..self.clone() }
     }
 
+    pub(crate) fn with_token(mut self, token: &str) -> Self {
+        self.credentials.token = Some(token.to_owned());
+        self
+    }
+
+    /// The access key ID, the secret and the session token.
+    pub(crate) fn credentials(&self) -> (&str, &str, Option<&str>) {
+        (&self.credentials.access_key, &self.credentials.secret, self.credentials.token.as_deref())
+    }
+
     /// `target` is path and query, both as they are (not encoded).
     pub(crate) fn request(&self, method: &str, target: &str) -> Request {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
@@ -103,6 +115,7 @@ impl Client {
             anonymous: false,
             dated: false,
             chunk_len: 64 * 1024,
+            service: "s3",
             wire_body: None,
         }
     }
@@ -174,6 +187,10 @@ impl Request {
         self
     }
 
+    pub(crate) fn service(self, service: &'static str) -> Self {
+        Self { service, ..self }
+    }
+
     pub(crate) fn dated(mut self) -> Self {
         self.dated = true;
         self
@@ -233,12 +250,16 @@ impl Request {
             self.headers.insert("content-encoding".to_owned(), "aws-chunked".to_owned());
         }
         let mut signature = String::new();
-        let scope = format!("{day}/eu-central-7/s3/aws4_request");
+        let scope = format!("{day}/eu-central-7/{}/aws4_request", self.service);
         let key = signing_key(&self.client.credentials.secret, &scope);
         if !self.anonymous {
             let (name, value) = if self.dated { ("date", http_date(secs)) } else { ("x-amz-date", date.clone()) };
             self.headers.insert(name.to_owned(), value);
-            self.headers.insert("x-amz-content-sha256".to_owned(), claim.clone());
+            if self.service == "s3" {
+                self.headers.insert("x-amz-content-sha256".to_owned(), claim.clone());
+            }
+            self.headers
+                .extend(self.client.credentials.token.clone().map(|token| ("x-amz-security-token".to_owned(), token)));
             let signed = self.headers.keys().cloned().collect::<Vec<_>>().join(";");
             signature = self.signature(&self.canonical_query(), &self.headers, &signed, &claim, (&date, &scope), &key);
             let access_key = &self.client.credentials.access_key;
@@ -281,6 +302,8 @@ impl Request {
             self.query.push((name.to_owned(), value.to_owned()));
         }
         let key = signing_key(&self.client.credentials.secret, &scope);
+        self.query
+            .extend(self.client.credentials.token.clone().map(|token| ("X-Amz-Security-Token".to_owned(), token)));
         let query = self.canonical_query();
         let host = BTreeMap::from([("host".to_owned(), self.headers["host"].clone())]);
         let signature = self.signature(&query, &host, "host", "UNSIGNED-PAYLOAD", (&date, &scope), &key);

@@ -7,7 +7,7 @@ use crate::client::{Client, Request};
 use crate::server::{ACCESS_KEY, Server};
 use crate::signatures::sign_v2;
 
-fn form(client: &Client, fields: &[(&str, &str)], file: &[u8]) -> Request {
+pub(crate) fn form(client: &Client, fields: &[(&str, &str)], file: &[u8]) -> Request {
     let part = |(name, value): &(&str, &str)| {
         format!("--edge\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
     };

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod access;
+mod accounting;
 mod acls;
 mod bodies;
 mod buckets;
@@ -16,18 +17,22 @@ mod encryption;
 mod forms;
 mod group;
 mod habits;
+mod identities;
 mod lifecycle;
 mod listing;
 mod locks;
+mod matrix;
 mod multipart;
 mod native;
 mod native_objects;
 mod objects;
 mod policies;
 mod ports;
+mod principals;
 mod refusals;
 mod server;
 mod signatures;
+mod sts;
 mod tags;
 mod tolerance;
 mod transactions;

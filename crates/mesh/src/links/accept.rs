@@ -209,7 +209,8 @@ impl Shared {
             return Err((RefusalKind::NoAuthority, "this node takes no newcomers in".to_owned()));
         };
         let (name, introduction) = (request.name.clone(), request.introduction.clone());
-        let newcomer = Newcomer { token, expires_s, key: key.0, name, address, introduction };
+        let newcomer =
+            Newcomer { token, expires_s, key: key.0, authority: authority.pin(), name, address, introduction };
         let admitted = porter.judge(&newcomer)?;
         if admitted.welcome.len() > MESH_WELCOME_LEN_MAX {
             tracing::error!(len = admitted.welcome.len(), "what newcomers are told is too long");
@@ -224,7 +225,7 @@ impl Shared {
 async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: SocketAddr) -> Result<(), SentAway> {
     let refuse = |kind, reason: String| (None, Refusal::ours(kind, reason));
     let broken = |error: StreamError| refuse(RefusalKind::Garbage, error.to_string());
-    let authority = shared.config.authority.clone();
+    let authority = shared.authority();
     let authority = authority.ok_or_else(|| refuse(RefusalKind::NoAuthority, RefusalKind::NoAuthority.to_string()))?;
     let key = identity::newcomer_key(connection)
         .ok_or_else(|| refuse(RefusalKind::Certificate, "a newcomer needs an Ed25519 key".to_owned()))?;

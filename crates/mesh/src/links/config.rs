@@ -56,6 +56,8 @@ pub struct Newcomer {
     pub expires_s: u64,
     /// Its Ed25519 key for the mesh, which it has proved to own.
     pub key: [u8; 32],
+    /// The pin of the CA that made its token. A rotation may have replaced that CA since.
+    pub authority: [u8; 32],
     /// How it calls itself.
     pub name: String,
     /// Where it came from.

@@ -3,7 +3,9 @@
 use core::fmt;
 use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -15,7 +17,7 @@ use types::limits::{MESH_ADDRESSES_MAX, MESH_EVENTS_MAX};
 
 use super::config::Config;
 use super::event::{DownReason, Event, Events};
-use super::identity::{self, Identity};
+use super::identity::{self, Authority, Identity, IdentityError, Trust};
 use super::keying::KeyStatus;
 use super::link::{Inner, Link};
 use super::refusal::{Refusal, RefusalKind};
@@ -84,6 +86,10 @@ pub(super) struct Shared {
     pub(super) closing: CancellationToken,
     pub(super) tasks: TaskTracker,
     own: RwLock<Own>,
+    /// Locked while the identity is changed, so that a renewal cannot undo a rotation.
+    pub(super) changing_identity: Mutex<()>,
+    /// Rises when the accepted CAs change. Each link then checks its peer again.
+    pub(super) trust_version: AtomicU64,
     state: Mutex<State>,
     events: Mutex<Option<mpsc::Sender<Event>>>,
 }
@@ -91,6 +97,7 @@ pub(super) struct Shared {
 /// The identity, and what dialling makes of it.
 struct Own {
     identity: Identity,
+    authority: Option<Arc<Authority>>,
     client: quinn::ClientConfig,
 }
 
@@ -139,7 +146,8 @@ impl Endpoint {
         if config.authority.as_ref().is_some_and(|authority| authority.cluster() != identity.cluster()) {
             return Err(unusable(&"the authority kept here is another cluster's"));
         }
-        let (server, client) = tls(&config, &identity).map_err(|error| unusable(&error))?;
+        let authority = config.authority.clone();
+        let (server, client) = tls(&config, &identity, authority.is_some()).map_err(|error| unusable(&error))?;
         let not_bound = |source| BindError::Socket { address: config.bind, source };
         let socket = transport::socket(config.bind).map_err(not_bound)?;
         let socket = Arc::new(RelaySocket::new(socket, config.routing.relay_rate).map_err(not_bound)?);
@@ -153,7 +161,9 @@ impl Endpoint {
             router,
             closing: CancellationToken::new(),
             tasks: TaskTracker::new(),
-            own: RwLock::new(Own { identity, client }),
+            own: RwLock::new(Own { identity, authority, client }),
+            changing_identity: Mutex::default(),
+            trust_version: AtomicU64::new(0),
             state: Mutex::default(),
             events: Mutex::new(Some(events)),
         });
@@ -263,6 +273,22 @@ impl Endpoint {
         self.shared().identity()
     }
 
+    /// Applies a stage of a CA rotation to the keys directory and to this endpoint. Links stay up if their peers show a certificate
+    /// of an accepted CA, and are closed otherwise. Blocks.
+    ///
+    /// # Errors
+    /// When the directory cannot be read or written.
+    pub fn rotate_authority(&self, folder: &Path, trust: Trust<'_>) -> Result<(), IdentityError> {
+        let shared = self.shared();
+        let _changing = shared.changing_identity.lock();
+        let identity = identity::rotate(folder, trust, &shared.config.clock)?;
+        let authority =
+            if trust.current.is_some() { Some(Arc::new(Authority::open(folder)?)) } else { shared.authority() };
+        shared.replace_identity(identity, authority).map_err(|error| IdentityError::Unusable(error.to_string()))?;
+        shared.trust_version.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
     /// Closes all links and the socket, and waits until the peers were told, at most for a second. The socket's address is
     /// free soon after the endpoint, its clones and what still waits of its answers were dropped.
     pub async fn close(&self) {
@@ -316,8 +342,12 @@ impl Peer {
     }
 }
 
-fn tls(config: &Config, identity: &Identity) -> Result<(quinn::ServerConfig, quinn::ClientConfig), rustls::Error> {
-    let server = identity::server(identity, &config.clock, config.authority.is_some())?;
+fn tls(
+    config: &Config,
+    identity: &Identity,
+    has_authority: bool,
+) -> Result<(quinn::ServerConfig, quinn::ClientConfig), rustls::Error> {
+    let server = identity::server(identity, &config.clock, has_authority)?;
     let client = identity::client(identity, &config.clock)?;
     let idle = config.idle_timeout;
     Ok((transport::server_config(server, idle), transport::client_config(client, idle)))
@@ -326,6 +356,10 @@ fn tls(config: &Config, identity: &Identity) -> Result<(quinn::ServerConfig, qui
 impl Shared {
     pub(super) fn identity(&self) -> Identity {
         self.own.read().identity.clone()
+    }
+
+    pub(super) fn authority(&self) -> Option<Arc<Authority>> {
+        self.own.read().authority.clone()
     }
 
     pub(super) fn client_config(&self) -> quinn::ClientConfig {
@@ -359,10 +393,14 @@ impl Shared {
     }
 
     /// From now on this identity is used, in new handshakes.
-    pub(super) fn replace_identity(&self, identity: Identity) -> Result<(), rustls::Error> {
-        let (server, client) = tls(&self.config, &identity)?;
+    pub(super) fn replace_identity(
+        &self,
+        identity: Identity,
+        authority: Option<Arc<Authority>>,
+    ) -> Result<(), rustls::Error> {
+        let (server, client) = tls(&self.config, &identity, authority.is_some())?;
         self.quinn.set_server_config(Some(server));
-        *self.own.write() = Own { identity, client };
+        *self.own.write() = Own { identity, authority, client };
         Ok(())
     }
 

@@ -63,6 +63,10 @@ pub(super) struct Inner {
     pub(super) keys: Session,
     pub(super) record: Mutex<Record>,
     pub(super) certificate_expires_s: AtomicU64,
+    /// The last certificate that the peer has shown since the handshake.
+    pub(super) newest_certificate: Mutex<Option<rustls_pki_types::CertificateDer<'static>>>,
+    /// The endpoint's trust version under which the peer was last checked.
+    pub(super) trust_version: AtomicU64,
     /// Cancelled when the link is down and its place in the registry is free.
     pub(super) down: CancellationToken,
     /// Cancelled when the last event of the link was given to the user.
@@ -119,6 +123,8 @@ impl Link {
             keys,
             record: Mutex::new(Record::new(config.probe_interval, Duration::ZERO)),
             certificate_expires_s: AtomicU64::new(member.expires_s),
+            newest_certificate: Mutex::default(),
+            trust_version: AtomicU64::new(0),
             down: CancellationToken::new(),
             finished: CancellationToken::new(),
             name: member.name,

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
 
 use super::endpoint::Shared;
-use super::event::Event;
+use super::event::{DownReason, Event};
 use super::frame::Kind;
 use super::identity::Identity;
 use super::link::{Inner, Link};
+use super::refusal::{Refusal, RefusalKind};
 use super::stream::{Outgoing, StreamError, frames};
 use super::transport;
 
@@ -37,26 +38,26 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 async fn renew(shared: &Arc<Shared>, own: &Identity) {
-    let renewed = match &shared.config.authority {
+    let renewed = match shared.authority() {
         Some(authority) => {
             authority.renew(own.member(), shared.config.clock.now_s()).map_err(|error| error.to_string())
         }
         None => ask_peers(shared).await,
     };
     // the disk is asked: not on a thread that serves the network
-    let kept = match renewed {
+    let used = match renewed {
         Ok(certificate) => {
-            let own = own.clone();
-            tokio::task::spawn_blocking(move || own.renewed(certificate).map_err(|error| error.to_string()))
-                .await
-                .unwrap_or_else(|error| Err(error.to_string()))
+            let shared = shared.clone();
+            let keep = move || {
+                let _changing = shared.changing_identity.lock();
+                let identity = shared.identity().renewed(certificate).map_err(|error| error.to_string())?;
+                shared.replace_identity(identity.clone(), shared.authority()).map_err(|error| error.to_string())?;
+                Ok(identity)
+            };
+            tokio::task::spawn_blocking(keep).await.unwrap_or_else(|error| Err(error.to_string()))
         }
         Err(reason) => Err(reason),
     };
-    let used = kept.and_then(|identity| {
-        shared.replace_identity(identity.clone()).map_err(|error| error.to_string())?;
-        Ok(identity)
-    });
     match used {
         Ok(identity) => {
             tracing::info!(expires_s = identity.expires_s(), "this node's certificate was renewed");
@@ -99,11 +100,28 @@ async fn ask(link: &Link) -> Result<CertificateDer<'static>, String> {
 }
 
 impl Shared {
+    /// After a CA rotation: shows the peer this node's certificate, and closes the link unless an accepted CA has certified the peer.
+    pub(super) fn check_trust(&self, inner: &Inner) {
+        let version = self.trust_version.load(Ordering::SeqCst);
+        if inner.trust_version.swap(version, Ordering::Relaxed) == version {
+            return;
+        }
+        let own = self.identity();
+        let first = || transport::peer_certificate(&inner.connection().ok()?);
+        let shown = inner.newest_certificate.lock().clone().or_else(first);
+        if shown.is_some_and(|shown| super::identity::member_of_link(&own, &shown).is_ok()) {
+            inner.urgent.push(Kind::Certificate, None, Bytes::copy_from_slice(&own.chain()[0]));
+        } else {
+            let reason = "the peer's certificate is of a CA that was replaced".to_owned();
+            inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Certificate, reason)));
+        }
+    }
+
     /// A peer asks for a new certificate: for the key that it proved in the handshake, and the names that it has. Or says
     /// why it gets none.
     pub(super) fn renew_for(&self, inner: &Inner) -> Result<Bytes, Bytes> {
         let refuse = |reason: &str| Bytes::copy_from_slice(transport::cut(reason).as_bytes());
-        let Some(authority) = &self.config.authority else {
+        let Some(authority) = self.authority() else {
             return Err(refuse("this node does not keep the cluster's authority"));
         };
         let now_s = self.config.clock.now_s();
@@ -113,8 +131,9 @@ impl Shared {
         if now_s > inner.certificate_expires_s.load(Ordering::Relaxed) {
             return Err(refuse("the certificate has expired: join again"));
         }
-        let member =
-            super::identity::member_of_link(&self.identity(), &shown).map_err(|fault| refuse(&fault.to_string()))?;
+        // A certificate of the CA that a rotation replaces must not be exchanged for one of the new CA.
+        let own = self.identity().also_accepting(None);
+        let member = super::identity::member_of_link(&own, &shown).map_err(|fault| refuse(&fault.to_string()))?;
         let renewed = authority.renew(&member, now_s).map_err(|error| refuse(&error.to_string()))?;
         tracing::info!(peer = %inner.peer, "a peer's certificate was renewed");
         Ok(Bytes::copy_from_slice(&renewed))

@@ -192,6 +192,7 @@ impl Life {
 
     fn probe(&self) {
         let inner = &self.inner;
+        self.shared.check_trust(inner);
         let expires_s = inner.certificate_expires_s.load(Ordering::Relaxed);
         let now_s = self.shared.config.clock.now_s();
         if now_s > expires_s {
@@ -299,12 +300,13 @@ impl Receiver {
         let connection = self.inner.connection().map_err(|_| StreamError::GivenUp)?;
         let shown = super::transport::peer_certificate(&connection).ok_or_else(content)?;
         let own = self.shared.identity();
-        let renewed = CertificateDer::from(bytes.to_vec());
-        let renewed = identity::member(&own, &renewed, &self.shared.config.clock).map_err(|_| content())?;
+        let certificate = CertificateDer::from(bytes.to_vec());
+        let renewed = identity::member(&own, &certificate, &self.shared.config.clock).map_err(|_| content())?;
         let same = identity::key_of(&shown) == Some(renewed.key) && renewed.replica == self.inner.peer;
         if !same {
             return Err(content());
         }
+        *self.inner.newest_certificate.lock() = Some(certificate);
         self.inner.certificate_expires_s.store(renewed.expires_s, Ordering::Relaxed);
         Ok(())
     }

@@ -1,6 +1,8 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
+mod audit;
 mod directory;
+mod identity;
 mod ledger;
 pub mod links;
 mod membership;
@@ -39,6 +41,7 @@ use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
 use peers::RaftEngine;
 
+pub use audit::{LogPage, LogQuery};
 pub use membership::ZoneState;
 pub use peers::Peers;
 pub use status::NodeStatus;
@@ -251,13 +254,7 @@ impl Node {
             .map_err(|error| ReadError(format!("access key {access_key}: {error}")))
     }
 
-    /// The command that wrote an access key last; `None`: there is no such key.
-    pub fn access_key_order(&self, access_key: &str) -> Result<Option<OrderKey>, ReadError> {
-        let row = self.group().state.read(|rows| query::access_key(rows, access_key))?;
-        Ok(row.map(|row| row.order))
-    }
-
-    /// Adds or replaces an access key; durable when it returns.
+    /// Adds or replaces an access key, as an administrator; durable when it returns.
     pub async fn put_access_key(
         &self,
         principal: &str,

@@ -72,6 +72,8 @@ pub(super) async fn serve(
             group.inbox.tell(Event::Store);
             Bytes::new()
         }
+        Request::Rotation => encode(&group.host.keys.rotation.applied()),
+        Request::RotationSecret(request) => encode(&crate::jobs::rotation::serve(group, peer, &request)?),
         Request::Logic => encode(&catalog::LOGIC_VERSION),
         Request::Propose(command) => group.writes.serve_forwarded(&command).await,
     })

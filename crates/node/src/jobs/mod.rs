@@ -7,6 +7,8 @@ mod handovers;
 mod housekeeping;
 mod lifecycle;
 mod repair;
+pub(crate) mod rotation;
+mod usage;
 
 use std::sync::Arc;
 
@@ -22,6 +24,8 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
     housekeeping::spawn(group, &erasure);
     tokio::spawn(repair::hold_after_changes(Background::of(group)));
+    tokio::spawn(rotation::follow(Background::of(group)));
+    tokio::spawn(usage::run(Background::of(group)));
     handovers::spawn(group);
     lifecycle::spawn(group);
     if group.host.config.engine == Engine::Dace {

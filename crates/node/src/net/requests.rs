@@ -60,6 +60,25 @@ pub(crate) enum Request {
     /// The text of the handover to this epoch; empty if the peer has none.
     #[n(14)]
     Handover(#[n(0)] types::Epoch),
+    /// The stage of a key rotation that the peer has applied, if any.
+    #[n(45)]
+    Rotation,
+    /// The secret of a key rotation (`WrappedSecret`), if the peer has it and the asker is a member.
+    #[n(46)]
+    RotationSecret(#[n(0)] SecretRequest),
+}
+
+/// Asks for the secret of a key rotation.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct SecretRequest {
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub(crate) commitment: [u8; 32],
+    /// A one-time X25519 key, to which the secret is encrypted.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(crate) public: [u8; 32],
+    /// Of both, by the asker's signing key.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub(crate) signature: [u8; 64],
 }
 
 impl Request {

@@ -12,6 +12,7 @@ pub(crate) mod gate;
 pub(crate) mod log;
 pub mod overlay;
 pub(crate) mod seal;
+pub(crate) mod usage;
 
 use std::sync::Arc;
 

@@ -15,6 +15,7 @@ use types::{Slot, SlotSet, Timestamp};
 
 use super::backlog::Backlog;
 use super::gate::{Gate, Generation, SharedGeneration};
+use super::usage::Meter;
 
 /// Values of one row, oldest first; `None` is a removal.
 type Versions = SmallVec<[(Timestamp, Option<Bytes>); 1]>;
@@ -47,6 +48,7 @@ pub struct Overlay {
     rows: RwLock<Rows>,
     gate: Gate,
     backlog: Backlog,
+    usage: Meter,
 }
 
 fn index(table: Table) -> usize {
@@ -78,6 +80,11 @@ impl Overlay {
     /// What is on its way into the ledger.
     pub(crate) fn backlog(&self) -> &Backlog {
         &self.backlog
+    }
+
+    /// The usage of buckets in the stored state.
+    pub(crate) fn usage(&self) -> &Meter {
+        &self.usage
     }
 
     /// The generation of a slot: see [`Gate`].

@@ -213,6 +213,7 @@ impl<S: State + ?Sized> Sealer<S> {
         overlay: Arc<Overlay>,
         ledger: bool,
     ) -> Result<Self, SealError> {
+        overlay.usage().reset();
         let mut sealer = Self {
             group,
             state,
@@ -275,6 +276,8 @@ impl<S: State + ?Sized> Sealer<S> {
     pub fn seal(&mut self, block: &Block) -> Result<Head, SealError> {
         assert!(block.cut > self.cut, "cuts rise");
         let newest = newest_writes(block);
+        let overlay = self.overlay.clone();
+        let sealing = overlay.usage().sealing();
         self.fold(&newest)?;
         let is_written = |key: &Bytes| newest.binary_search_by(|write| row_of(write).cmp(&(Table::Retry, key))).is_ok();
         self.stale_retries.retain(|key| !is_written(key));
@@ -298,6 +301,7 @@ impl<S: State + ?Sized> Sealer<S> {
         self.cut = block.cut;
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
+        drop(sealing);
         crate::faults::pass("state_sealed");
         self.stale_rows = 0..0;
         if !items.is_empty() {
@@ -385,7 +389,7 @@ impl<S: State + ?Sized> Sealer<S> {
         }
     }
 
-    /// Folds what the block changes in the catalog into the state digest.
+    /// Folds what the block changes in the catalog into the state digest and the usage of buckets.
     fn fold(&mut self, newest: &[&Write]) -> Result<(), SealError> {
         for write in newest.iter().filter(|write| write.table == Table::Catalog) {
             let key = &write.key;
@@ -393,6 +397,7 @@ impl<S: State + ?Sized> Sealer<S> {
             if old == write.value {
                 continue;
             }
+            self.overlay.usage().record(key, old.as_deref(), write.value.as_deref());
             if let Some(old) = old {
                 self.digest.remove(key, &old);
             }

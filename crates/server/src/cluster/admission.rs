@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mesh::links::identity::Authority;
 use mesh::links::{Admitted, Newcomer, Porter, RefusalKind};
 use node::Node;
-use node::keys::read_cluster_key;
+use node::keys::{RotatedKeys, read_cluster_key};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -81,27 +81,35 @@ impl Admission {
             mesh: introduction.mesh,
             founder: false,
         };
-        let welcome = self.welcome(node, known).map_err(|error| {
+        let welcome = self.welcome(node, known, newcomer.authority).map_err(|error| {
             tracing::error!(%error, "a joining node could not be admitted");
             other("the cluster's node could not write it down; see its log".to_owned())
         })?;
+        let welcome = welcome.ok_or_else(|| other("the cluster's keys were rotated; create a new token".to_owned()))?;
         self.news.send_replace(());
         Ok(Admitted { replica, welcome })
     }
 
-    /// Remembers the newcomer, durably; gives it the keys of the cluster and the nodes that it must know.
-    fn welcome(&self, node: &Node, newcomer: KnownNode) -> Result<Bytes, ClusterError> {
+    /// Remembers the newcomer, durably; gives it the keys of the cluster and the nodes that it must know. `None` if a rotation has
+    /// replaced the CA that made its token, `token_pin`, since the token was verified.
+    fn welcome(&self, node: &Node, newcomer: KnownNode, token_pin: [u8; 32]) -> Result<Option<Bytes>, ClusterError> {
         let (group, replica) = (Standing::of(node)?, newcomer.replica);
         let cluster_key = read_cluster_key(&self.keys)?;
-        let authority_key = Authority::open(&self.keys)?.seed();
+        let rotated_keys = RotatedKeys::read(&self.keys)?.in_use();
+        let authority = Authority::open(&self.keys)?;
+        let authority_key = authority.seed();
+        if authority.pin() != token_pin || rotated_keys.authority().current.is_some_and(|key| key != authority_key) {
+            return Ok(None);
+        }
         let mut known = self.record.lock();
         let mut updated = known.clone();
         updated.update(node.replica(), [newcomer], &group);
         updated.write(&self.keys)?;
         known.clone_from(&updated);
         drop(known);
-        let welcome = Welcome { cluster_key, authority_key, nodes: updated.for_newcomer(replica, &group) };
-        Ok(Bytes::from(welcome.to_text().as_bytes().to_vec()))
+        let welcome =
+            Welcome { cluster_key, authority_key, rotated_keys, nodes: updated.for_newcomer(replica, &group) };
+        Ok(Some(Bytes::from(welcome.to_text().as_bytes().to_vec())))
     }
 }
 

@@ -55,12 +55,13 @@ pub fn bootstrap(first: &Bootstrap<'_>) -> Result<Identity, ClusterError> {
         return Err(ClusterError::Mismatched { data: data.to_owned(), keys: keys.to_owned() });
     }
     let name = name.map_or_else(|| name_in(region), str::to_owned);
-    let mut identity = authority.issue_identity(FIRST, &name, &clock).map_err(ClusterError::Name)?;
+    let mut issued = authority.issue_identity(FIRST, &name, &clock).map_err(ClusterError::Name)?;
     // Of a founding that was broken off, the identity may be there, under its own name.
-    match Identity::open(keys) {
-        Ok(kept) => identity = kept,
-        Err(_) => identity.save(keys)?,
+    if Identity::open(keys).is_err() {
+        issued.save(keys)?;
     }
+    // A single node may have rotated its keys, which then determine the CA key.
+    let identity = super::rotation::open_identity(keys)?;
     let own = KnownNode {
         replica: FIRST,
         name: identity.name().to_owned(),

@@ -1,5 +1,6 @@
 //! The two messages of a join: the node's introduction and the cluster's welcome. `docs/formats/mesh.md`, joining.
 
+use node::keys::RotatedKeys;
 use toml::Table;
 use zeroize::Zeroizing;
 
@@ -38,6 +39,8 @@ pub(super) struct Welcome {
     pub(super) cluster_key: Zeroizing<[u8; 32]>,
     /// The key of the authority, for the newcomer to keep.
     pub(super) authority_key: Zeroizing<[u8; 32]>,
+    /// The keys that rotations have added.
+    pub(super) rotated_keys: RotatedKeys,
     /// All nodes, the newcomer among them.
     pub(super) nodes: Vec<KnownNode>,
 }
@@ -48,12 +51,23 @@ impl Welcome {
         let nodes = nodes_text(&self.nodes);
         let authority = Zeroizing::new(hex::encode(self.authority_key.as_slice()));
         let (key, authority) = (key.as_str(), authority.as_str());
-        Zeroizing::new(format!("format = {FORMAT}\ncluster_key = \"{key}\"\nauthority_key = \"{authority}\"\n{nodes}"))
+        let mut text =
+            Zeroizing::new(format!("format = {FORMAT}\ncluster_key = \"{key}\"\nauthority_key = \"{authority}\"\n"));
+        if !self.rotated_keys.is_empty() {
+            text.extend(["rotated_keys = '''\n", &self.rotated_keys.to_text(), "'''\n"]);
+        }
+        text.push_str(&nodes);
+        text
     }
 
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
         let table = table(bytes)?;
+        let rotated_keys = match table.get("rotated_keys") {
+            None => RotatedKeys::default(),
+            Some(text) => text.as_str().and_then(RotatedKeys::parse).ok_or(FormatError::Key("rotated_keys"))?,
+        };
         Ok(Self {
+            rotated_keys,
             cluster_key: Zeroizing::new(key_of(&table, "cluster_key")?),
             authority_key: Zeroizing::new(key_of(&table, "authority_key")?),
             nodes: nodes_of(&table)?,
@@ -86,7 +100,8 @@ mod tests {
             founder: true,
         };
         let (cluster_key, authority_key) = (Zeroizing::new([9; 32]), Zeroizing::new([8; 32]));
-        let welcome = Welcome { cluster_key, authority_key, nodes: vec![node.clone()] };
+        let welcome =
+            Welcome { cluster_key, authority_key, rotated_keys: RotatedKeys::default(), nodes: vec![node.clone()] };
         let heard = Welcome::parse(welcome.to_text().as_bytes()).unwrap();
         assert_eq!((*heard.cluster_key, *heard.authority_key, heard.nodes), ([9; 32], [8; 32], vec![node]));
     }

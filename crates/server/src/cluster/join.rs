@@ -35,6 +35,7 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     let welcome = Welcome::parse(&joined.welcome).map_err(ClusterError::Welcome)?;
     let mut identity = joined.identity;
     write_cluster_key(keys, &welcome.cluster_key)?;
+    welcome.rotated_keys.write(keys)?;
     identity.save(keys)?;
     Authority::adopt(keys, &welcome.authority_key, &identity)?;
     // Written last: what is there is complete.

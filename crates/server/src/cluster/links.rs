@@ -19,7 +19,7 @@ use super::admission::Admission;
 use super::directory::Directory;
 use super::join::reachable;
 use super::record::Record;
-use super::{ClusterError, DEFAULT_PORT, now_s, topology};
+use super::{ClusterError, DEFAULT_PORT, now_s, rotation, topology};
 use crate::config::{MeshConfig, ServerConfig};
 
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
@@ -49,7 +49,7 @@ impl Links {
             return Err(ClusterError::DataMissing(data.clone()));
         }
         check_complete(&keys)?;
-        let identity = Identity::open(&keys)?;
+        let identity = rotation::open_identity(&keys)?;
         let own = identity.replica();
         let keeps_authority = keys.join("authority.key").exists();
         let authority = if keeps_authority { Some(Authority::open(&keys)?) } else { None };
@@ -95,6 +95,7 @@ impl Links {
         }
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
+            node.on_authority_change(rotation::hook(self.endpoint.clone(), self.keys.clone()));
             self.tasks.spawn(node::peer::links::carry(events, node.peers().clone()));
             let directory = Directory {
                 endpoint: self.endpoint.clone(),

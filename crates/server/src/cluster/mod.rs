@@ -10,6 +10,7 @@
 //! | the messages of a join | `handshake.rs` |
 //! | the replicated directory of nodes | `directory.rs` |
 //! | a new cluster from one member's data | `rescue.rs` |
+//! | the CA keys of a key rotation | `rotation.rs` |
 //! | the mesh endpoint, and its status | `links.rs` |
 
 mod admission;
@@ -22,6 +23,7 @@ mod key_server;
 mod links;
 mod record;
 mod rescue;
+mod rotation;
 mod topology;
 
 use std::path::Path;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Identity};
-use node::keys::{open_node_key, read_cluster_key, write_cluster_key};
+use node::keys::{RotatedKeys, open_node_key, read_cluster_key, write_cluster_key};
 use node::progress::Report;
 use node::rescue::{Rescue, Rescued};
 use types::ReplicaId;
@@ -76,6 +76,7 @@ fn fill(
     let RescueConfig { from_keys, keys, region, mesh, .. } = config;
     let key = open_node_key(keys, true)?.public_key();
     write_cluster_key(keys, &*read_cluster_key(from_keys)?)?;
+    RotatedKeys::read(from_keys)?.in_use().write(keys)?;
     let old = Identity::open(from_keys)?;
     let rescue = Rescue {
         from: config.from.clone(),

@@ -167,6 +167,7 @@ impl Model {
             Op::Transact(op) => Ok(self.transact(place, op)),
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
+            Op::ChangeIdentity(_) => unreachable!("the workload has no roles and no limited keys"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
@@ -254,6 +255,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::AbortUpload(op) => (10, key(&op.bucket, &op.key)),
         Op::PutAccessKey(op) => (11, access_key(&op.access_key)),
         Op::DeleteAccessKey(op) => (12, access_key(&op.access_key)),
+        Op::ChangeIdentity(_) => (34, "identities".to_owned()),
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Barrier => (17, "barrier".to_owned()),
         Op::AdmitNode(op) => (16, format!("node {}", op.label)),

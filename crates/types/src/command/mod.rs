@@ -15,6 +15,7 @@ pub use objects::{Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, P
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
+use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
 use crate::transaction::{Operation, Transact};
 use crate::{OrderKey, Slot, SlotSet};
@@ -25,7 +26,7 @@ pub struct Command {
     /// Fresh and random: salts the commitments of its ledger entries.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub salt: [u8; 32],
-    /// The access key id that asked; empty for the node itself.
+    /// The access key ID, or `role/NAME/SUBJECT`, that asked; empty for the node itself.
     #[n(1)]
     pub principal: String,
     /// What makes a retry recognisable, if the client sent it.
@@ -46,12 +47,44 @@ pub struct Command {
 /// execution, the command is refused ([`crate::Refusal::AccessChanged`]), and its gateway judges again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Judged {
-    /// The bucket.
+    /// The bucket. From cluster version 5 on also `key:ID` or `role:NAME`: the identity that signed the request.
     #[n(0)]
     pub bucket: String,
     /// The order key of the last command that changed who may do what with it, or that made it.
     #[n(1)]
     pub access: OrderKey,
+}
+
+impl Judged {
+    /// The version of an access key.
+    #[must_use]
+    pub fn key(id: &str, order: OrderKey) -> Self {
+        Self { bucket: ["key:", id].concat(), access: order }
+    }
+
+    /// The version of a role.
+    #[must_use]
+    pub fn role(name: &str, order: OrderKey) -> Self {
+        Self { bucket: ["role:", name].concat(), access: order }
+    }
+
+    /// The access key ID, if this is the version of an access key.
+    #[must_use]
+    pub fn as_key(&self) -> Option<&str> {
+        self.bucket.strip_prefix("key:")
+    }
+
+    /// The name of the role, if this is the version of a role.
+    #[must_use]
+    pub fn as_role(&self) -> Option<&str> {
+        self.bucket.strip_prefix("role:")
+    }
+
+    /// Whether this is the version of an access key or a role.
+    #[must_use]
+    pub fn is_identity(&self) -> bool {
+        self.as_key().or_else(|| self.as_role()).is_some()
+    }
 }
 
 /// Identifies one logical call of a client over its retries (`s3.md`, Beyond S3).
@@ -139,6 +172,9 @@ pub enum Op {
     /// Erases an object, and what is readable of it in the ledger. From version 4 of the logic on.
     #[n(21)]
     Erase(#[n(0)] Erase),
+    /// `*` Changes an access key or a role, or advances a key rotation. From version 5 of the logic on.
+    #[n(34)]
+    ChangeIdentity(#[n(0)] Box<IdentityChange>),
 }
 
 /// Why bytes are not a command.
@@ -178,6 +214,7 @@ impl Op {
             | Self::SetVersioning(_)
             | Self::PutAccessKey(_)
             | Self::DeleteAccessKey(_)
+            | Self::ChangeIdentity(_)
             | Self::PutNode(_)
             | Self::AdmitNode(_)
             | Self::Barrier
@@ -224,6 +261,7 @@ impl Command {
             | Op::SetVersioning(_)
             | Op::PutAccessKey(_)
             | Op::DeleteAccessKey(_)
+            | Op::ChangeIdentity(_)
             | Op::PutNode(_)
             | Op::AdmitNode(_)
             | Op::Barrier

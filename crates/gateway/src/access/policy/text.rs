@@ -1,4 +1,4 @@
-//! Reading bucket policies. What is not understood is refused when a policy is put, with the place and the reason: a restriction
+//! Reading policies. What is not understood is refused when a policy is put, with the place and the reason: a restriction
 //! that is ignored would be none.
 
 use std::cmp::Ordering::{Equal, Greater, Less};
@@ -34,6 +34,15 @@ struct Node<'j, 'p> {
 impl Policy {
     /// Reads the policy of a bucket.
     pub(crate) fn read(text: &str, bucket: &str) -> Read<Self> {
+        Self::parse(text, Some(bucket))
+    }
+
+    /// Reads the policy of an access key, a role or a session. It names no principal, and any buckets.
+    pub(crate) fn read_identity(text: &str) -> Read<Self> {
+        Self::parse(text.trim_start_matches('\u{feff}'), None)
+    }
+
+    fn parse(text: &str, bucket: Option<&str>) -> Read<Self> {
         let value: Json = serde_json::from_str(text)
             .map_err(|error| PolicyError { place: "Policy".to_owned(), reason: format!("it is no JSON: {error}") })?;
         let root = Node { value: &value, place: "Policy" };
@@ -111,7 +120,7 @@ impl<'j> Node<'j, '_> {
     }
 }
 
-fn statement(node: Node<'_, '_>, bucket: &str) -> Read<Statement> {
+fn statement(node: Node<'_, '_>, bucket: Option<&str>) -> Read<Statement> {
     let (mut effect, mut principal, mut actions, mut resources, mut conditions) = (None, None, None, None, Vec::new());
     let mut is_extended = false;
     for (name, place, value) in node.fields()? {
@@ -119,7 +128,10 @@ fn statement(node: Node<'_, '_>, bucket: &str) -> Read<Statement> {
         let again = match name {
             "Sid" => field.text().map(|_| false)?,
             "Effect" => effect.replace(read_effect(field)?).is_some(),
-            "Principal" => principal.replace(read_principal(field)?).is_some(),
+            "Principal" | "NotPrincipal" if bucket.is_none() => {
+                return Err(field.wrong("only a bucket policy names principals"));
+            }
+            "Principal" => principal.replace(read_principal(field, &mut is_extended)?).is_some(),
             "Action" => actions.replace((field.texts()?, false)).is_some(),
             "NotAction" => actions.replace((field.texts()?, true)).is_some(),
             "Resource" => resources.replace(read_resources(field, bucket, false)?).is_some(),
@@ -137,14 +149,16 @@ fn statement(node: Node<'_, '_>, bucket: &str) -> Read<Statement> {
     }
     let missing = |what: &str| node.wrong(format!("it has no {what}"));
     let effect = effect.ok_or_else(|| missing("Effect"))?;
-    let principal = principal.ok_or_else(|| missing("Principal"))?;
+    let principal =
+        principal.or(bucket.is_none().then_some(Principal::Everyone)).ok_or_else(|| missing("Principal"))?;
     let (texts, inverted) = actions.ok_or_else(|| missing("Action"))?;
     let resources = resources.ok_or_else(|| missing("Resource"))?;
     // For all actions at once: there may be many, and many patterns, too.
-    let reach = Reach::of(&resources, bucket);
+    let reach = bucket.map(|bucket| (Reach::of(&resources, bucket), bucket));
+    let all = if bucket.is_some() { Actions::of_buckets() } else { Actions::of_identities() };
     let mut named = Actions::default();
     for (place, text) in texts {
-        let found = Actions::named(text);
+        let found = all.matching(text);
         let is_open = effect == Effect::Allow && principal == Principal::Everyone && !inverted;
         is_extended |= found == Actions::default() || (is_open && found.iter().all(Action::takes_key));
         let useless = if found == Actions::default() {
@@ -152,14 +166,14 @@ fn statement(node: Node<'_, '_>, bucket: &str) -> Read<Statement> {
         } else if inverted {
             None
         } else {
-            useless(text, found, (effect, &principal), reach, bucket)
+            reach.and_then(|(reach, bucket)| useless(text, found, (effect, &principal), reach, bucket))
         };
         if let Some(reason) = useless {
             return Err(Node::wrong_at(&place, reason));
         }
         named = named.and(found);
     }
-    let actions = if inverted { named.others() } else { named };
+    let actions = if inverted { all.without(named) } else { named };
     Ok(Statement { effect, principal, actions, resources, conditions, is_extended })
 }
 
@@ -194,6 +208,7 @@ fn useless(
     let applies = |action: Action| match action.target() {
         Target::Configuration | Target::Bucket => reach.bucket,
         Target::Object | Target::Keyed => reach.objects,
+        Target::Account | Target::Cluster => false,
     };
     if found.iter().any(applies) {
         return None;
@@ -210,8 +225,8 @@ fn read_effect(node: Node<'_, '_>) -> Read<Effect> {
     }
 }
 
-/// `"*"`, or `{"AWS": …}` with `*` or access key ids.
-fn read_principal(node: Node<'_, '_>) -> Read<Principal> {
+/// `"*"`, or `{"AWS": …}` with `*` or access key ids, or the ARNs of users and roles.
+fn read_principal(node: Node<'_, '_>, is_extended: &mut bool) -> Read<Principal> {
     if let Json::Text(text) = node.value {
         let wrong = || node.wrong("it is neither \"*\" nor {\"AWS\": …}");
         return (text == "*").then_some(Principal::Everyone).ok_or_else(wrong);
@@ -230,8 +245,9 @@ fn read_principal(node: Node<'_, '_>) -> Read<Principal> {
                 "*" => everyone = true,
                 _ if is_key => keys.push(text.to_owned()),
                 _ => {
-                    let reason = format!("{text} is neither * nor the id of an access key of this cluster");
-                    return Err(Node::wrong_at(&place, reason));
+                    let reason = || format!("{text} is not *, an access key ID, or the ARN of a user or a role");
+                    keys.push(name_in_arn(text).ok_or_else(|| Node::wrong_at(&place, reason()))?.to_owned());
+                    *is_extended = true;
                 }
             }
         }
@@ -243,7 +259,18 @@ fn read_principal(node: Node<'_, '_>) -> Read<Principal> {
     }
 }
 
-fn read_resources(node: Node<'_, '_>, bucket: &str, inverted: bool) -> Read<Resources> {
+/// The access key ID in the ARN of a user, or `role/NAME` in that of a role. There is one account, whatever the ARN says.
+fn name_in_arn(arn: &str) -> Option<&str> {
+    let (_, resource) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?;
+    let (kind, name) = resource.split_once('/').filter(|(_, name)| !name.is_empty() && !name.contains(['/', '*']))?;
+    match kind {
+        "user" => Some(name),
+        "role" => Some(resource),
+        _ => None,
+    }
+}
+
+fn read_resources(node: Node<'_, '_>, bucket: Option<&str>, inverted: bool) -> Read<Resources> {
     let mut patterns = Vec::new();
     for (place, text) in node.texts()? {
         let wrong = |reason: String| Node::wrong_at(&place, reason);
@@ -252,7 +279,10 @@ fn read_resources(node: Node<'_, '_>, bucket: &str, inverted: bool) -> Read<Reso
         }
         let named = if text == "*" { Some("*") } else { text.strip_prefix(ARN) };
         let pattern = Pattern::new(named.ok_or_else(|| wrong(format!("{text} does not begin with {ARN}")))?);
-        if !pattern.matches(bucket) && !pattern.matches_beyond(&format!("{bucket}/")) {
+        if let Some(bucket) = bucket
+            && !pattern.matches(bucket)
+            && !pattern.matches_beyond(&format!("{bucket}/"))
+        {
             return Err(wrong(format!("{text} is nothing in the bucket {bucket}")));
         }
         patterns.push(pattern);

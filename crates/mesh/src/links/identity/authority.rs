@@ -99,7 +99,7 @@ impl Authority {
         Ok(Self::new(of.cluster(), key, certificate))
     }
 
-    fn new(cluster: ClusterId, key: Key, certificate: CertificateDer<'static>) -> Self {
+    pub(super) fn new(cluster: ClusterId, key: Key, certificate: CertificateDer<'static>) -> Self {
         let proofs = proof_key(key.seed());
         Self { cluster, key, certificate, proofs, lifetime_s: LIFETIME_S }
     }

@@ -9,6 +9,7 @@ mod join;
 mod keypair;
 mod names;
 mod node;
+mod rotate;
 mod tls;
 mod token;
 
@@ -22,6 +23,7 @@ use super::refusal::Refusal;
 pub use authority::Authority;
 pub use join::join;
 pub use node::Identity;
+pub use rotate::{Trust, rotate};
 pub use tls::key_exchange_name;
 pub use token::{Token, TokenError};
 

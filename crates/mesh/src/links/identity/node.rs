@@ -24,6 +24,8 @@ pub struct Identity {
     key: Arc<Key>,
     certificate: CertificateDer<'static>,
     authority: CertificateDer<'static>,
+    /// A second CA whose certificates are accepted, during a rotation.
+    other_authority: Option<CertificateDer<'static>>,
     member: Member,
     folder: Option<PathBuf>,
 }
@@ -39,7 +41,7 @@ impl Identity {
         if member.key != key.public() {
             return Err(IdentityError::Unusable("the certificate does not belong to the key".to_owned()));
         }
-        Ok(Self { key: Arc::new(key), certificate, authority, member, folder: None })
+        Ok(Self { key: Arc::new(key), certificate, authority, other_authority: None, member, folder: None })
     }
 
     /// Reads the identity of a folder. An expired one opens too: it is the peers that refuse it.
@@ -93,6 +95,20 @@ impl Identity {
             renewed.write_certificate(folder)?;
         }
         Ok(renewed)
+    }
+
+    /// The same key under another CA. It needs [`Identity::renewed`] with a certificate of that CA.
+    pub(super) fn under(self, authority: CertificateDer<'static>) -> Self {
+        Self { authority, ..self }
+    }
+
+    /// The same identity, which accepts the certificates of a second CA or of none.
+    pub(in crate::links) fn also_accepting(self, other_authority: Option<CertificateDer<'static>>) -> Self {
+        Self { other_authority, ..self }
+    }
+
+    pub(super) fn other_authority(&self) -> Option<&CertificateDer<'static>> {
+        self.other_authority.as_ref()
     }
 
     /// The cluster.

@@ -122,6 +122,7 @@ fn no_initial_suite() -> TlsError {
 #[derive(Debug)]
 struct MemberVerifier {
     authority: TrustAnchor<'static>,
+    other_authority: Option<TrustAnchor<'static>>,
     cluster: ClusterId,
     clock: Clock,
     newcomers: bool,
@@ -131,14 +132,27 @@ impl MemberVerifier {
     fn new(identity: &Identity, clock: &Clock, newcomers: bool) -> Result<Self, TlsError> {
         let authority = certificate::anchor(identity.authority())
             .ok_or(rustls::Error::InvalidCertificate(CertificateError::BadEncoding))?;
-        Ok(Self { authority, cluster: identity.cluster(), clock: clock.clone(), newcomers })
+        let other_authority = identity.other_authority().and_then(certificate::anchor);
+        Ok(Self { authority, other_authority, cluster: identity.cluster(), clock: clock.clone(), newcomers })
     }
 
     fn judge(&self, certificate: &CertificateDer<'_>, usage: KeyUsage) -> Result<Member, rustls::Error> {
         let now_s = self.clock.now_s();
-        certificate::judge(certificate, &self.authority, self.cluster, now_s, usage)
+        judge_under((&self.authority, self.other_authority.as_ref()), certificate, self.cluster, now_s, usage)
             .map_err(|fault| refuse(&fault, now_s))
     }
+}
+
+/// Verifies a certificate under the node's CA, or else under the second CA of a rotation.
+fn judge_under(
+    (own, other): (&TrustAnchor<'static>, Option<&TrustAnchor<'static>>),
+    certificate: &CertificateDer<'_>,
+    cluster: ClusterId,
+    now_s: u64,
+    usage: KeyUsage,
+) -> Result<Member, CertificateFault> {
+    let under = |authority| certificate::judge(certificate, authority, cluster, now_s, usage);
+    under(own).or_else(|fault| other.and_then(|other| under(other).ok()).ok_or(fault))
 }
 
 /// Judges a certificate again, after the handshake, to know who it is.
@@ -149,7 +163,8 @@ pub(in crate::links) fn member(
 ) -> Result<Member, CertificateFault> {
     let authority = certificate::anchor(identity.authority())
         .ok_or_else(|| CertificateFault::Unknown("our own authority's certificate cannot be read".to_owned()))?;
-    certificate::judge(certificate, &authority, identity.cluster(), clock.now_s(), KeyUsage::client_auth())
+    let other = identity.other_authority().and_then(certificate::anchor);
+    judge_under((&authority, other.as_ref()), certificate, identity.cluster(), clock.now_s(), KeyUsage::client_auth())
 }
 
 /// Who a link belongs to. Its certificate was valid in the handshake; whether it still is, the link knows.

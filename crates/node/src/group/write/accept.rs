@@ -50,6 +50,7 @@ pub(crate) struct Accepted {
 fn frees_space(op: &Op) -> bool {
     match op {
         Op::DeleteObjects(_) | Op::DeleteBucket(_) | Op::AbortUpload(_) | Op::DeleteAccessKey(_) | Op::Erase(_) => true,
+        Op::ChangeIdentity(_) => true,
         // So that a node with a larger disk can become a member.
         Op::PutNode(_) | Op::AdmitNode(_) => true,
         Op::ConfigureBucket(configure) => configure.change.is_about_access(),
@@ -75,7 +76,10 @@ impl Writes {
         self.is_understood(catalog::logic_needed(&op))?;
         let knows = |version: u32| self.is_understood(version).is_ok();
         // Where nobody can change who may do what, what was judged holds.
-        let judged = if knows(catalog::LOGIC_WITH_ACCESS) { judged } else { Vec::new() };
+        let mut judged = if knows(catalog::LOGIC_WITH_ACCESS) { judged } else { Vec::new() };
+        if !knows(catalog::LOGIC_WITH_IDENTITIES) {
+            judged.retain(|judged| !judged.is_identity());
+        }
         let has = if knows(catalog::LOGIC_VERSION) { catalog::LOGIC_VERSION } else { self.members.current().logic };
         let command = Command { salt: random(), principal, request, op, judged, logic: catalog::logic_told(has) };
         let submission = submission(&command)?;

@@ -149,7 +149,7 @@ impl Sealer {
 impl ClusterKey {
     /// Seals the key of a body whose encrypted bytes have this content digest.
     pub(crate) fn seal_body_key(&self, key: &BodyKey, digest: &[u8; 32]) -> SealedKey {
-        self.bodies.seal(&random(), key, digest)
+        self.current().bodies.seal(&random(), key, digest)
     }
 
     /// Opens what [`ClusterKey::seal_body_key`] made for the same digest. Whoever decrypts has to have compared the bytes with it.
@@ -159,13 +159,11 @@ impl ClusterKey {
             return Err(BodyKeyError::Version);
         }
         let (name, rest) = rest.split_first_chunk::<NAME_LEN>().ok_or(BodyKeyError::OtherBytes)?;
-        if *name != self.bodies.name {
-            return Err(BodyKeyError::OtherCluster);
-        }
+        let generation = self.find(|key| key.bodies.name == *name).ok_or(BodyKeyError::OtherCluster)?;
         let (salt, rest) = rest.split_first_chunk::<SALT_LEN>().ok_or(BodyKeyError::OtherBytes)?;
         let mut buffer =
             Zeroizing::new(<[u8; KEY_LEN + TAG_LEN]>::try_from(rest).map_err(|_| BodyKeyError::OtherBytes)?);
-        let opened = self
+        let opened = generation
             .bodies
             .once(salt)
             .open_in_place(nonce(), Aad::from(context(digest)), &mut *buffer)
@@ -233,7 +231,7 @@ mod tests {
         assert_eq!(hex(&bytes), documented("encrypted"));
         let digest = blake3::hash(&bytes);
         assert_eq!(hex(digest.as_bytes()), documented("digest"));
-        let sealed = cluster.bodies.seal(&rising(0xa0), &key, digest.as_bytes());
+        let sealed = cluster.current().bodies.seal(&rising(0xa0), &key, digest.as_bytes());
         assert_eq!(hex(&sealed.0), documented("sealed-key"));
         let mut second = [0; 16];
         key.apply(4 << 20, &mut second);

@@ -2,6 +2,7 @@
 //! data directory, so that a copy of the data alone can neither sign nor decrypt secrets.
 
 mod body;
+pub(crate) mod rotation;
 mod seal;
 mod witness;
 
@@ -20,6 +21,7 @@ use crate::error::StartError;
 
 pub(crate) use body::BodyKey;
 pub use body::BodyKeyError;
+pub use rotation::{AuthorityHook, AuthorityKeys, RotatedKeys};
 pub use seal::{ClusterKey, Secret, UnsealError};
 pub use witness::{MlDsaKey, WitnessKeys};
 
@@ -66,6 +68,7 @@ pub struct Keys {
     pub node: Arc<NodeKey>,
     /// Seals the secrets of access keys, and the keys of encrypted bodies.
     pub cluster: ClusterKey,
+    pub(crate) rotation: rotation::RotationState,
 }
 
 impl Keys {
@@ -78,8 +81,10 @@ impl Keys {
         let node_path = folder.join(NODE_KEY);
         let cluster_path = folder.join(CLUSTER_KEY);
         let seed = open_key(&node_path, NODE_KEY_HEADER, create)?;
-        let cluster = open_key(&cluster_path, CLUSTER_KEY_HEADER, create)?;
-        Ok(Self { node: Arc::new(NodeKey::from_seed(&seed, &node_path)?), cluster: ClusterKey::new(&cluster) })
+        let cluster = ClusterKey::new(&*open_key(&cluster_path, CLUSTER_KEY_HEADER, create)?);
+        cluster.set_rotated(&RotatedKeys::read(folder)?);
+        let node = Arc::new(NodeKey::from_seed(&seed, &node_path)?);
+        Ok(Self { node, cluster, rotation: rotation::RotationState::default() })
     }
 }
 
@@ -167,9 +172,14 @@ fn write_key(path: &Path, header: &str, key: &[u8; 32]) -> std::io::Result<()> {
     for byte in key {
         digits.push_str(&format!("{byte:02x}"));
     }
+    write_private(path, &Zeroizing::new(format!("{header}\n{}\n", digits.as_str())))
+}
+
+/// Replaces a file atomically and durably. Only its owner can read it.
+fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(format!("{header}\n{}\n", digits.as_str()).as_bytes())?;
+    file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
     fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()

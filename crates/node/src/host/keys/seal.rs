@@ -1,17 +1,23 @@
-//! Encryption of access key secrets: AES-256-GCM under the cluster key, bound to the access key ID.
+//! The cluster key. It encrypts access key secrets (AES-256-GCM, bound to the access key ID) and authenticates sessions.
 
 use core::fmt;
+use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use parking_lot::RwLock;
+use types::identity::RotationStage;
 use zeroize::Zeroizing;
 
 use super::body::Sealer;
-use super::random;
+use super::{RotatedKeys, random};
 
 /// Version byte of a sealed secret.
 const VERSION: u8 = 1;
 /// Put before the access key id in the associated data.
 const DOMAIN: &[u8] = b"entangle/sealed-secret/v1\n";
+
+/// Characters of the secret key of a session, as in AWS.
+const SESSION_SECRET_LEN: usize = 40;
 
 /// A secret in memory: wiped when dropped, never shown.
 #[derive(Clone)]
@@ -49,16 +55,83 @@ pub enum UnsealError {
 }
 
 /// The key that all nodes of a cluster share, to keep secrets of access keys and the keys of encrypted bodies.
-pub struct ClusterKey {
-    key: LessSafeKey,
+///
+/// After a rotation there are several. The newest one in use seals, and all of them open.
+pub struct ClusterKey(RwLock<Generations>);
+
+struct Generations {
+    /// Oldest first: the key that the cluster was created with, then one for each rotation.
+    keys: Vec<Arc<Generation>>,
+    /// The index of the key that seals.
+    current: usize,
+    /// Sessions of keys before this index have ended.
+    sessions_from: usize,
+}
+
+/// What is derived from one cluster key.
+pub(super) struct Generation {
+    secrets: LessSafeKey,
     pub(super) bodies: Sealer,
+    sessions: Zeroizing<[u8; 32]>,
+}
+
+impl Generation {
+    fn new(key: &[u8; 32]) -> Arc<Self> {
+        let secrets = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("an AES-256 key has 32 bytes"));
+        let sessions = Zeroizing::new(blake3::derive_key("entangle/session/v1 key", key));
+        Arc::new(Self { secrets, bodies: Sealer::new(key), sessions })
+    }
+
+    /// The tag of a session, which compares in constant time, and its secret key.
+    fn sign_session(&self, session: &[u8]) -> (blake3::Hash, Secret) {
+        let mut output = blake3::Hasher::new_keyed(&self.sessions).update(session).finalize_xof();
+        let (mut tag, mut secret) = ([0; 32], Zeroizing::new([0; 32]));
+        output.fill(&mut tag);
+        output.fill(&mut *secret);
+        (tag.into(), Secret::new(blake3::Hash::from_bytes(*secret).to_hex()[..SESSION_SECRET_LEN].to_owned()))
+    }
 }
 
 impl ClusterKey {
     pub(super) fn new(key: &[u8; 32]) -> Self {
-        let bodies = Sealer::new(key);
-        let key = UnboundKey::new(&AES_256_GCM, key).expect("an AES-256 key has 32 bytes");
-        Self { key: LessSafeKey::new(key), bodies }
+        Self(RwLock::new(Generations { keys: vec![Generation::new(key)], current: 0, sessions_from: 0 }))
+    }
+
+    /// Replaces the keys that rotations have added.
+    pub(super) fn set_rotated(&self, rotated: &RotatedKeys) {
+        let mut next = Generations { keys: vec![self.0.read().keys[0].clone()], current: 0, sessions_from: 0 };
+        for (index, (key, stage)) in (1..).zip(rotated.cluster_keys()) {
+            next.keys.push(Generation::new(&key));
+            if stage >= RotationStage::Active {
+                next.current = index;
+            }
+            if stage == RotationStage::Done {
+                next.sessions_from = index;
+            }
+        }
+        *self.0.write() = next;
+    }
+
+    /// The key that seals.
+    pub(super) fn current(&self) -> Arc<Generation> {
+        let all = self.0.read();
+        all.keys[all.current].clone()
+    }
+
+    /// The newest key that is wanted.
+    pub(super) fn find(&self, is_wanted: impl Fn(&Generation) -> bool) -> Option<Arc<Generation>> {
+        self.0.read().keys.iter().rfind(|key| is_wanted(key)).cloned()
+    }
+
+    pub(crate) fn sign_session(&self, session: &[u8]) -> ([u8; 32], Secret) {
+        let (tag, secret) = self.current().sign_session(session);
+        (tag.into(), secret)
+    }
+
+    pub(crate) fn verify_session(&self, session: &[u8], tag: &[u8; 32]) -> Option<Secret> {
+        let all = self.0.read();
+        let mut signed = all.keys[all.sessions_from..].iter().map(|key| key.sign_session(session));
+        signed.find(|(expected, _)| expected == tag).map(|(_, secret)| secret)
     }
 
     /// Seals the secret of `access_key`: version, nonce, ciphertext and tag.
@@ -67,7 +140,8 @@ impl ClusterKey {
         let nonce = random::<NONCE_LEN>();
         let mut sealed = Zeroizing::new(secret.expose().as_bytes().to_vec());
         let tag = self
-            .key
+            .current()
+            .secrets
             .seal_in_place_separate_tag(
                 Nonce::assume_unique_for_key(nonce),
                 Aad::from(context(access_key)),
@@ -89,13 +163,13 @@ impl ClusterKey {
             return Err(UnsealError::Version);
         }
         let (nonce, rest) = rest.split_first_chunk::<NONCE_LEN>().ok_or(UnsealError::Opaque)?;
-        let mut buffer = Zeroizing::new(rest.to_vec());
-        let opened = self
-            .key
-            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context(access_key)), &mut buffer)
-            .map_err(|_| UnsealError::Opaque)?;
-        let text = core::str::from_utf8(opened).map_err(|_| UnsealError::Opaque)?;
-        Ok(Secret::new(text.to_owned()))
+        let open = |key: &Arc<Generation>| {
+            let mut buffer = Zeroizing::new(rest.to_vec());
+            let (nonce, context) = (Nonce::assume_unique_for_key(*nonce), Aad::from(context(access_key)));
+            let opened = key.secrets.open_in_place(nonce, context, &mut buffer).ok()?;
+            Some(Secret::new(core::str::from_utf8(opened).ok()?.to_owned()))
+        };
+        self.0.read().keys.iter().rev().find_map(open).ok_or(UnsealError::Opaque)
     }
 }
 

@@ -1,0 +1,147 @@
+//! `*` Access keys with rights, roles, and the stages of a key rotation.
+//!
+//! Administrator keys without an expiry are stored under one prefix, and all other keys under another. A build that
+//! predates rights reads only the first, so it can never take a limited key for an administrator.
+
+use types::identity::{ClusterRight, IdentityChange, PutKey, Rights, Role, Rotation, RotationStage};
+use types::limits::{
+    ACCESS_KEYS_MAX, IDENTITY_DOCUMENT_LEN_MAX, IDENTITY_GRANTS_MAX, ISSUER_LEN_MAX, KEY_LEN_MAX, ROLE_NAME_LEN_MAX,
+    ROLES_MAX, SEALED_LEN_MAX, SESSION_S_MAX, SESSION_S_MIN, TEXT_LEN_MAX, TRUSTED_MAX,
+};
+use types::state::{ReadError, Table};
+use types::{Outcome, Refusal};
+
+use super::cluster::count;
+use crate::check::{ensure, is_access_key, is_bucket_name};
+use crate::draft::Draft;
+use crate::execute::{Run, Stop};
+use crate::query;
+use crate::rows::{AccessKeyRow, RoleRow, RotationRow, key};
+
+/// Checks and applies a change.
+pub(super) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outcome, Stop> {
+    match change {
+        IdentityChange::PutKey(put) => put_key(run, put)?,
+        IdentityChange::PutRole(role) => put_role(run, role)?,
+        IdentityChange::DeleteRole(name) => {
+            query::role(&run.draft, name)?.ok_or(Refusal::NoSuchRole)?;
+            run.draft.delete(Table::Catalog, key::role(name));
+        }
+        IdentityChange::Rotate(rotation) => rotate(run, *rotation)?,
+    }
+    Ok(Outcome::Done)
+}
+
+/// Whether there are as many access keys, of both kinds, as a cluster may have.
+pub(super) fn is_full(draft: &Draft<'_>) -> Result<bool, ReadError> {
+    let administrators = count(draft, &key::all_access_keys(), ACCESS_KEYS_MAX)?;
+    Ok(administrators + count(draft, &key::all_limited_keys(), ACCESS_KEYS_MAX)? >= ACCESS_KEYS_MAX)
+}
+
+/// Removes an access key of either kind, but never the last administrator without an expiry.
+pub(super) fn remove_key(draft: &mut Draft<'_>, id: &str) -> Result<(), Stop> {
+    if draft.row::<AccessKeyRow>(&key::access_key(id))?.is_some() {
+        if count(draft, &key::all_access_keys(), 2)? < 2 {
+            return Err(Refusal::LastAccessKey.into());
+        }
+        draft.delete(Table::Catalog, key::access_key(id));
+    } else {
+        draft.row::<AccessKeyRow>(&key::limited_key(id))?.ok_or(Refusal::NoSuchAccessKey)?;
+        draft.delete(Table::Catalog, key::limited_key(id));
+    }
+    Ok(())
+}
+
+fn put_key(run: &mut Run<'_>, put: &PutKey) -> Result<(), Stop> {
+    ensure(is_access_key(&put.access_key), "an access key ID has 1 to 128 visible characters")?;
+    let mut secrets = put.previous.iter().map(|previous| &previous.sealed).chain([&put.sealed]);
+    ensure(secrets.all(|sealed| (1..=SEALED_LEN_MAX).contains(&sealed.len())), "a sealed secret is empty or too long")?;
+    ensure(put.description.len() <= TEXT_LEN_MAX, "the description is too long")?;
+    check_rights(&put.rights)?;
+    let before = query::access_key(&run.draft, &put.access_key)?;
+    if before.as_ref().map(|row| row.order) != put.replaces {
+        return Err(Refusal::AccessChanged.into());
+    }
+    let row = AccessKeyRow {
+        order: run.order(0),
+        sealed: put.sealed.clone(),
+        description: put.description.clone(),
+        limits: (put.rights.cluster != ClusterRight::Administer).then(|| put.rights.clone()),
+        expires_ms: put.expires_ms,
+        previous: put.previous.clone(),
+        created: before.as_ref().map(AccessKeyRow::created),
+    };
+    match before {
+        None if is_full(&run.draft)? => return Err(Refusal::TooManyAccessKeys.into()),
+        Some(before) if before.is_permanent_administrator() != row.is_permanent_administrator() => {
+            remove_key(&mut run.draft, &put.access_key)?;
+        }
+        _ => {}
+    }
+    let place = if row.is_permanent_administrator() { key::access_key } else { key::limited_key };
+    run.draft.put_row(place(&put.access_key), &row);
+    Ok(())
+}
+
+fn put_role(run: &mut Run<'_>, role: &Role) -> Result<(), Stop> {
+    check_role(role)?;
+    let (order, before) = (run.order(0), query::role(&run.draft, &role.name)?);
+    ensure(
+        before.is_some() || count(&run.draft, &key::all_roles(), ROLES_MAX)? < ROLES_MAX,
+        "a cluster has at most 1,000 roles",
+    )?;
+    let created = before.map_or(order, |before| before.created);
+    run.draft.put_row(key::role(&role.name), &RoleRow { order, created, role: role.clone() });
+    Ok(())
+}
+
+/// A new rotation may replace one whose keys no member uses yet, because the only copy of those keys may be lost.
+fn rotate(run: &mut Run<'_>, next: Rotation) -> Result<(), Stop> {
+    use RotationStage::{Active, Done, Prepared};
+    let may_follow = match query::rotation(&run.draft)? {
+        None => next.stage == Prepared,
+        Some(before) if before.commitment != next.commitment => next.stage == Prepared && before.stage != Active,
+        Some(before) => before == next || matches!((before.stage, next.stage), (Prepared, Active) | (Active, Done)),
+    };
+    ensure(may_follow, "another key rotation is in progress")?;
+    run.draft.put_row(key::rotation(), &RotationRow { order: run.order(0), rotation: next });
+    Ok(())
+}
+
+fn check_rights(rights: &Rights) -> Result<(), Refusal> {
+    ensure(rights.grants.len() <= IDENTITY_GRANTS_MAX, "a key or role has at most 100 grants")?;
+    let fit = rights.grants.iter().all(|grant| is_bucket_name(&grant.bucket) && grant.prefix.len() <= KEY_LEN_MAX);
+    ensure(fit, "a grant names a bucket, and a prefix of at most 1,024 bytes")?;
+    let policy_len = rights.policy.as_ref().map_or(0, String::len);
+    ensure(policy_len <= IDENTITY_DOCUMENT_LEN_MAX, "a policy has at most 20 KiB")?;
+    ensure(
+        rights.cluster != ClusterRight::Administer || *rights == Rights::administrator(),
+        "an administrator has all rights, and takes no grants and no policy",
+    )
+}
+
+fn check_role(role: &Role) -> Result<(), Refusal> {
+    let is_plain = role.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte));
+    ensure(
+        is_plain && (1..=ROLE_NAME_LEN_MAX).contains(&role.name.len()),
+        "a role name has 1 to 64 letters, digits and characters of +=,.@_-",
+    )?;
+    ensure(role.description.len() <= TEXT_LEN_MAX, "the description is too long")?;
+    check_rights(&role.rights)?;
+    ensure(
+        (SESSION_S_MIN..=SESSION_S_MAX).contains(&role.session_s_max),
+        "the longest session lasts between 15 minutes and 12 hours",
+    )?;
+    let are_keys = role.trusted_keys.iter().all(|id| is_access_key(id));
+    ensure(are_keys && role.trusted_keys.len() <= TRUSTED_MAX, "a role trusts at most 100 access key IDs")?;
+    let Some(web) = &role.web_identity else { return Ok(()) };
+    let is_text = |text: &String| (1..=TEXT_LEN_MAX).contains(&text.len());
+    ensure((1..=ISSUER_LEN_MAX).contains(&web.issuer.len()), "an issuer has 1 to 1,024 bytes")?;
+    ensure(is_text(&web.audience), "an audience has 1 to 255 bytes")?;
+    ensure(
+        (1..=TRUSTED_MAX).contains(&web.subjects.len()) && web.subjects.iter().all(is_text),
+        "a role trusts 1 to 100 subjects of 1 to 255 bytes",
+    )?;
+    let ca_len = web.ca.as_ref().map_or(0, String::len);
+    ensure(ca_len <= IDENTITY_DOCUMENT_LEN_MAX, "the certificates of an issuer have at most 20 KiB")
+}

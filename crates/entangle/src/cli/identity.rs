@@ -1,0 +1,230 @@
+//! The flags of `entangle keys`, `roles`, `bucket`, `ledger log` and `cluster rotate-keys`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use super::RemoteArgs;
+
+/// `entangle keys …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeysCommand {
+    /// Add an access key and print its secret once. Without rights it is an administrator
+    Add(KeysAddArgs),
+    /// List access keys, without secrets
+    List(ListArgs),
+    /// Show the rights of an access key
+    Show(KeyArgs),
+    /// Change an access key. Any rights given replace all its rights
+    Update(KeysUpdateArgs),
+    /// Give an access key a new secret
+    Rotate(KeysRotateArgs),
+    /// Remove an access key
+    Remove(KeysRemoveArgs),
+}
+
+/// `entangle roles …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum RolesCommand {
+    /// Add or replace a role
+    Add(Box<RolesAddArgs>),
+    /// List roles
+    List(ListArgs),
+    /// Show a role
+    Show(RoleArgs),
+    /// Remove a role and end its sessions
+    Remove(RoleArgs),
+}
+
+/// `entangle bucket …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum BucketCommand {
+    /// List buckets with their usage and quotas
+    List(ListArgs),
+    /// Set the quota of a bucket
+    Quota(BucketQuotaArgs),
+}
+
+/// The rights of a key or a role.
+#[derive(Args, Debug)]
+pub(crate) struct RightsArgs {
+    /// Grant read, write or owner access, as LEVEL:s3://BUCKET/PREFIX; may be repeated
+    #[arg(long, value_name = "GRANT")]
+    pub(crate) allow: Vec<String>,
+    /// Attach an IAM policy document
+    #[arg(long, value_name = "FILE")]
+    pub(crate) policy: Option<PathBuf>,
+    /// Allow reading the cluster's status and configuration
+    #[arg(long)]
+    pub(crate) monitor: bool,
+    /// Allow everything
+    #[arg(long, conflicts_with_all = ["allow", "policy", "monitor"])]
+    pub(crate) admin: bool,
+}
+
+/// A command that takes nothing but a node.
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle keys add`
+#[derive(Args, Debug)]
+pub(crate) struct KeysAddArgs {
+    /// Access key id [default: generated]
+    pub(crate) new_key: Option<String>,
+    /// Read the secret from this file, or `-` for standard input [default: generated]
+    #[arg(long, value_name = "FILE", requires = "new_key")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// Description shown by `keys list`
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(crate) description: String,
+    #[command(flatten)]
+    pub(crate) rights: RightsArgs,
+    /// When the key expires: `90d`, or an RFC 3339 time
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) expires: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle keys show`
+#[derive(Args, Debug)]
+pub(crate) struct KeyArgs {
+    /// Access key id
+    pub(crate) id: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle keys update`
+#[derive(Args, Debug)]
+pub(crate) struct KeysUpdateArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+    /// New description
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) description: Option<String>,
+    #[command(flatten)]
+    pub(crate) rights: RightsArgs,
+    /// New expiry, or `never`
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) expires: Option<String>,
+}
+
+/// `entangle keys rotate`
+#[derive(Args, Debug)]
+pub(crate) struct KeysRotateArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+    /// How long the old secret stays valid
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = humantime::parse_duration)]
+    pub(crate) grace: Duration,
+    /// Read the new secret from this file [default: generated]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+}
+
+/// `entangle keys remove`
+#[derive(Args, Debug)]
+pub(crate) struct KeysRemoveArgs {
+    /// Access key id
+    pub(crate) old_key: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle roles show` and `remove`
+#[derive(Args, Debug)]
+pub(crate) struct RoleArgs {
+    /// Role name
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle roles add`
+#[derive(Args, Debug)]
+pub(crate) struct RolesAddArgs {
+    #[command(flatten)]
+    pub(crate) role: RoleArgs,
+    #[command(flatten)]
+    pub(crate) rights: RightsArgs,
+    /// URL of the OIDC issuer to trust
+    #[arg(long, value_name = "URL", requires_all = ["audience", "subject"])]
+    pub(crate) issuer: Option<String>,
+    /// Audience that tokens must have
+    #[arg(long, requires = "issuer")]
+    pub(crate) audience: Option<String>,
+    /// Subject to trust, with `*` and `?`; may be repeated
+    #[arg(long, requires = "issuer")]
+    pub(crate) subject: Vec<String>,
+    /// Certificates (PEM) that verify the issuer [default: the system's]
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    pub(crate) issuer_ca: Option<PathBuf>,
+    /// Access key that may assume the role; may be repeated
+    #[arg(long, value_name = "ID")]
+    pub(crate) trust_key: Vec<String>,
+    /// Longest session, from 15m to 12h
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    pub(crate) max_session: Duration,
+    /// Description shown by `roles list`
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(crate) description: String,
+}
+
+/// `entangle bucket quota`
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("limit").required(true).multiple(true))]
+pub(crate) struct BucketQuotaArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// Size limit, such as `500GiB`, or `none`
+    #[arg(long, value_name = "SIZE", group = "limit")]
+    pub(crate) size: Option<String>,
+    /// Limit on object versions, or `none`
+    #[arg(long, value_name = "N", group = "limit")]
+    pub(crate) objects: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle ledger log`
+#[derive(Args, Debug)]
+pub(crate) struct LedgerLogArgs {
+    /// Only this bucket, or BUCKET/PREFIX
+    #[arg(long)]
+    pub(crate) bucket: Option<String>,
+    /// Only this access key, or role/NAME
+    #[arg(long)]
+    pub(crate) principal: Option<String>,
+    /// Start: `2h` ago, or an RFC 3339 time
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) since: Option<String>,
+    /// End, likewise
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) until: Option<String>,
+    /// Start at this entry index
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    pub(crate) from: u64,
+    /// Entries to list
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub(crate) limit: u32,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle cluster rotate-keys`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterRotateKeysArgs {
+    /// Also give every access key a new secret, and print them
+    #[arg(long)]
+    pub(crate) access_keys: bool,
+    /// How long their old secrets stay valid
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = humantime::parse_duration, requires = "access_keys")]
+    pub(crate) grace: Duration,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}

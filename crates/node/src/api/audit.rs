@@ -1,0 +1,117 @@
+//! What operators look up: ledger entries by bucket, principal and time, and the usage of buckets.
+
+use std::ops::{ControlFlow, Range};
+
+use ledger::Entry;
+use ledger::side::{Readable, SideRecord, names, opens};
+use store::log::LogFiles;
+use types::fact::FactKind;
+
+use super::Node;
+use crate::error::ProofError;
+use crate::replica::usage::Usage;
+
+/// Entries that one page searches, whether they match or not.
+const SEARCHED_MAX: u64 = 100_000;
+
+/// Which ledger entries to list.
+#[derive(Clone, Debug, Default)]
+pub struct LogQuery {
+    /// Only those of this bucket.
+    pub bucket: Option<String>,
+    /// Only those whose object key starts with this.
+    pub prefix: String,
+    /// Only those of this principal. `role/NAME` includes all subjects of the role.
+    pub principal: Option<String>,
+    /// From this time on, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// Before this time.
+    pub until_ms: Option<u64>,
+    /// From this index on.
+    pub from: u64,
+    /// Entries in the page, at most.
+    pub limit: usize,
+}
+
+/// Matching entries, oldest first. Erased entries match nothing.
+#[derive(Debug, Default)]
+pub struct LogPage {
+    /// The index, the entry and its side record.
+    pub entries: Vec<(u64, Entry, Readable)>,
+    /// Where to continue, if the search has not reached the end. The page may then be empty.
+    pub next: Option<u64>,
+}
+
+impl Node {
+    /// The usage of a bucket in this node's stored state; `None` while the node counts, after a start or a snapshot.
+    #[must_use]
+    pub fn usage(&self, bucket: &str) -> Option<Usage> {
+        self.group().state.overlay.usage().of(bucket)
+    }
+
+    /// Searches the ledger. Blocks.
+    pub fn search_log(&self, query: &LogQuery) -> Result<LogPage, ProofError> {
+        let (log, size) = (&self.group().ledger.log, self.group().ledger.head().size);
+        let start = query.since_ms.map_or(Ok(0), |ms| first_at(log, 0..size, ms))?.max(query.from).min(size);
+        let end = query.until_ms.map_or(Ok(size), |ms| first_at(log, start..size, ms))?;
+        let (mut entries, mut failed, mut stop) = (Vec::new(), None, end.min(start + SEARCHED_MAX));
+        let visited = log.visit_sides(start..stop, &mut |index, side| {
+            match matching(log, query, index, side) {
+                Ok(found) => entries.extend(found),
+                Err(error) => failed = Some(error),
+            }
+            if failed.is_none() && entries.len() < query.limit {
+                return ControlFlow::Continue(());
+            }
+            stop = index + 1;
+            ControlFlow::Break(())
+        });
+        visited.map_err(unreadable)?;
+        failed.map_or(Ok(LogPage { entries, next: (stop < end).then_some(stop) }), Err)
+    }
+}
+
+fn matching(
+    log: &LogFiles,
+    query: &LogQuery,
+    index: u64,
+    side: &[u8],
+) -> Result<Option<(u64, Entry, Readable)>, ProofError> {
+    let Some((bucket, key)) = names(side).map_err(unreadable)? else { return Ok(None) };
+    if query.bucket.as_ref().is_some_and(|wanted| wanted != bucket) || !key.starts_with(&query.prefix) {
+        return Ok(None);
+    }
+    let entry = entry_at(log, index)?;
+    if matches!(entry.kind, FactKind::Block | FactKind::Barrier) {
+        return Ok(None);
+    }
+    let readable = opens(&entry, &SideRecord::from_bytes(side).map_err(unreadable)?).map_err(unreadable)?.readable;
+    let is_wanted = |readable: &Readable| {
+        query.principal.as_ref().is_none_or(|wanted| {
+            readable.detail.principal.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        })
+    };
+    Ok(readable.filter(is_wanted).map(|readable| (index, entry, readable)))
+}
+
+/// The first index of a range whose entry is not older than `ms`. Entries are in the order of their timestamps.
+fn first_at(log: &LogFiles, mut range: Range<u64>, ms: u64) -> Result<u64, ProofError> {
+    while !range.is_empty() {
+        let middle = range.start.midpoint(range.end);
+        if entry_at(log, middle)?.order.timestamp.unix_ms() < ms {
+            range.start = middle + 1;
+        } else {
+            range.end = middle;
+        }
+    }
+    Ok(range.start)
+}
+
+fn entry_at(log: &LogFiles, index: u64) -> Result<Entry, ProofError> {
+    let bytes = log.entries(index..index + 1).map_err(unreadable)?;
+    Entry::from_bytes(bytes.as_slice().try_into().map_err(unreadable)?).map_err(unreadable)
+}
+
+fn unreadable(error: impl std::fmt::Display) -> ProofError {
+    ProofError::Read(error.to_string())
+}

@@ -1,0 +1,84 @@
+//! The identity methods of [`Node`]: access keys with rights, roles, sessions and key rotation.
+
+use bytes::Bytes;
+use catalog::query;
+use catalog::rows::{AccessKeyRow, RoleRow};
+use types::Op;
+use types::identity::IdentityChange;
+use types::state::ReadError;
+use types::{Outcome, ReplicaId};
+
+use super::Node;
+use crate::error::WriteError;
+use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::keys::{AuthorityHook, Secret};
+use crate::jobs::rotation::{self, RotationError};
+
+impl Node {
+    /// An access key, with its secret sealed.
+    pub fn access_key(&self, access_key: &str) -> Result<Option<AccessKeyRow>, ReadError> {
+        self.group().state.read(|rows| query::access_key(rows, access_key))
+    }
+
+    /// A role.
+    pub fn role(&self, name: &str) -> Result<Option<RoleRow>, ReadError> {
+        self.group().state.read(|rows| query::role(rows, name))
+    }
+
+    /// All roles, by name.
+    pub fn roles(&self) -> Result<Vec<RoleRow>, ReadError> {
+        self.group().state.read(|rows| query::roles(rows))
+    }
+
+    /// Whether every member knows limited keys, roles and quotas.
+    #[must_use]
+    pub fn has_identities(&self) -> bool {
+        let membership = self.membership();
+        membership.logic >= catalog::LOGIC_WITH_IDENTITIES || membership.members == [self.replica()]
+    }
+
+    /// Changes an access key or a role; durable when it returns. `judged` has the versions of the principal's identity.
+    pub async fn change_identity(
+        &self,
+        principal: &str,
+        judged: Vec<types::command::Judged>,
+        change: IdentityChange,
+    ) -> Result<Outcome, WriteError> {
+        let (principal, op) = (principal.to_owned(), Op::ChangeIdentity(Box::new(change)));
+        Ok(self.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged }).await?.outcome)
+    }
+
+    /// Seals the secret of an access key under the cluster key.
+    #[must_use]
+    pub fn seal_secret(&self, access_key: &str, secret: &Secret) -> Bytes {
+        self.group().host.keys.cluster.seal(access_key, secret).into()
+    }
+
+    /// The inverse of [`Node::seal_secret`].
+    pub fn open_secret(&self, access_key: &str, sealed: &[u8]) -> Result<Secret, ReadError> {
+        let opened = self.group().host.keys.cluster.open(access_key, sealed);
+        opened.map_err(|error| ReadError(format!("access key {access_key}: {error}")))
+    }
+
+    /// The tag that authenticates the description of a session, and the session's secret key. Every member derives the same.
+    #[must_use]
+    pub fn sign_session(&self, session: &[u8]) -> ([u8; 32], Secret) {
+        self.group().host.keys.cluster.sign_session(session)
+    }
+
+    /// The secret key of a session, if the tag is right under a cluster key that has not been rotated out.
+    #[must_use]
+    pub fn verify_session(&self, session: &[u8], tag: &[u8; 32]) -> Option<Secret> {
+        self.group().host.keys.cluster.verify_session(session, tag)
+    }
+
+    /// Replaces the cluster key and the CA key at all members, and returns those members.
+    pub async fn rotate_keys(&self, principal: &str) -> Result<Vec<ReplicaId>, RotationError> {
+        rotation::rotate(self.group(), principal).await
+    }
+
+    /// Sets what applies each stage of a key rotation to the node's mesh endpoint. Call it before links are carried.
+    pub fn on_authority_change(&self, hook: AuthorityHook) {
+        self.group().host.keys.rotation.set_hook(hook);
+    }
+}

@@ -1,0 +1,168 @@
+//! Rotation of the cluster key and the CA key.
+//!
+//! The catalog holds a commitment to the new secret and the stage that the cluster is at. Every member follows that row, and the node
+//! that was asked advances it whenever all members have applied it. The secret itself passes from member to member (`handover`).
+
+mod handover;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::query;
+use tokio::time::{Instant, sleep};
+use types::identity::{IdentityChange, Rotation, RotationStage};
+use types::state::ReadError;
+use types::{Op, Outcome, ReplicaId};
+use zeroize::Zeroizing;
+
+use super::background::Background;
+use crate::error::{StartError, WriteError};
+use crate::group::handle::Group;
+use crate::host::keys::rotation::{ApplyError, ROTATIONS_MAX, commitment};
+use crate::host::keys::{RotatedKeys, random};
+use crate::net::requests::{Request, ask_peer};
+pub(crate) use handover::serve;
+
+/// How often the row is read, and how often members are asked for their progress.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// The pause after a stage could not be applied.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// How long a request to a member may take.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long all members may take to apply a stage.
+const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Why the keys were not rotated.
+#[derive(Debug, thiserror::Error)]
+pub enum RotationError {
+    /// A member is down, or cannot store the keys.
+    #[error(
+        "member {0} did not confirm, and every member has to take part; start or remove that member, then run the command again"
+    )]
+    Unconfirmed(ReplicaId),
+    /// Another rotation was started meanwhile.
+    #[error("another key rotation is in progress; run the command again when it has finished")]
+    Concurrent,
+    /// The limit of rotations is reached.
+    #[error("the keys of a cluster can be rotated at most {ROTATIONS_MAX} times")]
+    TooMany,
+    /// A stage was not committed.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// The state could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The keys directory could not be read.
+    #[error(transparent)]
+    Keys(#[from] Box<StartError>),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("no member that can be reached has the new keys")]
+    Unavailable,
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+}
+
+/// Runs a whole rotation, and returns the members that have the new keys.
+pub(crate) async fn rotate(group: &Group, principal: &str) -> Result<Vec<ReplicaId>, RotationError> {
+    let is_away = |member: &&ReplicaId| **member != group.identity.replica && group.links.link_to(**member).is_none();
+    if let Some(away) = group.members.current().members.iter().find(is_away) {
+        return Err(RotationError::Unconfirmed(*away));
+    }
+    if RotatedKeys::read(&group.host.config.keys).map_err(Box::new)?.len() >= ROTATIONS_MAX {
+        return Err(RotationError::TooMany);
+    }
+    group.reads.catch_up_shared().await?;
+    // An interrupted rotation is finished first. It does not suffice: a member may have been removed since it began.
+    if let Some(begun) = newest(group)?.filter(|begun| begun.stage == RotationStage::Active) {
+        confirm(group, begun).await?;
+        advance(group, principal, Rotation { stage: RotationStage::Done, ..begun }).await?;
+    }
+    let secret = Zeroizing::new(random());
+    let commitment = commitment(&secret);
+    *group.host.keys.rotation.proposed.lock() = Some(secret);
+    for stage in [RotationStage::Prepared, RotationStage::Active, RotationStage::Done] {
+        advance(group, principal, Rotation { commitment, stage }).await?;
+    }
+    Ok(group.members.current().members.clone())
+}
+
+async fn advance(group: &Group, principal: &str, rotation: Rotation) -> Result<(), RotationError> {
+    match group.writes.execute(principal, Op::ChangeIdentity(Box::new(IdentityChange::Rotate(rotation)))).await? {
+        Outcome::Refused(_) => Err(RotationError::Concurrent),
+        _ => confirm(group, rotation).await,
+    }
+}
+
+/// Waits until every member has applied a stage.
+async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError> {
+    let (deadline, mut confirmed) = (Instant::now() + STAGE_TIMEOUT, Vec::new());
+    while let Some(member) = group.members.current().members.iter().copied().find(|member| !confirmed.contains(member))
+    {
+        let applied = match group.links.link_to(member) {
+            _ if member == group.identity.replica => group.host.keys.rotation.applied(),
+            Some(link) => ask_peer(link.as_ref(), &Request::Rotation, 256, REQUEST_TIMEOUT).await.unwrap_or(None),
+            None => None,
+        };
+        if applied == Some(rotation) {
+            confirmed.push(member);
+        } else if newest(group)? != Some(rotation) {
+            return Err(RotationError::Concurrent);
+        } else if Instant::now() > deadline {
+            return Err(RotationError::Unconfirmed(member));
+        } else {
+            group.host.running()?;
+            sleep(POLL_EVERY).await;
+        }
+    }
+    Ok(())
+}
+
+fn newest(group: &Group) -> Result<Option<Rotation>, ReadError> {
+    group.state.read(|rows| query::rotation(rows))
+}
+
+/// Applies the stages of rotations at this member, until the node stops.
+pub(super) async fn follow(background: Background) {
+    let mut has_warned = false;
+    loop {
+        sleep(POLL_EVERY).await;
+        let Some(group) = background.begin() else { return };
+        let applied = apply_newest(&group).await;
+        drop(group);
+        if let Err(reason) = &applied {
+            if !has_warned {
+                tracing::warn!(%reason, "this member has not applied the key rotation yet; trying again");
+            }
+            sleep(RETRY_AFTER).await;
+        }
+        has_warned = applied.is_err();
+    }
+}
+
+async fn apply_newest(group: &Arc<Group>) -> Result<(), FollowError> {
+    let state = &group.host.keys.rotation;
+    if newest(group)?.is_none_or(|rotation| Some(rotation) == state.applied()) || group.readiness.check().is_err() {
+        return Ok(());
+    }
+    // A node that replays its journal may see an abandoned rotation, whose secret would displace the one that it has confirmed.
+    group.reads.catch_up_shared().await?;
+    let Some(rotation) = newest(group)? else { return Ok(()) };
+    let proposed = state.proposed.lock().clone().filter(|secret| commitment(secret) == rotation.commitment);
+    let stored = RotatedKeys::read(&group.host.config.keys).map_err(ApplyError::from)?.secret(&rotation.commitment);
+    let secret = match stored.or(proposed) {
+        Some(secret) => secret,
+        None => handover::fetch(group, rotation.commitment).await.ok_or(FollowError::Unavailable)?,
+    };
+    let host = group.host.clone();
+    let apply = move || host.keys.rotation.apply(&host.config.keys, &host.keys.cluster, secret, rotation);
+    tokio::task::spawn_blocking(apply).await.map_err(|_| WriteError::Stopping)??;
+    tracing::info!(stage = ?rotation.stage, "key rotation applied");
+    Ok(())
+}

@@ -1,0 +1,27 @@
+//! Applies the CA keys of a key rotation to the keys directory and the mesh endpoint.
+
+use std::path::{Path, PathBuf};
+
+use mesh::links::identity::{self, Identity, Trust};
+use mesh::links::{Clock, Endpoint};
+use node::keys::{AuthorityHook, AuthorityKeys, RotatedKeys};
+
+use super::ClusterError;
+
+/// Opens the node's identity, after completing a stage of a rotation that a crash has interrupted.
+pub(super) fn open_identity(keys: &Path) -> Result<Identity, ClusterError> {
+    let rotated = RotatedKeys::read(keys)?;
+    if rotated.is_empty() {
+        return Ok(Identity::open(keys)?);
+    }
+    Ok(identity::rotate(keys, trust(&rotated.authority()), &Clock::system())?)
+}
+
+/// Applies each stage to a running endpoint.
+pub(super) fn hook(endpoint: Endpoint, keys: PathBuf) -> AuthorityHook {
+    Box::new(move |authority| Ok(endpoint.rotate_authority(&keys, trust(authority))?))
+}
+
+fn trust(keys: &AuthorityKeys) -> Trust<'_> {
+    Trust { current: keys.current.as_ref(), next: keys.next.as_ref(), accepts_previous: keys.accepts_previous }
+}
