@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Installs the S3 clients that run.sh and tables.sh drive: boto3, the AWS CLI and s3cmd at the versions of requirements.txt, and table
 # formats at those of tables/requirements.txt, each into a virtual environment outside the checkout; rclone from the system's packages;
-# mc, s5cmd and restic from conda-forge (needs micromamba); the JavaScript SDK from npm (needs Node.js 20).
+# mc, s5cmd, restic and the token issuer of web-identity.sh from conda-forge (needs micromamba);
+# the JavaScript SDK from npm (needs Node.js 20).
 #
-#   install.sh [CLIENT...]    boto3, aws-cli, s3cmd, rclone, mc, s5cmd, restic, javascript, tables; all of them without arguments
+#   install.sh [CLIENT...]    boto3, aws-cli, s3cmd, rclone, mc, s5cmd, restic, javascript, tables, kubernetes; all of them without arguments
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 venv=${CLIENTS_DIR:-$HOME/.cache/entangle-clients}
 clients=("$@")
-if ((!$#)); then clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript tables); fi
+if ((!$#)); then clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript tables kubernetes); fi
 
 # install_python FOLDER REQUIREMENTS [PACKAGE]. The stamp is what was installed: the same requirements and the same Python need no second one.
 install_python() {
@@ -78,6 +79,10 @@ for client in "${clients[@]}"; do
     mc) install_conda mc minio-client=2025.08.13.08.35.41 ;;
     s5cmd) install_conda s5cmd s5cmd=2.3.0 ;;
     restic) install_conda restic restic=0.18.1 ;;
+    kubernetes)
+        install_conda etcd etcd=3.4.16
+        install_conda kube-apiserver kubernetes-server=1.34.3
+        ;;
     javascript) install_javascript ;;
     tables)
         install_python "$venv/tables" "$here/tables/requirements.txt"

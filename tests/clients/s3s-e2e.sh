@@ -7,10 +7,6 @@ source "$here/nodes.sh"
 
 # The newest that the compiler of this workspace builds.
 version=0.14.1
-# What cannot pass, and why.
-declare -A excused=(
-    [Advanced/STS/test_assume_role]="there are no sessions: clients have access keys"
-)
 
 root=${CLIENTS_DIR:-$HOME/.cache/entangle-clients}/rust
 suite=$root/bin/s3s-e2e
@@ -30,21 +26,18 @@ for suite in json.load(open(sys.argv[1]))["suites"]:
 END
 }
 
-# run_suite ENDPOINT: whether every case came out as it has to.
+# run_suite ENDPOINT: whether every case passed.
 run_suite() {
-    local passed name reason rc=0
+    local passed name rc=0
     echo "-- s3s-e2e at $1"
     AWS_ENDPOINT_URL=$1 AWS_REGION=us-east-1 "$suite" --json "$work/report" >"$work/said" 2>&1 || true
     cases "$work/report" >"$work/cases"
     [[ -s "$work/cases" ]] || rc=1
     while read -r passed name; do
-        reason=${excused[$name]:-}
-        if [[ $passed == True && -z $reason ]]; then
+        if [[ $passed == True ]]; then
             echo "  ok       $name"
-        elif [[ $passed == False && -n $reason ]]; then
-            echo "  REFUSED  $name: $reason"
         else
-            echo "  FAILED   $name${reason:+: it passes now, so it needs no excuse}"
+            echo "  FAILED   $name"
             rc=1
         fi
     done <"$work/cases"
@@ -53,6 +46,8 @@ run_suite() {
 }
 
 work_with_cluster
+# The role that the suite's STS test assumes.
+"$cluster_binary" roles add example --allow read:s3://example --endpoint "${NODES[0]}" >/dev/null
 start_spread
 failed=0
 for endpoint in "${NODES[0]}" "$SPREAD"; do

@@ -32,7 +32,7 @@ pub(crate) fn token_of(place: &Place, data: &str) -> String {
 }
 
 /// Starts a node on a folder of its own that is not to come up.
-fn refused(place: &Place, folder: &str, token: &str) -> Ended {
+pub(crate) fn refused(place: &Place, folder: &str, token: &str) -> Ended {
     let mut command =
         place.command(&["serve", "--data", folder, "--s3", "127.0.0.1:0", "--admin", "off", "--log", "off"]);
     command.args(["--mesh", "127.0.0.1:0"]).env("ENTANGLE_JOIN", token);

@@ -61,3 +61,39 @@ fn keys_that_cannot_be_are_refused_before_anything_is_sent() {
     assert_eq!(ended.code, 2, "{ended:?}");
     assert!(!ended.err.contains("\"short\""), "{ended:?}");
 }
+
+#[tokio::test]
+async fn a_limited_key_is_confined_counted_and_found_in_the_ledger() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    serving.client().create_bucket("box").await.unwrap();
+    let run = |arguments: &[&str]| {
+        let ran = place.run(&[arguments, &["--endpoint", serving.endpoint(), "--keys", "data-keys"]].concat());
+        assert_eq!(ran.code, 0, "{arguments:?}: {ran:?}");
+        ran
+    };
+    let made = run(&["keys", "add", "app", "--allow", "write:s3://box/app/", "--expires", "30d", "--json"]).json();
+    let app = client(serving.endpoint(), Some(Credentials::new("app", made["secret_key"].as_str().unwrap())));
+    app.put_object("box", "app/first", "v").await.unwrap();
+    assert!(app.put_object("box", "other", "v").await.is_err());
+    assert!(app.access_keys().await.is_err());
+    assert!(run(&["keys", "show", "app"]).out.contains("write:s3://box/app/"));
+
+    run(&["keys", "rotate", "app", "--grace", "1h"]);
+    app.put_object("box", "app/second", "v").await.unwrap();
+    run(&["keys", "update", "app", "--allow", "read:s3://box"]);
+    assert!(app.put_object("box", "app/third", "v").await.is_err());
+
+    run(&["bucket", "quota", "box", "--size", "1GiB"]);
+    assert!(run(&["bucket", "list"]).out.contains("box"));
+    run(&["roles", "add", "reader", "--allow", "read:s3://box", "--trust-key", "app"]);
+    assert!(run(&["roles", "list"]).out.contains("reader"));
+    run(&["roles", "remove", "reader"]);
+
+    // The ledger follows the acknowledgement.
+    let began = std::time::Instant::now();
+    while !run(&["ledger", "log", "--principal", "app", "--since", "1h"]).out.contains("app/second") {
+        assert!(began.elapsed().as_secs() < 30, "the write is not in the ledger");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+}

@@ -17,6 +17,7 @@ mod links;
 mod refusals;
 mod replace;
 mod rescue;
+mod rotation;
 mod serving;
 mod watch;
 mod witness;

@@ -13,7 +13,7 @@ use crate::cluster::{change, founded, join, read_at, token_of};
 use crate::support::{Ended, Place, Serving};
 
 /// Writes one object after the other at nodes in turn, and tries once more at the next.
-struct Load {
+pub(crate) struct Load {
     nodes: Arc<Mutex<Vec<Client>>>,
     stop: Arc<AtomicBool>,
     written: Arc<AtomicUsize>,
@@ -21,7 +21,7 @@ struct Load {
 }
 
 impl Load {
-    fn begin(clients: Vec<Client>) -> Self {
+    pub(crate) fn begin(clients: Vec<Client>) -> Self {
         let (nodes, stop) = (Arc::new(Mutex::new(clients)), Arc::new(AtomicBool::new(false)));
         let (at, until, written) = (nodes.clone(), stop.clone(), Arc::new(AtomicUsize::new(0)));
         let counted = written.clone();
@@ -60,7 +60,7 @@ impl Load {
         }
     }
 
-    async fn end(self) -> usize {
+    pub(crate) async fn end(self) -> usize {
         self.stop.store(true, Ordering::Relaxed);
         let (written, failed) = self.task.await.unwrap();
         assert!(failed.is_empty(), "{} of {written} failed at two nodes: {failed:#?}", failed.len());
@@ -69,7 +69,7 @@ impl Load {
 }
 
 /// Until a node takes requests.
-async fn ready(place: &Place, node: &Serving) {
+pub(crate) async fn ready(place: &Place, node: &Serving) {
     let began = Instant::now();
     while node.client_with(place, "data-keys").read_object("photos", "cat", 100).await.is_err() {
         assert!(began.elapsed() < Duration::from_secs(60), "{}", node.log());

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# Counts the share of authorisation in the instructions of a 1 KiB GET, signed with one of 10,000 limited access keys, and fails at 3 %.
+# Authorisation is the lookup of the key and the decision. The check of the signature is not part of it.
+# Needs valgrind and curl 7.75. First: cargo build --release. NODE_BINARY names another binary; KEYS and GETS change the counts.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+source tests/clients/nodes.sh
+keys=${KEYS:-9999} gets=${GETS:-2000}
+work=$(mktemp -d)
+cluster_folder=$work
+trap end_with_cluster EXIT
+read -r port _ < <(cluster_ports 1)
+endpoint=http://127.0.0.1:$port
+export AWS_ACCESS_KEY_ID=BENCHKEY AWS_SECRET_ACCESS_KEY=bench-secret-0123456789
+
+ENTANGLE_ACCESS_KEY=$AWS_ACCESS_KEY_ID ENTANGLE_SECRET_KEY=$AWS_SECRET_ACCESS_KEY \
+    valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file="$work/counted" \
+    "$cluster_binary" serve --data "$work/data" --s3 "127.0.0.1:$port" --admin off >"$work/n0.log" 2>&1 </dev/null &
+cluster_pids=($!)
+cluster_retry "$cluster_binary" status --endpoint "$endpoint"
+
+# signed KEY ARGUMENT...
+signed() {
+    curl --silent --show-error --fail --fail-early --aws-sigv4 aws:amz:us-east-1:s3 --user "$1:$AWS_SECRET_ACCESS_KEY" "${@:2}" >/dev/null
+}
+sha256() { sha256sum | cut -d' ' -f1; }
+empty=(--header "x-amz-content-sha256: $(sha256 </dev/null)")
+# send METHOD PATH BODY
+send() {
+    signed BENCHKEY --request "$1" --header "x-amz-content-sha256: $(printf %s "$3" | sha256)" --data-binary "$3" "$endpoint$2"
+}
+
+send PUT /bench ""
+send PUT /bench/app/object "$(printf %1024s "")"
+for number in $(seq "$keys"); do
+    send POST /_entangle/v1/keys \
+        "{\"access_key\":\"app-$number\",\"secret_key\":\"$AWS_SECRET_ACCESS_KEY\",\"rights\":{\"allow\":[\"read:s3://bench/app/\"]}}"
+done
+urls=()
+for _ in $(seq "$gets"); do urls+=("$endpoint/bench/app/object"); done
+signed app-1 "${empty[@]}" "${urls[0]}"
+callgrind_control --instr=on "${cluster_pids[0]}" >/dev/null
+signed app-1 "${empty[@]}" "${urls[@]}"
+callgrind_control --instr=off "${cluster_pids[0]}" >/dev/null
+stop_cluster
+
+# Inclusive costs count a nested function twice, so their sum is an upper bound.
+callgrind_annotate --inclusive=yes --threshold=100 --auto=no "$work/counted" | tr -d , | awk -v gets="$gets" '
+    /PROGRAM TOTALS/ { total = $1 }
+    /gateway::(access::(authorize|principal)|auth::identities)/ { print; part += $1 }
+    END {
+        printf "%d instructions per GET, at most %d of them for authorisation: %.2f %%\n", total / gets, part / gets, 100 * part / total
+        exit !(part > 0 && part < 0.03 * total)
+    }'
