@@ -127,11 +127,11 @@ impl Frontend {
         let input = request.input;
         let number = part_number(input.part_number)?;
         let upload = upload_id(&input.upload_id)?;
+        let source = super::copy::source(&input.copy_source, Condition::default())?;
+        self.admit_source(&mut call, &source).await?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
         self.expect_repeated(&mut call, asked, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let source = super::copy::source(&input.copy_source, Condition::default())?;
-        self.admit_source(&mut call, &source).await?;
         let version = source.version.map(super::versions::selector_text);
         let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
         let source_key = CustomerKey::verify(CustomerKey::of_source(&call.context)?, &object.row.attributes)?;

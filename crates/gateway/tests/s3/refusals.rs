@@ -199,7 +199,8 @@ async fn a_change_to_a_part_is_none_to_the_whole() {
 async fn odd_requests() {
     let (server, client) = Server::with_bucket().await;
     client.request("PATCH", "/bkt/k").send().await.expect_error(501, "NotImplemented");
-    client.post("/").send().await.expect_error(501, "NotImplemented");
+    // A POST to the root is a request to STS.
+    assert!(client.post("/").send().await.expect_status(400).text().contains("InvalidAction"));
     client.get("/bkt/k?torrent").send().await.expect_error(501, "NotImplemented");
     for wire in [
         "GET /%FF%FE HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
