@@ -17,6 +17,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::config::LinksReport;
 use crate::link_metrics::LinkCollector;
+use crate::usage_metrics::UsageCollector;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Answered {
@@ -50,7 +51,9 @@ fn buckets() -> Histogram {
 
 impl Metrics {
     pub(crate) fn new(node: Node) -> Self {
-        Self::with_collector(Box::new(NodeCollector(node)))
+        let mut metrics = Self::with_collector(Box::new(UsageCollector(node.clone())));
+        metrics.registry.register_collector(Box::new(NodeCollector(node)));
+        metrics
     }
 
     /// The metrics of an S3 port, and those of `collector`.
@@ -85,6 +88,12 @@ impl Metrics {
         if let Some(links) = links {
             self.registry.register_collector(Box::new(LinkCollector(links)));
         }
+        self
+    }
+
+    /// Adds the counter of the lines that the access log has dropped.
+    pub(crate) fn with_access_log(mut self, dropped: Counter) -> Self {
+        self.registry.register("access_log_dropped", "Lines that could not be written to the access log", dropped);
         self
     }
 

@@ -56,6 +56,7 @@ pub mod peer {
 }
 
 pub use api::operate::OperateError;
+pub use api::{LogPage, LogQuery};
 pub use api::{Node, NodeStatus, ZoneState};
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
 pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};
@@ -70,4 +71,6 @@ pub use group::write::ack::Written;
 pub use host::keys::Secret;
 pub use host::{clock, keys};
 pub use jobs::erase::{Erasure, Standing};
+pub use jobs::rotation::RotationError;
 pub use offline::{backup, progress, rescue, verify};
+pub use replica::usage::Usage;

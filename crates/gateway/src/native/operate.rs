@@ -32,15 +32,19 @@ impl NativeRoutes {
         }
     }
 
-    pub(super) async fn revoke_token(&self, principal: &str, id: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn revoke_token(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
         let number = u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16 && !id.starts_with('+'));
         let number = number.ok_or_else(|| s3_error!(InvalidArgument, "A token ID has 16 hexadecimal digits."))?;
-        self.frontend.node.revoke_gateway_token(principal, number).await.map_err(|error| refused(&error))?;
+        self.frontend
+            .node
+            .revoke_gateway_token(context.caller.name(), number)
+            .await
+            .map_err(|error| refused(&error))?;
         json(StatusCode::OK, &json!({ "revoked": format!("{number:016x}") }))
     }
 
-    pub(super) async fn maintain(&self, principal: &str, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let node = &self.frontend.node;
+    pub(super) async fn maintain(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let (node, principal) = (&self.frontend.node, context.caller.name());
         let done = match document(context, ("maintenance request", NOTE_LEN_MAX))? {
             Maintenance::Begin(member) => node.begin_maintenance(principal, self.node_named(&member)?).await,
             Maintenance::End(member) => node.end_maintenance(principal, self.node_named(&member)?).await,

@@ -115,7 +115,7 @@ impl Pass {
     /// Checks that the token has not expired, and that the cluster still has the CA that issued it.
     pub fn check(&self) -> Result<(), RefusalKind> {
         let shared = self.endpoint.upgrade().ok_or(RefusalKind::Closing)?;
-        let authority = shared.config.authority.clone().ok_or(RefusalKind::NoAuthority)?;
+        let authority = shared.authority().ok_or(RefusalKind::NoAuthority)?;
         authority.check_gateway(&self.ticket, shared.config.clock.now_s())
     }
 }

@@ -19,7 +19,7 @@ use super::admission::Admission;
 use super::directory::Directory;
 use super::join::reachable;
 use super::record::Record;
-use super::{ClusterError, DEFAULT_PORT, now_s, topology};
+use super::{ClusterError, DEFAULT_PORT, now_s, rotation, topology};
 use crate::config::{MeshConfig, ServerConfig};
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 
@@ -53,7 +53,7 @@ impl Links {
             return Err(ClusterError::DataMissing(data.clone()));
         }
         check_complete(&keys)?;
-        let identity = Identity::open(&keys)?;
+        let identity = rotation::open_identity(&keys)?;
         let own = identity.replica();
         let keeps_authority = keys.join("authority.key").exists();
         let authority = if keeps_authority { Some(Authority::open(&keys)?) } else { None };
@@ -102,6 +102,7 @@ impl Links {
         }
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
+            node.on_authority_change(rotation::hook(self.endpoint.clone(), self.keys.clone()));
             self.tasks.spawn(node::peer::links::carry(events, node.peers().clone()));
             let directory = Directory {
                 endpoint: self.endpoint.clone(),

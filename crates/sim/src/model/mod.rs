@@ -168,6 +168,7 @@ impl Model {
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
             Op::Operate(_) => unreachable!("the workload has no operator"),
+            Op::ChangeIdentity(_) => unreachable!("the workload has no roles and no limited keys"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
@@ -255,6 +256,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::AbortUpload(op) => (10, key(&op.bucket, &op.key)),
         Op::PutAccessKey(op) => (11, access_key(&op.access_key)),
         Op::DeleteAccessKey(op) => (12, access_key(&op.access_key)),
+        Op::ChangeIdentity(_) => (34, "identities".to_owned()),
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Operate(_) => (50, "operate".to_owned()),
         Op::Barrier => (17, "barrier".to_owned()),
