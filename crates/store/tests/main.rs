@@ -10,5 +10,6 @@ mod journal_crash;
 mod journal_damage;
 mod log;
 mod state;
+mod state_faults;
 mod vault;
 mod writer;

@@ -63,3 +63,10 @@ pub trait DiskFile: Send + Sync {
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
+
+/// Whether the operating system refused or failed an operation, as opposed to a file being missing or malformed.
+#[must_use]
+pub fn is_system_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{AlreadyExists, InvalidInput, NotFound};
+    error.raw_os_error().is_some() && !matches!(error.kind(), NotFound | InvalidInput | AlreadyExists)
+}

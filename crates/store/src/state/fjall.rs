@@ -4,21 +4,30 @@ use std::ops::{Bound, ControlFlow};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::fjall::{
-    self as fjall, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode,
-    Readable,
+    self as fjall, AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
+    PersistMode, Readable,
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 use types::state::{ReadError, StateRead, Table, Visit};
 
-use super::{Snapshot, State, StateBatch, StateError};
+use super::garbage::{Deleted, Garbage, compaction_len};
+use super::{Snapshot, State, StateBatch, StateError, wal};
 
 const FORMAT: &[u8] = b"1";
 const FORMAT_KEY: &[u8] = b"format";
 const APPLIED_KEY: &[u8] = b"applied";
 /// Inline bodies from this length on lie apart from their keys, so that compaction does not copy them.
 const SEPARATE_LEN: u32 = 4096;
+/// Target size of the files of those bodies. fjall leaves up to three partly deleted files uncompacted.
+const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
+/// The tables whose deleted rows [`FjallState::reclaim`] removes. The others are small and rewritten all the time.
+const RECLAIMED: [Table; 2] = [Table::Bodies, Table::Catalog];
+/// With less free space than this, an unexplained write failure is attributed to the full disk.
+const FULL_LEN: u64 = 1024 * 1024;
 
 /// How much memory and how many threads the state may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +62,17 @@ pub struct FjallState {
     tables: [Keyspace; 4],
     meta: Keyspace,
     folder: Arc<str>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// Held while a batch is committed and published.
+    writing: Mutex<()>,
+    /// The state after the last complete batch. A snapshot taken at any other time can see half of a batch, because a
+    /// flush or compaction that ends during a commit advances fjall's visible sequence number past that commit.
+    published: Mutex<fjall::Snapshot>,
+    /// For each of [`RECLAIMED`].
+    deleted: [Deleted; 2],
 }
 
 impl FjallState {
@@ -60,12 +80,14 @@ impl FjallState {
     pub fn open(path: impl AsRef<Path>, options: FjallOptions) -> Result<Self, StateError> {
         let path = path.as_ref();
         let folder: Arc<str> = path.display().to_string().into();
+        wal::repair(path).map_err(|error| StateError::of_io(folder.to_string(), error))?;
         // Damaged files make fjall's parsers panic in places; here that is one more way to be damaged.
         let opened = catch_unwind(AssertUnwindSafe(|| Self::open_database(path, &folder, options)));
         let state = opened.unwrap_or_else(|_| {
             Err(StateError::Damaged { folder: folder.to_string(), reason: "its files cannot be parsed".to_owned() })
         })?;
         state.check_format()?;
+        state.check_complete()?;
         Ok(state)
     }
 
@@ -82,7 +104,99 @@ impl FjallState {
         let tables = [open(Table::Catalog)?, open(Table::Bodies)?, open(Table::Retry)?, open(Table::Ledger)?];
         let meta_options = || KeyspaceCreateOptions::default().max_memtable_size(1024 * 1024);
         let meta = database.keyspace("meta", meta_options).map_err(fail)?;
-        Ok(Self { database, tables, meta, folder: Arc::clone(folder) })
+        let deleted = [Deleted::of(&tables[1]), Deleted::of(&tables[0])];
+        let shared = Arc::new(Shared { writing: Mutex::new(()), published: Mutex::new(database.snapshot()), deleted });
+        Ok(Self { database, tables, meta, folder: Arc::clone(folder), shared })
+    }
+
+    /// Every batch writes to `meta`, so a batch that another keyspace or the record of the last sync knows of and `meta`
+    /// does not was lost after it had been synced.
+    fn check_complete(&self) -> Result<(), StateError> {
+        let known = self.tables.iter().filter_map(|table| table.tree.get_highest_seqno()).max();
+        if known.max(wal::read_synced(Path::new(&*self.folder))) > self.meta.tree.get_highest_seqno() {
+            let reason = "its write-ahead log lacks batches that were synced".to_owned();
+            return Err(StateError::Damaged { folder: self.folder.to_string(), reason });
+        }
+        Ok(())
+    }
+
+    /// The space that deleted objects still occupy.
+    #[must_use]
+    pub fn garbage(&self) -> Garbage {
+        let tables = RECLAIMED.into_iter().zip(&self.shared.deleted);
+        tables.map(|(table, deleted)| deleted.garbage(self.table(table))).fold(Garbage::default(), |all, one| Garbage {
+            len: all.len + one.len,
+            is_worthwhile: all.is_worthwhile || one.is_worthwhile,
+        })
+    }
+
+    /// Compacts deleted rows away, which fjall does by itself only when more rows are written. Blocks, and stops early
+    /// once `goes_on` returns false. Unless `is_urgent`, skips tables where little would be gained.
+    ///
+    /// Returns [`StateError::Full`], with the state intact, if the disk has no room for the rows to be rewritten.
+    pub fn reclaim(&self, is_urgent: bool, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        let mut outcome = Ok(());
+        for (table, deleted) in RECLAIMED.into_iter().zip(&self.shared.deleted) {
+            let keyspace = self.table(table);
+            let garbage = deleted.garbage(keyspace);
+            if garbage.is_worthwhile || (is_urgent && garbage.len > 0) {
+                outcome = outcome.and(self.compact(keyspace, goes_on).map(|()| deleted.reclaimed(garbage.len)));
+            }
+        }
+        outcome
+    }
+
+    fn compact(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
+        self.expect_free(self.database.write_buffer_size())?;
+        self.release_replaced(goes_on)?;
+        self.tables.iter().try_for_each(|table| self.flush(table, goes_on))?;
+        self.release_replaced(goes_on)?;
+        // The first pass only marks separated values as stale. Each later one deletes or rewrites some of their files.
+        for pass in 0.. {
+            if !goes_on() {
+                break;
+            }
+            let before = keyspace.disk_space();
+            self.expect_free(compaction_len(keyspace))?;
+            keyspace.major_compact().map_err(|error| self.failed(error))?;
+            self.release_replaced(goes_on)?;
+            if keyspace.fragmented_blob_bytes() == 0 || (pass > 0 && keyspace.disk_space() + FULL_LEN > before) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes fjall delete the files that compactions replaced. It does so when it rotates a memtable after a later write.
+    fn release_replaced(&self, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        let mut rewrite = self.database.batch().durability(Some(PersistMode::Buffer));
+        rewrite.insert(&self.meta, FORMAT_KEY, FORMAT);
+        self.commit(rewrite)?;
+        self.flush(&self.meta, goes_on)
+    }
+
+    fn flush(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        keyspace.rotate_memtable().map_err(|error| self.failed(error))?;
+        while keyspace.sealed_memtable_count() > 0 && goes_on() {
+            // Fails if the flush has failed.
+            self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    }
+
+    fn expect_free(&self, len: u64) -> Result<(), StateError> {
+        let free = crate::disk::free_len(Path::new(&*self.folder));
+        let free = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        if free < len.saturating_add(FULL_LEN) { Err(StateError::Full(self.folder.to_string())) } else { Ok(()) }
+    }
+
+    fn commit(&self, batch: fjall::OwnedWriteBatch) -> Result<(), StateError> {
+        let _writing = self.shared.writing.lock();
+        batch.commit().map_err(|error| self.failed(error))?;
+        *self.shared.published.lock() = self.database.snapshot();
+        Ok(())
     }
 
     /// Refuses a folder of another version; marks a new one.
@@ -102,7 +216,7 @@ impl FjallState {
 
     /// A view that later batches do not change, and the `applied` of the last batch that it has.
     pub fn frozen(&self) -> Result<(Snapshot, Option<Vec<u8>>), StateError> {
-        let snapshot = self.database.snapshot();
+        let snapshot = self.shared.published.lock().clone();
         let applied = snapshot.get(&self.meta, APPLIED_KEY).map_err(|error| self.failed(error))?;
         let applied = applied.map(|applied| applied.to_vec());
         Ok((Arc::new(FjallSnapshot { state: self.clone(), snapshot }), applied))
@@ -127,7 +241,10 @@ fn table_options(table: Table, options: FjallOptions) -> KeyspaceCreateOptions {
     match table {
         Table::Catalog => common.max_memtable_size(options.write_buffer_len),
         Table::Bodies => common.max_memtable_size(options.write_buffer_len).with_kv_separation(Some(
-            KvSeparationOptions::default().separation_threshold(SEPARATE_LEN).compression(CompressionType::None),
+            KvSeparationOptions::default()
+                .separation_threshold(SEPARATE_LEN)
+                .file_target_size(VALUE_FILE_LEN)
+                .compression(CompressionType::None),
         )),
         Table::Retry | Table::Ledger => common.max_memtable_size(options.write_buffer_len / 4),
     }
@@ -137,15 +254,19 @@ fn failed(folder: &str, error: fjall::Error) -> StateError {
     let folder = folder.to_owned();
     match error {
         fjall::Error::Locked => StateError::Locked(folder),
-        fjall::Error::Io(error) if crate::disk::is_full(&error) => StateError::Full(folder),
-        fjall::Error::Io(error) => StateError::Io { folder, reason: error.to_string() },
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => StateError::of_io(folder, error),
         fjall::Error::InvalidVersion(found) => {
             let found = found.map_or_else(|| "unknown to fjall".to_owned(), |found| format!("fjall {found:?}"));
             StateError::Version { folder, found }
         }
-        fjall::Error::Poisoned => {
-            StateError::Io { folder, reason: "an earlier write failed: the node must start again".to_owned() }
+        // fjall does not keep the error of a background flush or compaction.
+        fjall::Error::Poisoned if crate::disk::free_len(Path::new(&folder)).is_ok_and(|free| free < FULL_LEN) => {
+            StateError::Full(folder)
         }
+        fjall::Error::Poisoned => StateError::Io {
+            folder,
+            source: std::io::Error::other("an earlier write failed: the node must start again"),
+        },
         other => StateError::Damaged { folder, reason: other.to_string() },
     }
 }
@@ -196,11 +317,16 @@ impl State for FjallState {
             let table = self.table(write.table);
             match write.value {
                 Some(value) => changes.insert(table, write.key, value),
-                None => changes.remove(table, write.key),
+                None => {
+                    if let Some(at) = RECLAIMED.iter().position(|reclaimed| *reclaimed == write.table) {
+                        self.shared.deleted[at].count(table, &write.key);
+                    }
+                    changes.remove(table, write.key);
+                }
             }
         }
         changes.insert(&self.meta, APPLIED_KEY, batch.applied);
-        changes.commit().map_err(|error| self.failed(error))
+        self.commit(changes)
     }
 
     fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
@@ -209,11 +335,17 @@ impl State for FjallState {
     }
 
     fn snapshot(&self) -> Snapshot {
-        Arc::new(FjallSnapshot { state: self.clone(), snapshot: self.database.snapshot() })
+        Arc::new(FjallSnapshot { state: self.clone(), snapshot: self.shared.published.lock().clone() })
     }
 
     fn sync(&self) -> Result<(), StateError> {
-        self.database.persist(PersistMode::SyncData).map_err(|error| self.failed(error))
+        let last = self.meta.tree.get_highest_seqno();
+        self.database.persist(PersistMode::SyncData).map_err(|error| self.failed(error))?;
+        if let Some(last) = last {
+            // Without the record, damage to synced batches is only found later, against the journal.
+            let _ = wal::write_synced(Path::new(&*self.folder), last);
+        }
+        Ok(())
     }
 
     fn disk_len(&self) -> Result<u64, StateError> {

@@ -22,10 +22,10 @@ pub fn check_manifests(path: impl AsRef<Path>) -> Result<(), StateError> {
     let entries = match fs::read_dir(&folder) {
         // No state yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(|error| failed(&folder, &error))?,
+        entries => entries.map_err(|error| failed(&folder, error))?,
     };
     for entry in entries {
-        check(&entry.map_err(|error| failed(&folder, &error))?.path())?;
+        check(&entry.map_err(|error| failed(&folder, error))?.path())?;
     }
     Ok(())
 }
@@ -35,7 +35,7 @@ fn check(table: &Path) -> Result<(), StateError> {
     let current = match fs::read(table.join(CURRENT)) {
         // Made and not yet filled when the process died: it is made again.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        current => current.map_err(|error| failed(table, &error))?,
+        current => current.map_err(|error| failed(table, error))?,
     };
     let current: [u8; CURRENT_LEN] =
         current.try_into().map_err(|_| damaged("the file that names its manifest is malformed"))?;
@@ -46,7 +46,7 @@ fn check(table: &Path) -> Result<(), StateError> {
         return Err(damaged("its manifest has a checksum of an unknown kind"));
     }
     let manifest = fs::read(table.join(format!("v{}", u64::from_le_bytes(number))));
-    let manifest = manifest.map_err(|error| damaged(&format!("its manifest cannot be read: {error}")))?;
+    let manifest = manifest.map_err(|error| failed(table, error))?;
     if xxh3_128(&manifest) == u128::from_le_bytes(checksum) {
         Ok(())
     } else {
@@ -54,8 +54,8 @@ fn check(table: &Path) -> Result<(), StateError> {
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> StateError {
-    StateError::Io { folder: path.display().to_string(), reason: error.to_string() }
+fn failed(path: &Path, error: io::Error) -> StateError {
+    StateError::of_io(path.display().to_string(), error)
 }
 
 #[cfg(test)]

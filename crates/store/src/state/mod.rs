@@ -8,10 +8,13 @@ use std::sync::Arc;
 use types::state::{StateRead, Write};
 
 mod fjall;
+mod garbage;
 mod manifest;
 mod mem;
+mod wal;
 
 pub use fjall::{FjallOptions, FjallState};
+pub use garbage::Garbage;
 pub use manifest::check_manifests;
 pub use mem::MemState;
 
@@ -72,11 +75,24 @@ pub enum StateError {
     #[error("{0}: the disk is full")]
     Full(String),
     /// The disk answered with an error.
-    #[error("{folder}: {reason}")]
+    #[error("{folder}: {source}")]
     Io {
         /// The folder.
         folder: String,
         /// The error.
-        reason: String,
+        source: std::io::Error,
     },
+}
+
+impl StateError {
+    /// Separates a full or failing disk and missing permissions from files that are truncated, missing or malformed.
+    fn of_io(folder: String, source: std::io::Error) -> Self {
+        if crate::disk::is_full(&source) {
+            Self::Full(folder)
+        } else if crate::disk::is_system_error(&source) {
+            Self::Io { folder, source }
+        } else {
+            Self::Damaged { folder, reason: source.to_string() }
+        }
+    }
 }
