@@ -32,8 +32,8 @@ pub fn client_config(ca: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
 fn roots_of_file(path: &Path) -> Result<RootCertStore, Error> {
     let error = |reason: String| Error::Certificates { path: path.to_owned(), reason };
     let mut roots = RootCertStore::empty();
-    let certificates = CertificateDer::pem_file_iter(path).map_err(|source| error(source.to_string()))?;
-    for certificate in certificates {
+    let text = files::read_text(path).map_err(|source| error(source.to_string()))?;
+    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
         let certificate = certificate.map_err(|source| error(source.to_string()))?;
         roots.add(certificate).map_err(|source| error(source.to_string()))?;
     }

@@ -203,10 +203,14 @@ pub(crate) struct ServeArgs {
     /// Journal size at which the state is synced and the journal trimmed [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_journal: Option<String>,
-    /// Size of the state database's block cache [default: 64MiB]
+    /// Memory budget for caches, queues, uploads and downloads; at least 256MiB [default: 80% of the cgroup limit, else
+    /// half of the RAM up to 4GiB]
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
+    /// Size of the state database's block cache [default: 1/32 of --memory, at most 64MiB]
     #[arg(long, value_name = "SIZE")]
     memory_state: Option<String>,
-    /// Size of the object cache [default: 64MiB]
+    /// Size of the object cache [default: 1/32 of --memory, at most 64MiB]
     #[arg(long, value_name = "SIZE")]
     memory_objects: Option<String>,
     /// Log level, or a filter such as `info,gateway=debug` [default: info]
@@ -257,6 +261,7 @@ impl ServeArgs {
             ("write.timeout", &self.write_timeout),
             ("disk.reserve", &self.disk_reserve),
             ("disk.journal", &self.disk_journal),
+            ("memory.limit", &self.memory),
             ("memory.state", &self.memory_state),
             ("memory.objects", &self.memory_objects),
             ("log.filter", &self.log),

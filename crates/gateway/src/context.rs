@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::StatusCode;
+use node::memory::Reservation;
 use node::{AsOf, CachedObject};
 use parking_lot::Mutex;
 use s3s::{S3Request, S3Result, s3_error};
@@ -74,6 +75,7 @@ pub(crate) struct RequestContext {
     pub(crate) about: Circumstances,
     document: Mutex<Document>,
     form_file: Mutex<Option<Box<Payload>>>,
+    memory: Mutex<Option<Reservation>>,
     operation: Mutex<&'static str>,
     claim: OnceLock<Claim>,
     shown: Mutex<Option<Arc<CachedObject>>>,
@@ -93,6 +95,7 @@ impl RequestContext {
             about: Circumstances::default(),
             document: Mutex::default(),
             form_file: Mutex::default(),
+            memory: Mutex::default(),
             operation: Mutex::new("Unknown"),
             claim: OnceLock::new(),
             shown: Mutex::default(),
@@ -173,6 +176,12 @@ impl RequestContext {
     /// Frees the document and its share of the memory budget, once the operation has ended.
     pub(crate) fn drop_document(&self) {
         self.set_document(Document::default());
+        self.memory.lock().take();
+    }
+
+    /// Keeps the memory of an upload reserved until the operation has ended, because a small body stays in memory until then.
+    pub(crate) fn hold(&self, memory: Reservation) {
+        *self.memory.lock() = Some(memory);
     }
 
     pub(crate) fn set_form_file(&self, file: Payload) {

@@ -19,7 +19,9 @@ use crate::auth::{self, Authenticator, requires_v4};
 use crate::body::{BodyFault, Documents, Inbound, Payload};
 use crate::context::{Peer, RequestContext, RequestIds};
 use crate::host::Domains;
-use crate::limits::{KEEP_ALIVE_INTERVAL, REFUSED_BODY_IDLE_TIMEOUT, REFUSED_BODY_LEN_MAX, REFUSED_BODY_TIMEOUT};
+use crate::limits::{
+    KEEP_ALIVE_INTERVAL, REFUSED_BODY_IDLE_TIMEOUT, REFUSED_BODY_LEN_MAX, REFUSED_BODY_TIMEOUT, UNRESERVED_LEN_MAX,
+};
 use crate::metrics::Metrics;
 use crate::origins::Origins;
 use crate::preflight::Preflight;
@@ -178,9 +180,23 @@ impl Pipeline {
 
     async fn call(&self, mut head: Parts, context: &Arc<RequestContext>) -> Response<Body> {
         head.extensions.insert(Arc::clone(context));
+        let is_read = head.method == Method::GET;
         let result = self.service.call(Request::from_parts(head, Body::from(context.document()))).await;
         context.drop_document();
-        result.unwrap_or_else(|error| response::of_error(unserved(error)))
+        let response = result.unwrap_or_else(|error| response::of_error(unserved(error)));
+        // GetObject has reserved its own memory.
+        if is_read && context.operation() != "GetObject" { self.charge(response) } else { response }
+    }
+
+    /// Counts a long response, such as a listing, against the memory budget until the client has read it.
+    fn charge(&self, response: Response<Body>) -> Response<Body> {
+        let Some(bytes) = response.body().bytes().filter(|bytes| bytes.len() as u64 > UNRESERVED_LEN_MAX) else {
+            return response;
+        };
+        match self.frontend.node.memory().charge(bytes) {
+            Ok(bytes) => response.map(|_| Body::from(bytes)),
+            Err(error) => response::of_error(crate::error::write(&error)),
+        }
     }
 }
 

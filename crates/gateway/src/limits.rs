@@ -32,7 +32,9 @@ pub const STRANGERS_BODIES_MAX: usize = types::limits::BODIES_MAX / 2;
 pub const SENDING_LEN_MAX: usize = 2 * 1024 * 1024 * 1024;
 /// Bytes that one of them holds: the chunk that is sent, and the next one.
 pub const SENT_HELD_LEN: u32 = 8 * 1024 * 1024;
-/// Time that a request waits for that room.
+/// Bodies up to this many bytes need no reservation: the memory budget allows for them in each connection.
+pub const UNRESERVED_LEN_MAX: u64 = 16 * 1024;
+/// Time that a request waits for its part of [`SENDING_LEN_MAX`].
 pub const SEND_ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of an XML or JSON request body.
 pub const DOCUMENT_LEN_MAX: usize = 8 * 1024 * 1024;

@@ -192,6 +192,8 @@ impl Collector for NodeCollector {
         counter("expired_uploads", "Uploads dropped for the lifecycle", None, counters.expired_uploads)?;
         counter("expiries_refused", "Removals for the lifecycle that were refused", None, counters.expiries_refused)?;
         counter("witness_contradictions", "Times that a witness refused this ledger", None, counters.contradictions)?;
+        let memory = self.0.memory();
+        counter("memory_refusals", "Requests refused for lack of memory", None, memory.refusals())?;
         let mut gauge = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
             let metric = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
             metric.encode(encoder.encode_descriptor(name, help, unit, metric.metric_type())?)
@@ -213,6 +215,9 @@ impl Collector for NodeCollector {
         gauge("disk_free", "Free bytes where the data lies", Some(&Unit::Bytes), space.disk_free)?;
         gauge("disk_reserve", "Free bytes below which writes are refused", Some(&Unit::Bytes), space.disk_reserve)?;
         gauge("state", "Bytes of the stored state", Some(&Unit::Bytes), space.state_len)?;
+        gauge("memory_budget", "The memory budget", Some(&Unit::Bytes), self.0.config().memory_len)?;
+        gauge("memory_pool", "Its part for uploads and downloads", Some(&Unit::Bytes), memory.plan().pool_len as u64)?;
+        gauge("memory_reserved", "Bytes of that part in use", Some(&Unit::Bytes), memory.reserved_len())?;
         gauge("overlay", "Bytes executed and not yet sealed", Some(&Unit::Bytes), space.overlay_len)?;
         gauge("object_cache", "Bytes of the object cache", Some(&Unit::Bytes), space.cache_len)
     }

@@ -67,6 +67,8 @@ pub struct NodeConfig {
     pub data: PathBuf,
     /// The keys folder: signing key and cluster key, outside the data folder.
     pub keys: PathBuf,
+    /// The memory budget in bytes, which includes the two caches.
+    pub memory_len: u64,
     /// Memory of the state's block cache, in bytes.
     pub state_cache_len: u64,
     /// Memory of the cache of hot objects, in bytes.
@@ -111,6 +113,7 @@ impl NodeConfig {
         Self {
             keys: keys_beside(&data),
             data,
+            memory_len: 4 << 30,
             state_cache_len: 64 << 20,
             object_cache_len: 64 << 20,
             reserve_len: types::limits::RESERVE_LEN,
@@ -131,10 +134,17 @@ impl NodeConfig {
     }
 }
 
-/// Where the keys of a data folder lie by default: beside it, named after it.
+/// The name of the keys directory inside a data directory that has no writable place beside it.
+pub const KEYS_INSIDE: &str = ".keys";
+
+/// The default keys directory: beside the data directory and named after it. If this user may not create that, as when
+/// the data directory is a container's only volume, the keys are in [`KEYS_INSIDE`].
 #[must_use]
 pub fn keys_beside(data: &Path) -> PathBuf {
     let mut name = data.file_name().unwrap_or("entangle-data".as_ref()).to_os_string();
     name.push("-keys");
-    data.with_file_name(name)
+    let (beside, inside) = (data.with_file_name(name), data.join(KEYS_INSIDE));
+    // A data directory in use never gets new keys, so a missing keys directory is still reported where it belongs.
+    let is_new_volume = || data.is_dir() && !files::can_create(&beside) && files::is_empty(data, &[]).unwrap_or(false);
+    if inside.is_dir() || (!beside.exists() && is_new_volume()) { inside } else { beside }
 }

@@ -67,6 +67,6 @@ pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;
 pub use host::keys::Secret;
-pub use host::{clock, keys};
+pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};
 pub use offline::{backup, progress, rescue, verify};

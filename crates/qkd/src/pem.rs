@@ -36,8 +36,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// The text of a file, without a byte order mark.
 pub(crate) fn text(path: &Path) -> Result<Zeroizing<String>, PemError> {
-    let bytes = Zeroizing::new(std::fs::read(path).map_err(|source| PemError::Read { path: path.into(), source })?);
-    Ok(Zeroizing::new(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned()))
+    files::read_text(path).map_err(|source| PemError::Read { path: path.into(), source })
 }
 
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {

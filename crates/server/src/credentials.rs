@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand;
@@ -113,12 +113,12 @@ pub fn write(path: &Path, credentials: &Credentials) -> Result<(), CredentialsEr
 
 /// Reads the file; `None` if there is none.
 pub fn read(path: &Path) -> Result<Option<Credentials>, CredentialsError> {
-    let text = match fs::read_to_string(path) {
-        Ok(text) => Zeroizing::new(text),
+    let text = match files::read_text(path) {
+        Ok(text) => text,
         Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(CredentialsError::Read(path.to_owned(), error)),
     };
-    if fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 != 0) {
+    if fs::metadata(path).is_ok_and(|found| !files::is_private(&found)) {
         return Err(CredentialsError::NotPrivate(path.to_owned()));
     }
     let value = |name: &str| {
@@ -137,6 +137,8 @@ pub fn read(path: &Path) -> Result<Option<Credentials>, CredentialsError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]

@@ -89,9 +89,6 @@ fn advice(error: &StartError, data: &std::path::Path, in_cluster: bool) -> Strin
     use StartError::{Core, Journal, Ledger, State, Vault};
     let verify = format!("`entangle ledger verify --data {}` shows what is damaged", data.display());
     match error {
-        Journal(reason) | State(reason) | Ledger(reason) if reason.contains("the disk is full") => {
-            if reason.contains("start again") { "" } else { "; free some space and start again" }.to_owned()
-        }
         Journal(_) | State(_) | Ledger(_) | Vault(_) | Core(_) if in_cluster => format!(
             "; this node belongs to a cluster: {verify}, and a new node can replace this one (`entangle cluster replace`) \
              and copy all data from the other members"

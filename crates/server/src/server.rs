@@ -1,7 +1,5 @@
 //! A node with its gateway and its mesh endpoint: start, supervision and stop.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use gateway::{Gateway, LinksReport};
@@ -32,6 +30,12 @@ impl Server {
     /// Starts the node, provides the root access key, and opens the ports. A cluster node returns before it has
     /// reached its peers; [`Node::ready`] tells when it serves requests.
     pub async fn start(config: ServerConfig) -> Result<(Self, RootKey), ServerError> {
+        if config.node.keys.starts_with(&config.node.data) {
+            tracing::warn!(
+                keys = %config.node.keys.display(),
+                "the keys are inside the data directory, so a copy of that directory can decrypt secrets; move them to another volume and name it with --keys"
+            );
+        }
         let mut links = Links::open(&config)?;
         if links.is_none() {
             check_data_present(&config.node)?;
@@ -150,10 +154,7 @@ impl Server {
 /// A policy file shows that these keys have served data. With an empty data directory, such as a missing mount, a
 /// single node would silently start a new store.
 fn check_data_present(config: &NodeConfig) -> Result<(), ServerError> {
-    let is_empty = match fs::read_dir(&config.data) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == ErrorKind::NotFound,
-    };
+    let is_empty = files::is_empty(&config.data, &[node::config::KEYS_INSIDE]).unwrap_or(false);
     if is_empty && config.keys.join(policy::POLICY_FILE).exists() {
         return Err(ServerError::DataMissing { data: config.data.clone(), keys: config.keys.clone() });
     }

@@ -49,11 +49,11 @@ impl Logs {
         for (name, len, _) in &files {
             let path = folder.join(name);
             let refused = |reason: String| FolderError::Policy { path: path.clone(), reason };
-            if *len > POLICY_LEN_MAX as u64 {
+            if *len > 2 * POLICY_LEN_MAX as u64 {
                 return Err(refused(format!("it has {len} bytes")));
             }
-            let bytes = fs::read(&path).map_err(|source| io_error(&path, source))?;
-            let policy = Arc::new(Policy::from_bytes(&bytes).map_err(|error| refused(error.to_string()))?);
+            let text = ::files::read_text(&path).map_err(|source| io_error(&path, source))?;
+            let policy = Arc::new(Policy::from_bytes(text.as_bytes()).map_err(|error| refused(error.to_string()))?);
             for log in policy.logs() {
                 let known = policies.entry(log.key.name().to_owned()).or_default();
                 if !known.iter().any(|known| Arc::ptr_eq(known, &policy)) {

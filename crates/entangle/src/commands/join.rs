@@ -31,8 +31,8 @@ fn now_s() -> u64 {
 fn read_token(given: &Sourced) -> Result<Token, Failure> {
     let origin = &given.origin;
     let text = match given.text.strip_prefix('@') {
-        None => given.text.clone(),
-        Some(path) => std::fs::read_to_string(path).map_err(|error| {
+        None => files::decode(given.text.as_bytes()),
+        Some(path) => files::read_text(path).map_err(|error| {
             Failure::usage(format!("{origin}: {path}: {error}; name the file that holds the token"))
         })?,
     };

@@ -1,7 +1,5 @@
 //! `entangle keys add`, `list` and `remove`
 
-use std::io::Read as _;
-
 use anyhow::Context as _;
 use client::AccessKeyRequest;
 use serde_json::json;
@@ -33,14 +31,11 @@ pub(super) async fn run_add(args: &KeysAddArgs, console: Console, environment: &
 
 fn read_secret(args: &KeysAddArgs) -> anyhow::Result<Option<Zeroizing<String>>> {
     let Some(path) = &args.secret_file else { return Ok(None) };
-    let mut text = Zeroizing::new(String::new());
-    let read = if path.as_os_str() == "-" {
-        std::io::stdin().read_to_string(&mut text)
-    } else {
-        std::fs::File::open(path).and_then(|mut file| file.read_to_string(&mut text))
-    };
-    read.with_context(|| format!("{} cannot be read; name the file with the secret in --secret-file", path.display()))?;
-    let secret = Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned());
+    let text = if path.as_os_str() == "-" { files::read_text_from(std::io::stdin()) } else { files::read_text(path) };
+    let text = text.with_context(|| {
+        format!("{} cannot be read; name the file with the secret in --secret-file", path.display())
+    })?;
+    let secret = Zeroizing::new(text.trim().to_owned());
     check_secret_key(&secret)
         .map_err(|rule| Failure::usage(format!("the secret in {} cannot be used: {rule}", path.display())))?;
     Ok(Some(secret))

@@ -130,14 +130,28 @@ pub(super) fn receipt_in(bytes: &[u8]) -> Result<Receipt, String> {
 
 /// A file that somebody gave, or standard input; no more of it than what is proved can take.
 pub(super) fn read_bounded(path: &Path) -> std::io::Result<Vec<u8>> {
-    let limit = HISTORY_LEN_MAX as u64 + 1;
+    // UTF-16 and CR LF make a file more than twice as long.
+    let limit = 3 * HISTORY_LEN_MAX as u64;
     let mut bytes = Vec::new();
     if path.as_os_str() == "-" {
         std::io::stdin().take(limit).read_to_end(&mut bytes)?;
     } else {
         std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
     }
-    Ok(bytes)
+    Ok(as_issued(&files::decode(&bytes)))
+}
+
+/// Undoes what saving does to a receipt, proof or policy: spaces at the ends of lines, blank lines around the text, a
+/// missing last newline, and the dash of a signature line in a Windows code page. Signatures cover the result.
+fn as_issued(text: &str) -> Vec<u8> {
+    let mut issued = String::with_capacity(text.len() + 1);
+    for line in text.trim().lines().map(str::trim_end) {
+        match ["ΓÇö ", "ÔÇö ", "â€” ", "\u{fffd} "].iter().find_map(|dash| line.strip_prefix(dash)) {
+            Some(signature) => issued.extend(["— ", signature, "\n"]),
+            None => issued.extend([line, "\n"]),
+        }
+    }
+    issued.into_bytes()
 }
 
 /// Whom to trust: a file that was named, or the one that a node of this machine wrote into its keys folder. Never
@@ -160,7 +174,8 @@ pub(super) fn find_policy(args: &PolicyArgs, environment: &Environment) -> Resul
 /// The policy in a file that is named with this flag.
 pub(super) fn read_policy(path: &Path, flag: &str) -> Result<Policy, Failure> {
     let advice = format!("name the cluster's policy with {flag}");
-    let bytes = std::fs::read(path)
+    let bytes = files::read_text(path)
+        .map(|text| as_issued(&text))
         .map_err(|error| Failure::failed(format!("{} cannot be read: {error}; {advice}", path.display())))?;
     Policy::from_bytes(&bytes)
         .map_err(|error| Failure::failed(format!("{} is no policy: {error}; {advice}", path.display())))

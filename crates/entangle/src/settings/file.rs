@@ -9,12 +9,21 @@ use crate::exit::Failure;
 
 /// Reads a file; refuses a key that nobody knows, by name.
 pub(super) fn read(path: &Path) -> Result<Layer, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = files::read_text(path).map_err(|error| {
         Failure::usage(format!(
             "{}: {error}; name the configuration file with --config, or leave --config out",
             path.display()
         ))
     })?;
+    // In a value, a replaced byte would silently change a path.
+    let is_garbled = |line: &str| line.contains(char::REPLACEMENT_CHARACTER) && !line.trim_start().starts_with('#');
+    if let Some(line) = text.lines().position(is_garbled) {
+        return Err(Failure::usage(format!(
+            "{}, line {}: invalid text; save the file as UTF-8",
+            path.display(),
+            line + 1
+        )));
+    }
     parse(&text, path)
 }
 

@@ -6,6 +6,7 @@
 mod environment;
 mod file;
 mod links;
+mod memory;
 mod parse;
 pub(crate) mod root_key;
 mod server;
@@ -77,8 +78,9 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("write.timeout", "write-timeout", "ENTANGLE_WRITE_TIMEOUT", "30s"),
     setting("disk.reserve", "disk-reserve", "ENTANGLE_DISK_RESERVE", "256MiB"),
     setting("disk.journal", "disk-journal", "ENTANGLE_DISK_JOURNAL", "256MiB"),
-    setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", "64MiB"),
-    setting("memory.objects", "memory-objects", "ENTANGLE_MEMORY_OBJECTS", "64MiB"),
+    setting("memory.limit", "memory", "ENTANGLE_MEMORY", ""),
+    setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", ""),
+    setting("memory.objects", "memory-objects", "ENTANGLE_MEMORY_OBJECTS", ""),
     setting("log.filter", "log", "ENTANGLE_LOG", "info"),
     setting("log.format", "log-format", "ENTANGLE_LOG_FORMAT", "auto"),
 ];
@@ -147,8 +149,7 @@ pub(crate) struct Settings {
     pub(crate) write_timeout: Duration,
     pub(crate) disk_reserve_len: u64,
     pub(crate) disk_journal_len: u64,
-    pub(crate) memory_state_len: u64,
-    pub(crate) memory_objects_len: u64,
+    pub(crate) memory: memory::Memory,
     pub(crate) log_filter: Sourced,
     pub(crate) log_format: Format,
     pub(crate) bench: Bench,
@@ -203,8 +204,7 @@ impl Settings {
             write_timeout: parse::duration(&layers.find("write.timeout"))?,
             disk_reserve_len: parse::size(&layers.find("disk.reserve"))?,
             disk_journal_len: parse::size(&layers.find("disk.journal"))?,
-            memory_state_len: parse::size(&layers.find("memory.state"))?,
-            memory_objects_len: parse::size(&layers.find("memory.objects"))?,
+            memory: memory::load(&layers)?,
             log_filter: layers.find("log.filter"),
             log_format: parse::log_format(&layers.find("log.format"))?,
             bench: bench(environment)?,
@@ -219,12 +219,14 @@ pub(crate) fn keys_folder(named: Option<PathBuf>, data: &Path) -> Result<PathBuf
     let beside = node::keys_beside(data);
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     match named {
-        Some(keys) if absolute(&keys).starts_with(absolute(data)) => Err(Failure::usage(format!(
-            "the keys folder {} lies in the data folder, and whoever has a copy of that could open its secrets; name one outside with --keys, \
+        Some(keys) if absolute(&keys).starts_with(absolute(data)) && absolute(&keys) != absolute(&beside) => {
+            Err(Failure::usage(format!(
+                "the keys folder {} lies in the data folder, and whoever has a copy of that could open its secrets; name one outside with --keys, \
              such as {}",
-            keys.display(),
-            beside.display()
-        ))),
+                keys.display(),
+                beside.display()
+            )))
+        }
         named => Ok(named.unwrap_or(beside)),
     }
 }

@@ -1,6 +1,6 @@
 //! Values from text. Every error names where the text was found and how to write it.
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use node::Engine;
@@ -18,6 +18,9 @@ pub(crate) fn address(found: &Sourced) -> Result<SocketAddr, Failure> {
     let refused = || refuse(found, "no address to listen on; write it as HOST:PORT, for example 127.0.0.1:9000");
     if let Ok(address) = found.text.parse() {
         return Ok(address);
+    }
+    if let Some(port) = found.text.strip_prefix(':').and_then(|port| port.parse().ok()) {
+        return Ok((Ipv4Addr::UNSPECIFIED, port).into());
     }
     match found.text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {}
@@ -63,37 +66,27 @@ pub(super) fn size(found: &Sourced) -> Result<u64, Failure> {
     size_of(&found.text).ok_or_else(|| refuse(found, "no size; write it as 64MiB, 1GiB or a number of bytes"))
 }
 
-/// `64MiB`, `1GiB`, `65536`.
+/// `64MiB`, `512Mi`, `1.5GB`, `1G`, `65536`, in either case. Units with an `i` are powers of 1024, the others of 1000.
 pub(crate) fn size_of(text: &str) -> Option<u64> {
-    const UNITS: [(&str, u64); 9] = [
-        ("KiB", 1 << 10),
-        ("MiB", 1 << 20),
-        ("GiB", 1 << 30),
-        ("TiB", 1 << 40),
-        ("kB", 1000),
-        ("MB", 1_000_000),
-        ("GB", 1_000_000_000),
-        ("TB", 1_000_000_000_000),
-        ("B", 1),
-    ];
-    let text = text.trim();
-    let (digits, unit) = UNITS
-        .iter()
-        .find_map(|(name, unit)| text.strip_suffix(name).map(|digits| (digits.trim_end(), *unit)))
-        .unwrap_or((text, 1));
-    digits.parse().ok().and_then(|number: u64| number.checked_mul(unit))
+    let text = unsigned(text);
+    // The library saturates a size that is too large.
+    text.parse()
+        .ok()
+        .or_else(|| text.parse::<bytesize::ByteSize>().ok().map(|size| size.0).filter(|len| *len < u64::MAX))
 }
 
-/// `30s`, `500ms`, `2m`.
+fn unsigned(text: &str) -> &str {
+    text.trim().strip_prefix('+').unwrap_or(text.trim())
+}
+
+/// `30s`, `500ms`, `1.5s`, `1h30m`.
 pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
-    const UNITS: [(&str, u64); 3] = [("ms", 1), ("s", 1000), ("m", 60_000)];
-    UNITS
-        .iter()
-        .find_map(|(name, unit_ms)| found.text.trim().strip_suffix(name).map(|digits| (digits.trim_end(), *unit_ms)))
-        .and_then(|(digits, unit_ms)| digits.parse().ok().and_then(|number: u64| number.checked_mul(unit_ms)))
-        .filter(|duration_ms| *duration_ms > 0)
-        .map(Duration::from_millis)
-        .ok_or_else(|| refuse(found, "no time span; write it as 30s, 500ms or 2m"))
+    humantime::parse_duration(unsigned(&found.text))
+        .ok()
+        // The library reads `5M` as five months, where five minutes is more likely meant.
+        .filter(|_| !found.text.contains('M'))
+        .filter(|duration| (1..=u128::from(u64::MAX)).contains(&duration.as_millis()))
+        .ok_or_else(|| refuse(found, "no time span; write it as 30s, 500ms or 1h30m"))
 }
 
 pub(crate) fn region(found: &Sourced) -> Result<String, Failure> {
@@ -153,9 +146,10 @@ mod tests {
     #[test]
     fn addresses() {
         assert_eq!(address(&found("127.0.0.1:9000")).unwrap().port(), 9000);
+        assert_eq!(address(&found(":9000")).unwrap().to_string(), "0.0.0.0:9000");
         assert!(address(&found("[::1]:0")).unwrap().is_ipv6());
         assert!(address(&found("localhost:80")).unwrap().ip().is_loopback());
-        for text in ["", "9000", ":9000", "localhost", "localhost:", "127.0.0.1:70000", "no such host:1"] {
+        for text in ["", "9000", ":", "localhost", "localhost:", "127.0.0.1:70000", "no such host:1"] {
             let refused = address(&found(text)).unwrap_err();
             assert!(refused.sentence.starts_with("--x: ") && refused.sentence.contains("HOST:PORT"), "{refused}");
         }
@@ -163,17 +157,30 @@ mod tests {
 
     #[test]
     fn sizes_and_durations() {
-        for (text, len) in
-            [("0", 0), ("65536", 65_536), ("64MiB", 64 << 20), ("1 GiB", 1 << 30), ("2MB", 2_000_000), ("7B", 7)]
-        {
+        for (text, len) in [
+            ("0", 0),
+            ("65536", 65_536),
+            ("64MiB", 64 << 20),
+            ("1 GiB", 1 << 30),
+            ("2MB", 2_000_000),
+            ("7B", 7),
+            ("+5kB", 5000),
+            ("1G", 1_000_000_000),
+            ("512Mi", 512 << 20),
+            ("64mb", 64_000_000),
+            ("1.5GiB", 3 << 29),
+        ] {
             assert_eq!(size(&found(text)).unwrap(), len, "{text}");
         }
-        for text in ["", "MiB", "-1", "1.5GiB", "64mib", "99999999999TiB"] {
+        for text in ["", "MiB", "-1", "1,5GiB", "64 miles", "99999999999TiB"] {
             assert!(size(&found(text)).is_err(), "{text}");
         }
         assert_eq!(duration(&found("500ms")).unwrap(), Duration::from_millis(500));
         assert_eq!(duration(&found("2m")).unwrap(), Duration::from_secs(120));
-        for text in ["", "30", "0s", "-1s", "1h"] {
+        for (text, duration_ms) in [("1h30m", 5_400_000), ("1.5s", 1500), (" +3 s ", 3000), ("1h 30min", 5_400_000)] {
+            assert_eq!(duration(&found(text)).unwrap(), Duration::from_millis(duration_ms), "{text}");
+        }
+        for text in ["", "30", "0s", "-1s", "5M", "999999999999years"] {
             assert!(duration(&found(text)).is_err(), "{text}");
         }
     }

@@ -22,8 +22,9 @@ impl Settings {
 fn node_config(settings: &Settings) -> NodeConfig {
     let mut config = NodeConfig::new(&settings.data);
     config.keys.clone_from(&settings.keys);
-    config.state_cache_len = settings.memory_state_len;
-    config.object_cache_len = settings.memory_objects_len;
+    config.memory_len = settings.memory.budget_len;
+    config.state_cache_len = settings.memory.state_len;
+    config.object_cache_len = settings.memory.objects_len;
     config.reserve_len = settings.disk_reserve_len;
     config.checkpoint_len = settings.disk_journal_len;
     config.write_timeout = settings.write_timeout;

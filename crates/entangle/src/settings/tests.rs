@@ -24,8 +24,6 @@ fn nothing_at_all_gives_the_defaults() {
     let node = node::NodeConfig::new("entangle-data");
     assert_eq!(settings.disk_reserve_len, node.reserve_len);
     assert_eq!(settings.disk_journal_len, node.checkpoint_len);
-    assert_eq!(settings.memory_state_len, node.state_cache_len);
-    assert_eq!(settings.memory_objects_len, node.object_cache_len);
     assert_eq!(settings.write_timeout, node.write_timeout);
     assert_eq!(settings.region, node.region);
     assert_eq!(settings.receipts, node.receipts);
@@ -72,6 +70,18 @@ fn errors_name_where_the_value_was_found() {
     let refused = Settings::load(Layer::new(), &environment(&[("ENTANGLE_MEMORY_STATE", "much")]), None).unwrap_err();
     assert!(refused.sentence.starts_with("ENTANGLE_MEMORY_STATE: \"much\" is no size"), "{refused}");
     assert_eq!(refused.exit, crate::exit::Exit::Usage);
+}
+
+#[test]
+fn the_caches_fit_into_the_memory_budget() {
+    let load =
+        |variables: &[(&str, &str)]| Settings::load(Layer::new(), &environment(variables), None).map(|it| it.memory);
+    let (memory, node) = (load(&[("ENTANGLE_MEMORY", "4Gi")]).unwrap(), node::NodeConfig::new("data"));
+    assert_eq!((memory.budget_len, memory.state_len), (node.memory_len, node.state_cache_len));
+    assert_eq!(load(&[("ENTANGLE_MEMORY", "512MiB")]).unwrap().objects_len, 16 << 20);
+    assert!(load(&[("ENTANGLE_MEMORY", "100M")]).unwrap_err().sentence.contains("at least 256MiB"));
+    assert!(load(&[("ENTANGLE_MEMORY", "1G"), ("ENTANGLE_MEMORY_STATE", "1G")]).is_err());
+    assert!(load(&[("ENTANGLE_MEMORY_STATE", "1TiB")]).unwrap().budget_len > 1 << 40);
 }
 
 #[test]

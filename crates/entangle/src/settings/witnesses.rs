@@ -1,8 +1,5 @@
 //! The settings `--witness` and `--witness-quorum`.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
-
 use ledger::note::{KeyKind, NOTE_LEN_MAX, VerifierKey};
 use node::WitnessConfig;
 use server::witness::split_url;
@@ -10,9 +7,6 @@ use types::limits::WITNESSES_MAX;
 
 use super::Sourced;
 use crate::exit::Failure;
-
-/// The longest line of a key file, in bytes.
-const KEY_LEN_MAX: u64 = 4096;
 
 /// `URL=KEY`, separated by commas. A key may be `@` and a file whose first line it is.
 pub(crate) fn parse(found: &Sourced) -> Result<Vec<WitnessConfig>, Failure> {
@@ -51,9 +45,7 @@ pub(crate) fn parse(found: &Sourced) -> Result<Vec<WitnessConfig>, Failure> {
 }
 
 fn first_line(path: &str) -> std::io::Result<String> {
-    let mut line = String::new();
-    BufReader::new(File::open(path)?.take(KEY_LEN_MAX)).read_line(&mut line)?;
-    Ok(line.trim_end().to_owned())
+    Ok(files::read_text(path)?.trim_start().lines().next().unwrap_or_default().trim_end().to_owned())
 }
 
 /// How many of the witnesses have to cosign: a majority, if nothing is said.

@@ -12,6 +12,7 @@ mod erase;
 mod evidence;
 mod folders;
 mod guide;
+mod inputs;
 mod keys;
 mod links;
 mod refusals;

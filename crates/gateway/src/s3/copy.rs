@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::HeaderMap;
+use node::memory::Transfer;
 use node::{BodyStream, CachedObject};
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, MetadataDirective, TaggingDirective};
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
@@ -215,6 +216,7 @@ impl Frontend {
         checksum: Option<ChecksumAlgorithm>,
         encryption: Encryption<'_>,
     ) -> S3Result<Stored> {
+        let _memory = self.node.memory().reserve(Transfer::Copy(len)).await.map_err(|error| error::write(&error))?;
         let wanted = Wanted { payload_sha256: false, checksum };
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::with_customer_key(&self.node, len, wanted, encryption.by_node, keystream);
@@ -228,6 +230,8 @@ impl Frontend {
 
     async fn hash_stored(&self, object: &Arc<CachedObject>, algorithm: ChecksumAlgorithm) -> S3Result<Bytes> {
         let wanted = Wanted { payload_sha256: false, checksum: Some(algorithm) };
+        let reserved = self.node.memory().reserve(Transfer::Download(object.row.len)).await;
+        let _memory = reserved.map_err(|error| error::write(&error))?;
         let mut hashes = Box::new(Hashes::without_md5(wanted));
         let mut pieces = self.node.body(object, 0..object.row.len);
         while let Some(piece) = pieces.next().await {

@@ -4,9 +4,10 @@ use std::ops::Range as Bytes;
 use std::sync::Arc;
 
 use catalog::rows::{IndexedPart, ObjectRow};
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryFutureExt as _};
 use http::{HeaderMap, HeaderValue, Uri};
 use node::CachedObject;
+use node::memory::{Transfer, holding};
 use s3s::dto::{
     Checksum as ChecksumDto, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
     GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ObjectPart, Range, StreamingBlob,
@@ -26,7 +27,7 @@ use super::customer_keys::CustomerKey;
 use super::{Frontend, encryption, etag, headers, len_i64, order_header, storage_class, timestamp, version_selector};
 use crate::context::RequestContext;
 use crate::error;
-use crate::limits::{SEND_ROOM_TIMEOUT, SENT_HELD_LEN};
+use crate::limits::{SEND_ROOM_TIMEOUT, SENT_HELD_LEN, UNRESERVED_LEN_MAX};
 
 /// What of an object is asked for.
 struct Selection {
@@ -240,19 +241,24 @@ impl Frontend {
         customer_key: Option<CustomerKey>,
         has_key: bool,
     ) -> S3Result<StreamingBlob> {
+        let transfer = Transfer::Download(object.row.len);
+        let reserve = || self.node.memory().reserve(transfer).map_err(|error| error::write(&error));
         if let Some(inline) = object.inline().filter(|_| customer_key.is_none())
             && let (Ok(start), Ok(end)) = (usize::try_from(bytes.start), usize::try_from(bytes.end))
             && end <= inline.len()
         {
-            return Ok(StreamingBlob::from(Body::from(inline.slice(start..end))));
+            let mut body = inline.slice(start..end);
+            if object.row.len > UNRESERVED_LEN_MAX {
+                body = holding(body, reserve().await?);
+            }
+            return Ok(StreamingBlob::from(Body::from(body)));
         }
         let len = object.row.len;
         let share = if has_key { None } else { Some(room_to_send(&self.sending_to_strangers, len).await?) };
-        let room = (share, room_to_send(&self.sending, len).await?);
-        let pieces = self.plain_body(object, bytes, customer_key).map(move |piece| {
-            let _held = &room;
-            piece.map(http_body::Frame::data)
-        });
+        let room = Arc::new((share, room_to_send(&self.sending, len).await?, reserve().await?));
+        let pieces = self
+            .plain_body(object, bytes, customer_key)
+            .map(move |piece| piece.map(|piece| http_body::Frame::data(holding(piece, Arc::clone(&room)))));
         Ok(StreamingBlob::from(Body::http_body_unsync(http_body_util::StreamBody::new(pieces))))
     }
 }

@@ -86,6 +86,8 @@ pub(crate) struct Frontend {
     sending_to_strangers: Arc<Semaphore>,
     /// For the long bodies that strangers send: a permit for each.
     strangers_bodies: Arc<Semaphore>,
+    /// The part of the memory for uploads that those bodies may hold: a permit for each byte.
+    strangers_memory: Arc<Semaphore>,
 }
 
 /// What an operation that writes knows of its request beside its input.
@@ -142,8 +144,9 @@ impl Frontend {
     pub(crate) fn new(node: Node, config: &GatewayConfig) -> Self {
         let owner = digest::digest(&digest::SHA256, node.cluster().to_string().as_bytes());
         let owner: String = owner.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        let kept_rules = Arc::new(BucketCache::new(RULES_KEPT_LEN_MAX));
-        let kept_lifecycles = Arc::new(BucketCache::new(LIFECYCLES_KEPT_LEN_MAX));
+        let plan = *node.memory().plan();
+        let kept_rules = Arc::new(BucketCache::new(RULES_KEPT_LEN_MAX.min(plan.rules_len)));
+        let kept_lifecycles = Arc::new(BucketCache::new(LIFECYCLES_KEPT_LEN_MAX.min(plan.rules_len)));
         Self {
             node,
             region: config.region.as_str().into(),
@@ -153,7 +156,10 @@ impl Frontend {
             owner: owner.into(),
             is_secure: config.tls.is_some(),
             sending: Arc::new(Semaphore::new(config.sending_len_max)),
-            sending_to_strangers: Arc::new(Semaphore::new((config.sending_len_max / 2).max(SENT_HELD_LEN as usize))),
+            sending_to_strangers: Arc::new(Semaphore::new(
+                (config.sending_len_max.min(plan.share_len()) / 2).max(SENT_HELD_LEN as usize),
+            )),
+            strangers_memory: Arc::new(Semaphore::new(plan.share_len() / 2)),
             strangers_bodies: Arc::new(Semaphore::new(STRANGERS_BODIES_MAX)),
         }
     }

@@ -1,6 +1,7 @@
 //! PutObject, and what it shares with UploadPart and CopyObject: taking a body in, and writing it as an object.
 
 use http::HeaderMap;
+use node::memory::Transfer;
 use s3s::dto::{PutObjectInput, PutObjectOutput};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use types::command::PutObject;
@@ -15,6 +16,7 @@ use super::customer_keys::CustomerKey;
 use super::{Call, Frontend, conditions, encryption, etag, headers, len_i64, unexpected};
 use crate::body::{Expected, Payload, Sink, Stored, algorithm_of, receive};
 use crate::error;
+use crate::limits::UNRESERVED_LEN_MAX;
 use crate::preflight::PayloadHash;
 
 /// How a new body is encrypted. Both layers apply where a bucket demands encryption and the client brings a key.
@@ -107,8 +109,15 @@ impl Frontend {
         };
         let len = payload.len_max();
         let is_limited = !context.preflight.is_signed_by_key && len > INLINE_BODY_LEN_MAX as u64;
-        let place = is_limited.then(|| self.strangers_bodies.try_acquire());
+        let place = is_limited.then(|| {
+            let memory = self.strangers_memory.try_acquire_many(Transfer::Upload(len).held_len())?;
+            self.strangers_bodies.try_acquire().map(|place| (place, memory))
+        });
         let _place = place.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
+        if len > UNRESERVED_LEN_MAX {
+            let reserved = self.node.memory().reserve(Transfer::Upload(len)).await;
+            context.hold(reserved.map_err(|error| error::write(&error))?);
+        }
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::with_customer_key(&self.node, len, expected.wanted(), encryption.by_node, keystream);
         let sink = sink.map_err(|error| error::write(&error))?;

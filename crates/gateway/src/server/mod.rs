@@ -121,7 +121,7 @@ impl Gateway {
         let s3 = Port {
             name: "s3",
             listener: self.s3,
-            connections_max: self.config.connections_max,
+            connections_max: self.config.connections_max.min(self.node.memory().plan().connections),
             tls: self.tls,
             drain: self.config.drain_timeout,
             idle: self.config.idle_timeout,
@@ -178,7 +178,10 @@ impl Gateway {
         let ids = RequestIds::new(u64::from_le_bytes(seed));
         Edge(Arc::new(Pipeline {
             authenticator: Authenticator::new(secrets, config.signature_v2),
-            documents: Documents::new(config.body_idle_timeout, config.documents_len_max),
+            documents: Documents::new(
+                config.body_idle_timeout,
+                config.documents_len_max.min(self.node.memory().plan().documents_len),
+            ),
             domains: self.domains.clone(),
             service: builder.build(),
             frontend,

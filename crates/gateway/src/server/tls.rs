@@ -73,13 +73,15 @@ fn stamps(files: &TlsConfig) -> [Stamp; 2] {
 
 fn server_config(files: &TlsConfig) -> Result<ServerConfig, (PathBuf, String)> {
     let wrong = |path: &Path, reason: &dyn std::fmt::Display| (path.to_owned(), reason.to_string());
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(&files.cert)
-        .and_then(Iterator::collect)
+    let read = |path: &Path| ::files::read_text(path).map_err(|error| wrong(path, &error));
+    let (cert, key) = (read(&files.cert)?, read(&files.key)?);
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(cert.as_bytes())
+        .collect::<Result<_, _>>()
         .map_err(|error| wrong(&files.cert, &error))?;
     if chain.is_empty() {
         return Err(wrong(&files.cert, &"it holds no certificate"));
     }
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| wrong(&files.key, &error))?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| wrong(&files.key, &error))?;
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

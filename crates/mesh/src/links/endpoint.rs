@@ -350,12 +350,12 @@ impl Shared {
             if peer.expected.len() >= MESH_ADDRESSES_MAX {
                 peer.expected.clear();
             }
-            peer.expected.insert(from);
+            peer.expected.insert(from.to_canonical());
         }
     }
 
     pub(super) fn is_expected(&self, from: IpAddr) -> bool {
-        self.state.lock().peers.values().any(|peer| peer.expected.contains(&from))
+        self.state.lock().peers.values().any(|peer| peer.expected.contains(&from.to_canonical()))
     }
 
     /// From now on this identity is used, in new handshakes.

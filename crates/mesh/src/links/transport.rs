@@ -94,7 +94,13 @@ pub(super) fn server_config(tls: QuicServerConfig, idle_timeout: Duration) -> Se
 
 /// Binds a UDP socket with large buffers.
 pub(super) fn socket(address: SocketAddr) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
-    let socket = std::net::UdpSocket::bind(address)?;
+    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::DGRAM, None)?;
+    if address.is_ipv6() {
+        // `[::]` is to serve IPv4 peers too, whatever the system's default. Some systems do not allow that.
+        let _ = socket.set_only_v6(false);
+    }
+    socket.bind(&address.into())?;
+    let socket = std::net::UdpSocket::from(socket);
     // The system gives no more than it allows (Linux: `net.core.rmem_max`), and links work with less, too.
     let buffers = socket2::SockRef::from(&socket);
     let _ = buffers.set_recv_buffer_size(SOCKET_BUFFER_LEN);

@@ -304,7 +304,7 @@ fn keys_are_for_their_owner_only_and_nothing_is_overwritten() {
     let clock = cluster.hands.clock();
     let again = Authority::init(cluster.folder.path(), ClusterId([2; 16]), &clock);
     assert!(matches!(again, Err(IdentityError::Exists { .. })));
-    std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o640)).unwrap();
+    std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
     let open = Authority::open(cluster.folder.path()).unwrap_err().to_string();
     assert!(open.contains("chmod 600"), "{open}");
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();

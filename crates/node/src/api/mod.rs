@@ -301,6 +301,12 @@ impl Node {
         &self.group().host.config
     }
 
+    /// Its memory budget.
+    #[must_use]
+    pub fn memory(&self) -> &crate::host::memory::Memory {
+        &self.group().host.memory
+    }
+
     /// Its counters.
     #[must_use]
     pub fn metrics(&self) -> &Metrics {

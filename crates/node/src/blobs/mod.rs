@@ -11,7 +11,7 @@ use std::sync::Arc;
 use dace::Membership;
 use store::vault::Vault;
 use tokio::sync::{Semaphore, watch};
-use types::limits::{BODIES_MAX, CHUNKS_AHEAD_MAX};
+use types::limits::BODIES_MAX;
 
 use crate::host::Host;
 use crate::net::Links;
@@ -41,12 +41,12 @@ impl Blobs {
         membership: watch::Receiver<Arc<Membership>>,
     ) -> Self {
         Self {
+            chunks_ahead: Arc::new(Semaphore::new(host.memory.plan().chunks_ahead)),
             host,
             vault,
             links,
             membership,
             bodies: Arc::new(Semaphore::new(BODIES_MAX)),
-            chunks_ahead: Arc::new(Semaphore::new(CHUNKS_AHEAD_MAX)),
             placed: Placed::default(),
         }
     }

@@ -2,6 +2,7 @@
 
 mod change;
 mod stop;
+mod storage;
 
 use std::path::PathBuf;
 
@@ -21,6 +22,12 @@ pub enum StartError {
         path: PathBuf,
         /// Why not.
         source: std::io::Error,
+    },
+    /// The disk has no room for what a start must write. The data is intact.
+    #[error("{path}: the disk is full; free some space and start again")]
+    DiskFull {
+        /// The file or directory that could not be written.
+        path: PathBuf,
     },
     /// The folder was written by another version of the format.
     #[error(

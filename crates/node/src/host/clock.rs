@@ -5,20 +5,34 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 use types::Now;
 
-/// Reads both clocks. The monotonic one counts suspended time (`CLOCK_BOOTTIME`).
+/// A monotonic clock that keeps running while the machine is suspended, as leases require. On macOS `CLOCK_MONOTONIC` does.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const CONTINUOUS: ClockId = ClockId::Boottime;
+#[cfg(not(any(target_os = "linux", target_os = "android")))]
+const CONTINUOUS: ClockId = ClockId::Monotonic;
+
+/// Reads both clocks. The monotonic one counts suspended time.
 #[must_use]
 pub fn now() -> Now {
-    let mono_ns = read(ClockId::Boottime);
+    let mono_ns = read(CONTINUOUS);
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let wall_ns = u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX);
     Now { mono_ns, wall_ns: wall_ns.saturating_add_signed(crate::faults::clock_offset_ns()) }
 }
 
 /// How long this machine has been suspended since it started, in ns: what clocks do not count that stand still meanwhile.
-#[cfg(feature = "raft")]
+#[cfg(all(feature = "raft", any(target_os = "linux", target_os = "android")))]
 pub(crate) fn suspended_ns() -> u64 {
     let awake_ns = read(ClockId::Monotonic);
-    read(ClockId::Boottime).saturating_sub(awake_ns)
+    read(CONTINUOUS).saturating_sub(awake_ns)
+}
+
+/// The same for other systems, where only `Instant` stands still. The time before the first call counts as suspended.
+#[cfg(all(feature = "raft", not(any(target_os = "linux", target_os = "android"))))]
+pub(crate) fn suspended_ns() -> u64 {
+    static FIRST: std::sync::LazyLock<std::time::Instant> = std::sync::LazyLock::new(std::time::Instant::now);
+    let awake_ns = u64::try_from(FIRST.elapsed().as_nanos()).unwrap_or(u64::MAX);
+    read(CONTINUOUS).saturating_sub(awake_ns)
 }
 
 fn read(clock: ClockId) -> u64 {

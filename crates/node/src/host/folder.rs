@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 
 use super::keys::NODE_KEY;
+use crate::config::KEYS_INSIDE;
 use crate::error::StartError;
 
 /// What the `format` file of this version holds.
@@ -42,11 +43,7 @@ impl DataFolder {
 
     /// The same, whichever engine has filled it.
     pub(crate) fn open_of_any(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
-        let fresh = match fs::read_dir(root) {
-            Ok(mut entries) => entries.next().is_none(),
-            Err(missing) if missing.kind() == ErrorKind::NotFound => true,
-            Err(source) => return Err(io(root, source)),
-        };
+        let fresh = files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))?;
         let format = root.join("format");
         if fresh && !create {
             return Err(io(root, std::io::Error::new(ErrorKind::NotFound, "there is no data folder")));
@@ -76,11 +73,10 @@ impl DataFolder {
     /// Begins a folder that is to be filled before anything may start on it: it has no `format` until
     /// [`DataFolder::finish`]. `None` when there is something in it already.
     pub(crate) fn begin(root: &Path) -> Result<Option<Self>, StartError> {
-        match fs::read_dir(root).map(|mut entries| entries.next().is_some()) {
-            Ok(true) => return Ok(None),
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(io(root, error)),
-            _ => fs::create_dir_all(root).map_err(|source| io(root, source))?,
+        if !files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))? {
+            return Ok(None);
         }
+        fs::create_dir_all(root).map_err(|source| io(root, source))?;
         let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
         folder.make_folders()?;
         Ok(Some(folder))
@@ -275,7 +271,7 @@ fn check_format(root: &Path, format: &Path) -> Result<(), StartError> {
                 let name = entry.file_name();
                 let known = ours.iter().any(|known| name == *known);
                 let empty = fs::read_dir(entry.path()).map(|mut inner| inner.next().is_none()).unwrap_or(true);
-                !known || !empty
+                (!known || !empty) && !files::is_volume_entry(&name) && name != KEYS_INSIDE
             });
             if foreign {
                 return Err(StartError::NotOurs { path: root.to_owned() });

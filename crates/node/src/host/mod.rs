@@ -5,6 +5,7 @@ pub(crate) mod epochs;
 pub(crate) mod folder;
 pub mod keys;
 pub(crate) mod lifetime;
+pub mod memory;
 mod space;
 mod writers;
 
@@ -17,6 +18,7 @@ use crate::metrics::Metrics;
 use folder::DataFolder;
 use keys::Keys;
 use lifetime::Lifetime;
+use memory::Memory;
 use space::Space;
 use writers::Writers;
 
@@ -25,6 +27,7 @@ pub(crate) struct Host {
     pub(crate) config: NodeConfig,
     pub(crate) keys: Keys,
     pub(crate) metrics: Metrics,
+    pub(crate) memory: Memory,
     pub(crate) space: Space,
     pub(crate) writers: Mutex<Writers>,
     pub(crate) lifetime: Lifetime,
@@ -38,6 +41,7 @@ impl Host {
     pub(crate) fn new(config: NodeConfig, keys: Keys, folder: DataFolder) -> Self {
         Self {
             space: Space::new(config.data.clone(), config.reserve_len),
+            memory: Memory::new(&config),
             config,
             keys,
             metrics: Metrics::default(),

@@ -6,6 +6,7 @@ pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
 mod lifecycle;
+mod reclaim;
 mod repair;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(repair::hold_after_changes(Background::of(group)));
     handovers::spawn(group);
     lifecycle::spawn(group);
+    reclaim::spawn(group);
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
     }

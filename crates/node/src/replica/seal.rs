@@ -120,6 +120,16 @@ pub enum SealError {
     Entries(String),
 }
 
+impl From<SealError> for crate::error::StartError {
+    fn from(error: SealError) -> Self {
+        match error {
+            SealError::State(error) => error.into(),
+            SealError::Log(error) => error.into(),
+            other => Self::Ledger(other.to_string()),
+        }
+    }
+}
+
 /// A head of the log: what a node signs, once it is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Head {

@@ -1,7 +1,7 @@
 //! The mesh of a node that is served: its endpoint, the nodes that it links with, newcomers, and what `status` shows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -139,7 +139,11 @@ fn check_complete(keys: &Path) -> Result<(), ClusterError> {
 fn listen(mesh: &MeshConfig, known: Option<&str>) -> SocketAddr {
     let said = mesh.advertise.as_deref().or(known).and_then(|address| address.rsplit_once(':'));
     let port = said.and_then(|(_, port)| port.parse().ok()).unwrap_or(DEFAULT_PORT);
-    mesh.listen.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
+    // An IPv6 socket serves IPv4 peers too. Machines without IPv6 cannot bind one.
+    mesh.listen.unwrap_or_else(|| match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
+        Ok(_) => (Ipv6Addr::UNSPECIFIED, port).into(),
+        Err(_) => (Ipv4Addr::UNSPECIFIED, port).into(),
+    })
 }
 
 /// Writes down how this node is reached, for tokens and newcomers, if that is known and has changed.

@@ -69,7 +69,7 @@ impl Record {
     /// Reads that of a keys folder; `None` if there is none: the node is of no cluster that has others.
     pub(crate) fn read(keys: &Path) -> Result<Option<Self>, ClusterError> {
         let path = path_in(keys);
-        let text = match fs::read_to_string(&path) {
+        let text = match files::read_text(&path) {
             Ok(text) => text,
             Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(ClusterError::Read(path, error)),

@@ -1,7 +1,6 @@
 //! A cluster of one new node, made of what a member has left: its keys folder, around what `node::rescue` makes.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use mesh::links::Clock;
@@ -58,10 +57,9 @@ pub fn rescue(config: &RescueConfig, report: Report<'_>) -> Result<(Rescued, Str
 
 /// The new keys folder is empty, or not there.
 fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
-    match fs::read_dir(keys).map(|mut entries| entries.next().is_some()) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Ok(false) => Ok(()),
-        Ok(true) => Err(ClusterError::KeysNotEmpty(keys.to_owned())),
+    match files::is_empty(keys, &[]) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(ClusterError::KeysNotEmpty(keys.to_owned())),
         Err(error) => Err(ClusterError::Read(keys.to_owned(), error)),
     }
 }

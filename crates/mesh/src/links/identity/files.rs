@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use base64::Engine as _;
@@ -56,7 +56,7 @@ pub(super) fn read(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityErr
         Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(io(path, source)),
     }
-    fs::read_to_string(path).map(|text| Some(Zeroizing::new(text))).map_err(|source| io(path, source))
+    ::files::read_text(path).map(Some).map_err(|source| io(path, source))
 }
 
 /// Writes a key file: a line that names it, and a line of hex digits.
@@ -68,8 +68,7 @@ pub(super) fn write_key(path: &Path, header: &str, seed: &[u8; 32]) -> Result<()
 /// Reads a key file, and refuses one that others may read.
 pub(super) fn read_key(path: &Path, header: &str) -> Result<Option<Zeroizing<[u8; 32]>>, IdentityError> {
     let Some(text) = read(path)? else { return Ok(None) };
-    let mode = fs::metadata(path).map_err(|source| io(path, source))?.permissions().mode();
-    if mode & 0o077 != 0 {
+    if !::files::is_private(&fs::metadata(path).map_err(|source| io(path, source))?) {
         let how = format!("may be read by others than its owner; run: chmod 600 '{}'", path.display());
         return Err(wrong(path, how));
     }

@@ -74,7 +74,7 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     let founded = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
     let options = JournalOptions::new(founded.cluster, founded.replica);
     let opened = Journal::open(open_disk(folder.raft())?, options, keys.node.clone());
-    let (mut journal, report) = opened.map_err(|error| StartError::Journal(error.to_string()))?;
+    let (mut journal, report) = opened?;
     if let Some(torn) = &report.torn {
         tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
     }

@@ -89,12 +89,11 @@ pub(crate) fn open_stored(
     ledger: bool,
 ) -> Result<Stored, StartError> {
     let fjall = FjallOptions { cache_len, ..FjallOptions::default() };
-    let state = Arc::new(FjallState::open(state, fjall).map_err(|error| StartError::State(error.to_string()))?);
-    let log = LogFiles::open(log).map_err(|error| StartError::Ledger(error.to_string()))?;
+    let state = Arc::new(FjallState::open(state, fjall)?);
+    let log = LogFiles::open(log)?;
     let log = Arc::new(log);
     let overlay = Arc::new(Overlay::default());
-    let sealer = Sealer::resume(GROUP, state.clone(), log.clone(), overlay.clone(), ledger)
-        .map_err(|error| StartError::Ledger(error.to_string()))?;
+    let sealer = Sealer::resume(GROUP, state.clone(), log.clone(), overlay.clone(), ledger)?;
     Ok(Stored { state, log, overlay, sealer })
 }
 
@@ -114,8 +113,7 @@ pub(crate) fn recover(
     let mut journals = BTreeMap::new();
     let firsts = journal.filter(|_| is_founder).map(|disk| (first.clone(), disk));
     for (membership, disk) in firsts.into_iter().chain(later) {
-        let (journal, report) =
-            Journal::open(disk, options, keys.node.clone()).map_err(|error| StartError::Journal(error.to_string()))?;
+        let (journal, report) = Journal::open(disk, options, keys.node.clone())?;
         if let Some(torn) = &report.torn {
             tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
         }
@@ -346,7 +344,7 @@ impl Recovered {
                         }
                     }
                     Step::Block(block) => {
-                        self.sealer.seal(&block).map_err(|error| StartError::Ledger(error.to_string()))?;
+                        self.sealer.seal(&block)?;
                         agree(self.kept_head(), &self.sealer)?;
                     }
                 }
@@ -383,7 +381,7 @@ impl Recovered {
         let incarnation = self.replica.core_of(epoch).map(|core| core.status().incarnation).unwrap_or_default();
         let batch = store::journal::Batch { group: GROUP, incarnation, records: &said };
         let Some((_, journal)) = self.journals.get_mut(&epoch) else { return Ok(false) };
-        journal.append(&[batch], &[]).map_err(|error| StartError::Journal(error.to_string()))?;
+        journal.append(&[batch], &[])?;
         self.replica.handle_durable(clock::now(), epoch, position);
         Ok(true)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -106,7 +106,13 @@ impl Sealing {
         let mut since = Since::start(self.group.host.journal_statistics().len);
         loop {
             let (mut is_wanted, mut looked) = (false, None);
-            match self.messages.recv() {
+            // An idle node must reach its checkpoint too, or its journal keeps the space of deleted objects.
+            let message = match since.commands {
+                0 => self.messages.recv().map_err(RecvTimeoutError::from),
+                _ => self.messages.recv_timeout(since.until.saturating_duration_since(Instant::now())),
+            };
+            match message {
+                Err(RecvTimeoutError::Timeout) => {}
                 Ok(SealingMessage::Block(block)) => {
                     self.seal(&block)?;
                     since.commands += block.executed.len();
@@ -127,7 +133,7 @@ impl Sealing {
                     let _ = done.send(self.exchange(state, &folder));
                 }
                 Ok(SealingMessage::HeadsDurable(count)) => self.sign(count)?,
-                Ok(SealingMessage::Stop) | Err(_) => return Ok(()),
+                Ok(SealingMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
             let members = self.group.members.current().members.len();
             let journal_len = self.group.host.journal_statistics().len;

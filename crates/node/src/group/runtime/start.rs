@@ -77,7 +77,10 @@ pub(crate) fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) ->
     if !create {
         Vault::existing(folder.vault()).map_err(refused)?;
     }
-    let vault = Vault::local(folder.vault()).map_err(|error| StartError::Vault(error.to_string()))?;
+    let vault = Vault::local(folder.vault()).map_err(|error| match error {
+        store::vault::VaultError::Full(_) => StartError::DiskFull { path: folder.vault() },
+        error => StartError::Vault(error.to_string()),
+    })?;
     Ok(vault.with_reserve(reserve_len))
 }
 
@@ -144,7 +147,7 @@ pub(crate) fn sign_first(
     if let Some(newest) = newest.filter(|_| signed != Some(head)) {
         let bytes = bytes::Bytes::copy_from_slice(&head.to_bytes());
         let kept = Kept { group: GROUP, kind: KeptKind::TREE_HEAD, bytes };
-        newest.append(&[], &[kept]).map_err(|error| StartError::Journal(error.to_string()))?;
+        newest.append(&[], &[kept])?;
     }
     group.sign(&[head]).map_err(|error| StartError::Ledger(error.to_string()))?;
     Ok(Some(head))

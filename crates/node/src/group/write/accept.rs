@@ -1,7 +1,6 @@
 //! Step *accept*: checks that the node can take the write, and encodes it as a command within the limits.
 
 use types::command::{Judged, RequestToken};
-use types::limits::OVERLAY_LEN_MAX;
 use types::transaction::Operation;
 use types::{Command, Op};
 
@@ -91,7 +90,7 @@ impl Writes {
         };
         let counted = self.overlay.backlog().admit(entries, self.host.config.unsealed_max);
         counted
-            .filter(|_| self.overlay.len() <= OVERLAY_LEN_MAX)
+            .filter(|_| self.overlay.len() <= self.host.memory.plan().overlay_len)
             .ok_or(WriteError::SlowDown("changes wait to be sealed"))
     }
 

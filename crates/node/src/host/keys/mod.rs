@@ -106,7 +106,11 @@ pub fn write_cluster_key(folder: &Path, key: &[u8; 32]) -> Result<(), StartError
 
 fn make_folder(folder: &Path) -> Result<(), StartError> {
     fs::create_dir_all(folder).map_err(|source| io(folder, source))?;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o700)).map_err(|source| io(folder, source))
+    match fs::set_permissions(folder, fs::Permissions::from_mode(0o700)) {
+        // A mount point belongs to root or is read-only. Each key file is private by itself.
+        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => Ok(()),
+        changed => changed.map_err(|source| io(folder, source)),
+    }
 }
 
 /// 32 fresh random bytes from the operating system.
@@ -130,7 +134,7 @@ fn unusable(path: &Path, reason: &str) -> StartError {
 
 fn open_key(path: &PathBuf, header: &str, create: bool) -> Result<Zeroizing<[u8; 32]>, StartError> {
     match fs::metadata(path) {
-        Ok(found) if found.permissions().mode() & 0o077 != 0 => {
+        Ok(found) if !files::is_private(&found) => {
             Err(unusable(path, &format!("may be read by others than its owner; run: chmod 600 '{}'", path.display())))
         }
         Ok(_) => read_key(path, header),
@@ -145,28 +149,18 @@ fn open_key(path: &PathBuf, header: &str, create: bool) -> Result<Zeroizing<[u8;
 }
 
 fn read_key(path: &Path, header: &str) -> Result<Zeroizing<[u8; 32]>, StartError> {
-    let text = Zeroizing::new(fs::read_to_string(path).map_err(|source| io(path, source))?);
-    let digits = text
-        .strip_prefix(header)
-        .and_then(|rest| rest.strip_prefix('\n'))
-        .map(str::trim_end)
-        .filter(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-    let Some(digits) = digits else {
-        return Err(unusable(path, &format!("is not a key file of this version (`{header}`); restore it from a copy")));
-    };
+    let text = files::read_text(path).map_err(|source| io(path, source))?;
     let mut key = Zeroizing::new([0; 32]);
-    for (byte, at) in key.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(&digits[at..at + 2], 16).expect("checked to be hex digits");
+    let digits = text.strip_prefix(header).and_then(|rest| rest.strip_prefix('\n'));
+    if digits.is_none_or(|digits| hex::decode_to_slice(digits.trim_end(), key.as_mut_slice()).is_err()) {
+        return Err(unusable(path, &format!("is not a key file of this version (`{header}`); restore it from a copy")));
     }
     Ok(key)
 }
 
 /// Writes a key durably: a data folder must never outlive a key that it was made with.
 fn write_key(path: &Path, header: &str, key: &[u8; 32]) -> std::io::Result<()> {
-    let mut digits = Zeroizing::new(String::with_capacity(64));
-    for byte in key {
-        digits.push_str(&format!("{byte:02x}"));
-    }
+    let digits = Zeroizing::new(hex::encode(key));
     let temporary = path.with_extension("new");
     let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(format!("{header}\n{}\n", digits.as_str()).as_bytes())?;

@@ -376,11 +376,12 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         HANDOVERS,
         "erased",
     ];
+    let is_volume = |name: &str| files::is_volume_entry(name.as_ref()) || name == crate::config::KEYS_INSIDE;
     let is_state = |name: &str| name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
     let fail = |source| VerifyError::Io { path: folder.root().to_owned(), source };
     for entry in fs::read_dir(folder.root()).map_err(fail)? {
         let name = entry.map_err(fail)?.file_name().to_string_lossy().into_owned();
-        if !KNOWN.contains(&name.as_str()) && !is_state(&name) {
+        if !KNOWN.contains(&name.as_str()) && !is_state(&name) && !is_volume(&name) {
             found.note(name, "is nothing that this program made; it was not looked at");
         }
     }

@@ -1,0 +1,204 @@
+//! The memory budget: its division among caches, queues and connections, and the pool that transfers reserve from.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::limits::{CHUNK_LEN, CHUNKS_AHEAD_MAX, INLINE_BODY_LEN_MAX, OVERLAY_LEN_MAX};
+
+use crate::config::NodeConfig;
+use crate::error::WriteError;
+
+const MIB: u64 = 1 << 20;
+/// The smallest budget.
+pub const BUDGET_LEN_MIN: u64 = 256 * MIB;
+/// Set aside for the program, the state's write buffers and the journal's queues.
+const BASE_LEN: u64 = 96 * MIB;
+/// Set aside for each connection: its buffers and a short request or response.
+const CONNECTION_LEN: u64 = 96 * 1024;
+/// More connections than this are never planned for.
+const CONNECTIONS_MAX: u64 = 4096;
+/// The smallest pool. One copy of a large object must fit into the share of uploads.
+const POOL_LEN_MIN: u64 = 32 * MIB;
+/// How long a request waits for memory before it gets `SlowDown`.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const EXHAUSTED: WriteError = WriteError::SlowDown("its memory budget is used up");
+
+/// How a budget is divided.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryPlan {
+    /// Bytes of executed changes that are not sealed yet.
+    pub overlay_len: usize,
+    /// Client connections.
+    pub connections: usize,
+    /// Bytes of request documents, such as XML bodies.
+    pub documents_len: usize,
+    /// Bytes of each cache of decoded bucket configurations.
+    pub rules_len: usize,
+    /// Chunks that uploads may write ahead, in addition to those that they reserve.
+    pub chunks_ahead: usize,
+    /// Bytes of the pool for uploads and downloads: all that is left.
+    pub pool_len: usize,
+    /// Whether the caches leave enough for the pool. If not, the pool has its minimum size and the budget is exceeded.
+    pub fits: bool,
+}
+
+impl MemoryPlan {
+    /// Divides `budget_len` bytes, of which the state and object caches take `caches_len`.
+    #[must_use]
+    pub fn new(budget_len: u64, caches_len: u64) -> Self {
+        let overlay = (budget_len / 16).min(OVERLAY_LEN_MAX as u64);
+        let connections = (budget_len / 4 / CONNECTION_LEN).clamp(1, CONNECTIONS_MAX);
+        let documents = (budget_len / 32).clamp(12 * MIB, 128 * MIB);
+        let rules = (budget_len / 256).min(64 * MIB);
+        let chunks_ahead = (budget_len / 64 / CHUNK_LEN as u64).min(CHUNKS_AHEAD_MAX as u64);
+        let fixed = BASE_LEN + overlay + connections * CONNECTION_LEN + documents;
+        let pool =
+            budget_len.saturating_sub(fixed + 2 * rules + chunks_ahead * CHUNK_LEN as u64).saturating_sub(caches_len);
+        let size = |len: u64| usize::try_from(len).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
+        Self {
+            overlay_len: size(overlay),
+            connections: size(connections),
+            documents_len: size(documents),
+            rules_len: size(rules),
+            chunks_ahead: size(chunks_ahead),
+            pool_len: size(pool.max(POOL_LEN_MIN)),
+            fits: pool >= POOL_LEN_MIN,
+        }
+    }
+
+    /// The default size of the state cache, and of the object cache, within a budget.
+    #[must_use]
+    pub fn cache_len(budget_len: u64) -> u64 {
+        (budget_len / 32).min(64 * MIB)
+    }
+
+    /// The part of the pool that large uploads may hold, and likewise large downloads, so that stalled clients of one
+    /// kind do not block the other.
+    #[must_use]
+    pub fn share_len(&self) -> usize {
+        self.pool_len / 8 * 5
+    }
+}
+
+/// What memory is reserved for, with the length of the body.
+#[derive(Clone, Copy, Debug)]
+pub enum Transfer {
+    /// Receiving a body.
+    Upload(u64),
+    /// Sending a body.
+    Download(u64),
+    /// Reading a stored body and storing it again.
+    Copy(u64),
+}
+
+impl Transfer {
+    /// The most bytes that the transfer holds at a time.
+    #[must_use]
+    pub fn held_len(self) -> u32 {
+        let chunk = CHUNK_LEN as u64;
+        let len = match self {
+            // The body, its command and its journal record.
+            Self::Upload(len) | Self::Copy(len) if len <= INLINE_BODY_LEN_MAX as u64 => 3 * len,
+            // The chunk that is being filled, the one being written, and the bytes that wait to be hashed.
+            Self::Upload(len) => chunk + len.min(MIB) + if len > chunk { chunk } else { 0 },
+            // The chunk that is being sent, and the next one.
+            Self::Download(len) => len.min(2 * chunk),
+            Self::Copy(len) => u64::from(Self::Upload(len).held_len() + Self::Download(len).held_len()),
+        };
+        u32::try_from(len).unwrap_or(u32::MAX)
+    }
+}
+
+/// The pool that transfers reserve their buffers from.
+pub struct Memory {
+    plan: MemoryPlan,
+    pool: Arc<Semaphore>,
+    /// Large transfers leave an eighth of the pool to small objects.
+    large: Arc<Semaphore>,
+    uploads: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
+    refusals: AtomicU64,
+}
+
+/// Reserved memory, returned to the pool when this is dropped.
+#[derive(Debug)]
+pub struct Reservation {
+    _permits: [Option<OwnedSemaphorePermit>; 3],
+}
+
+impl Memory {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
+        let plan = MemoryPlan::new(config.memory_len, config.state_cache_len.saturating_add(config.object_cache_len));
+        let [pool, large, uploads, downloads] =
+            [plan.pool_len, plan.pool_len / 8 * 7, plan.share_len(), plan.share_len()]
+                .map(|len| Arc::new(Semaphore::new(len)));
+        Self { plan, pool, large, uploads, downloads, refusals: AtomicU64::new(0) }
+    }
+
+    /// How the budget is divided.
+    #[must_use]
+    pub fn plan(&self) -> &MemoryPlan {
+        &self.plan
+    }
+
+    /// Reserves memory for a transfer. Requests wait in order of arrival, and get `SlowDown` after ten seconds.
+    pub async fn reserve(&self, transfer: Transfer) -> Result<Reservation, WriteError> {
+        let (share, len) = match transfer {
+            Transfer::Upload(len) | Transfer::Copy(len) => (&self.uploads, len),
+            Transfer::Download(len) => (&self.downloads, len),
+        };
+        let (is_large, held) = (len > INLINE_BODY_LEN_MAX as u64, transfer.held_len());
+        if !is_large && let Ok(permit) = Arc::clone(&self.pool).try_acquire_many_owned(held) {
+            return Ok(Reservation { _permits: [Some(permit), None, None] });
+        }
+        let take = |from: &Arc<Semaphore>| Arc::clone(from).acquire_many_owned(held);
+        let reserved = async {
+            let (share, large) =
+                if is_large { (take(share).await.ok(), take(&self.large).await.ok()) } else { (None, None) };
+            Reservation { _permits: [take(&self.pool).await.ok(), large, share] }
+        };
+        Box::pin(tokio::time::timeout(WAIT_MAX, reserved)).await.map_err(|_| self.refuse())
+    }
+
+    /// Accounts for a buffer that exists already, so waiting would not help.
+    pub fn charge(&self, bytes: Bytes) -> Result<Bytes, WriteError> {
+        let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.pool).try_acquire_many_owned(len).map_err(|_| self.refuse())?;
+        Ok(holding(bytes, permit))
+    }
+
+    /// Bytes of the pool that are reserved now.
+    #[must_use]
+    pub fn reserved_len(&self) -> u64 {
+        (self.plan.pool_len - self.pool.available_permits()) as u64
+    }
+
+    /// Requests that were refused for lack of memory since the start.
+    #[must_use]
+    pub fn refusals(&self) -> u64 {
+        self.refusals.load(Ordering::Relaxed)
+    }
+
+    fn refuse(&self) -> WriteError {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
+        EXHAUSTED
+    }
+}
+
+/// Keeps `guard` alive as long as any part of `bytes`. The HTTP server drops a response body as soon as it has the last
+/// piece, and a stalled client then keeps that piece in memory.
+pub fn holding(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
+    struct Held<G> {
+        bytes: Bytes,
+        _guard: G,
+    }
+    impl<G> AsRef<[u8]> for Held<G> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    Bytes::from_owner(Held { bytes, _guard: guard })
+}
