@@ -1,0 +1,193 @@
+"""Storage faults against the real binary, on Linux: faults.py path/to/entangle CASE...
+
+power_cut   200 times: kill -9, lose random unsynced pages of the state, restart and read every acknowledged write.
+memory      1,000 clients upload, download and stall at --memory 512MiB; the resident size stays under 600 MiB.
+space       The space of deleted small objects returns within five minutes without further writes.
+full_disk   A disk that small objects filled takes writes again after they are deleted. Run it under `unshare -rm`.
+volumes     Volumes as Kubernetes mounts them, for a user other than root. Run it as root.
+"""
+
+import asyncio
+import collections
+import os
+import random
+import resource
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from node import ENVIRONMENT, Node, wait_until
+
+PAGE = 4096
+SMALL = 100 << 10
+
+
+def batch_ends(log):
+    """The sequence number and the end offset of each batch in the state's write-ahead log."""
+    at = 0
+    while log.seek(at) == at and (start := log.read(13))[:1] == b"\x01" and len(start) == 13:
+        count, seqno = struct.unpack("<xIQ", start)
+        for _ in range(count):
+            if len(header := log.read(21)) < 21:
+                return
+            log.seek(sum(struct.unpack("<11xH4xI", header)), os.SEEK_CUR)
+        at = log.tell() + 13
+        yield seqno, at
+
+
+def lose_pages(state, durable_len):
+    """Zeroes some of what was written since the last sync. Returns whether there was any."""
+    record = (state / "synced").read_bytes() if (state / "synced").exists() else b""
+    with open(state / "0.jnl", "r+b") as log:
+        ends = list(batch_ends(log))
+        first = max([durable_len] + [end for seqno, end in ends if seqno <= int.from_bytes(record[:8], "big")])
+        pages = range(first // PAGE, -(-ends[-1][1] // PAGE)) if ends[-1][1] > first else []
+        for page in random.sample(pages, min(len(pages), random.randint(1, 4))):
+            log.seek(max(page * PAGE, first))
+            log.write(bytes((page + 1) * PAGE - log.tell()))
+    return bool(pages)
+
+
+def power_cut(binary, root):
+    cuts = 0
+    while cuts < int(os.environ.get("POWER_CUTS", "200")):
+        # A new store now and then stays below the size at which the state flushes, which syncs without a record.
+        data, written = Path(tempfile.mkdtemp(dir=root)) / "data", {}
+        with Node(binary, data) as node:
+            assert node.send("PUT", "/box")[0] == 200
+        for _ in range(10):
+            with Node(binary, data) as node:
+                durable_len = (data / "state/0.jnl").stat().st_size
+                for _ in range(random.randint(3, 6)):
+                    path, body = f"/box/{random.randrange(8)}", os.urandom(random.choice([100, 9000, 30000]))
+                    assert node.send("PUT", path, body)[0] == 200
+                    last, written[path] = path, body
+                assert node.send("GET", last) == (200, written[last])
+                assert all(node.send("GET", path) == (200, body) for path, body in written.items())
+            cuts += lose_pages(data / "state", durable_len)
+            with Node(binary, data) as node:
+                assert all(node.send("GET", path) == (200, body) for path, body in written.items())
+        shutil.rmtree(data.parent)
+    return f"{cuts} power cuts, no acknowledged write lost"
+
+
+async def crowd(node, seconds):
+    outcomes, payload = collections.Counter(), bytes(9 << 20)
+
+    async def request(method, path, length, stalls):
+        connection = socket.socket()
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
+        connection.setblocking(False)
+        await asyncio.get_running_loop().sock_connect(connection, ("127.0.0.1", node.port))
+        reader, writer = await asyncio.open_connection(sock=connection)
+        try:
+            headers = {**node.headers(method, path), "content-length": length, "connection": "close"}
+            head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+            writer.write(f"{method} {path} HTTP/1.1\r\n{head}\r\n".encode())
+            for at in range(0, length - stalls, 1 << 18):
+                writer.write(payload[at : min(at + (1 << 18), length - stalls)])
+                await writer.drain()
+            if stalls:
+                await asyncio.sleep(seconds)
+            outcomes[(await reader.readline())[9:12].decode() or "closed"] += 1
+            while await reader.read(1 << 18):
+                pass
+        finally:
+            writer.transport.abort()
+
+    async def client(number):
+        name, length = [("large", 9 << 20), ("medium", 3 << 20), ("small", SMALL)][number % 3]
+        while True:
+            await asyncio.sleep(random.uniform(0, 5))
+            try:
+                if number % 2:
+                    await request("GET", f"/box/{name}", 0, number % 5 < 3)
+                else:
+                    await request("PUT", f"/box/{number}", length, number % 5 < 3)
+            except OSError:
+                outcomes["closed"] += 1
+
+    _, running = await asyncio.wait([asyncio.create_task(client(number)) for number in range(1000)], timeout=seconds)
+    assert len(running) == 1000
+    return outcomes
+
+
+def memory(binary, root):
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    objects = {"/box/large": os.urandom(24 << 20), "/box/medium": os.urandom(4 << 20), "/box/small": os.urandom(SMALL)}
+    with Node(binary, root / "data", "--memory", "512MiB") as node:
+        assert node.send("PUT", "/box")[0] == 200
+        assert all(node.send("PUT", path, body)[0] == 200 for path, body in objects.items())
+        node.connection.close()
+        outcomes = asyncio.run(crowd(node, int(os.environ.get("MEMORY_SECONDS", "90"))))
+        assert outcomes["200"] > 0 and set(outcomes) <= {"200", "400", "503", "closed"}, outcomes
+        for path, body in objects.items():
+            wait_until(lambda path=path: node.send("GET", path)[0] == 200, 120, "no recovery")
+            assert node.send("PUT", path, body)[0] == 200 and node.send("GET", path) == (200, body)
+        assert node.peak_mib() < 600, f"{node.peak_mib()} MiB resident"
+        return f"peak {node.peak_mib()} MiB resident; responses {dict(outcomes)}"
+
+
+def used_mib(directory):
+    return int(subprocess.run(["du", "-sm", directory], capture_output=True, check=False).stdout.split()[0])
+
+
+def space(binary, root):
+    with Node(binary, root / "data") as node:
+        assert node.send("PUT", "/box")[0] == 200
+        assert all(node.send("PUT", f"/box/{number}", os.urandom(SMALL))[0] == 200 for number in range(3000))
+        before = used_mib(root / "data")
+        assert all(node.send("DELETE", f"/box/{number}")[0] == 204 for number in range(3000))
+        # Two journal segments and the state's write-ahead log stay.
+        took = wait_until(lambda: used_mib(root / "data") < 220, 300, "the space did not return")
+        return f"{before} MiB before, {used_mib(root / 'data')} MiB {took} s after the last delete"
+
+
+def full_disk(binary, root):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=900m", "tmpfs", root], check=True)
+    try:
+        with Node(binary, root / "data") as node:
+            assert node.send("PUT", "/box")[0] == 200
+            count = 0
+            while (response := node.send("PUT", f"/box/{count}", os.urandom(SMALL)))[0] == 200:
+                count += 1
+            assert b"disk is full" in response[1], response
+            assert all(node.send("DELETE", f"/box/{number}")[0] == 204 for number in range(count))
+            for path in (f"/box/new-{number}" for number in range(count // 2)):
+                wait_until(lambda path=path: node.send("PUT", path, os.urandom(SMALL))[0] == 200, 120, "still full")
+            return f"{count} objects filled the disk; {count // 2} were written after their deletion"
+    finally:
+        subprocess.run(["umount", root], check=True)
+
+
+def volumes(binary, root):
+    group = 2000
+    user = {"user": 1000, "group": 1000, "extra_groups": [group]}
+    root.chmod(0o755)
+    binary = shutil.copy(binary, root)
+    for name in ["alone", "data", "keys"]:
+        (root / name / "lost+found").mkdir(0o700, parents=True)
+        os.chown(root / name, 0, group)
+        (root / name).chmod(0o2775)
+    for data, flags in [(root / "alone", []), (root / "data", ["--keys", root / "keys"])]:
+        with Node(binary, data, *flags, **user) as node:
+            assert node.send("PUT", "/box")[0] == 200 and node.send("PUT", "/box/key", b"value")[0] == 200
+        subprocess.run(["chmod", "-R", "g+rwX", root / "alone", root / "data", root / "keys"], check=True)
+        with Node(binary, data, *flags, **user) as node:
+            assert node.send("GET", "/box/key") == (200, b"value")
+    (root / "alone/state/keyspaces/1").chmod(0)
+    command = [binary, "serve", "--data", root / "alone", "--s3", "127.0.0.1:0", "--admin", "off"]
+    error = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=False, timeout=60, **user).stderr
+    assert "Permission denied" in error and "restore" not in error.lower(), error
+    return "all layouts start, and a missing permission is named"
+
+
+if __name__ == "__main__":
+    cases = {case.__name__: case for case in [power_cut, memory, space, full_disk, volumes]}
+    for name in sys.argv[2:]:
+        with tempfile.TemporaryDirectory() as directory:
+            print(f"{name}: {cases[name](os.path.abspath(sys.argv[1]), Path(directory))}", flush=True)
