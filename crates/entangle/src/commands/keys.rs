@@ -1,6 +1,5 @@
 //! `entangle keys`, and `entangle cluster rotate-keys`
 
-use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -205,14 +204,11 @@ fn describe(key: &Value, console: Console) -> String {
 }
 
 fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<String>> {
-    let mut text = Zeroizing::new(String::new());
-    let read = if path.as_os_str() == "-" {
-        std::io::stdin().read_to_string(&mut text)
-    } else {
-        std::fs::File::open(path).and_then(|mut file| file.read_to_string(&mut text))
-    };
-    read.with_context(|| format!("{} cannot be read; name the file with the secret in --secret-file", path.display()))?;
-    let secret = Zeroizing::new(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned());
+    let text = if path.as_os_str() == "-" { files::read_text_from(std::io::stdin()) } else { files::read_text(path) };
+    let text = text.with_context(|| {
+        format!("{} cannot be read; name the file with the secret in --secret-file", path.display())
+    })?;
+    let secret = Zeroizing::new(text.trim().to_owned());
     check_secret_key(&secret)
         .map_err(|rule| Failure::usage(format!("the secret in {} cannot be used: {rule}", path.display())))?;
     Ok(secret)

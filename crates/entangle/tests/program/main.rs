@@ -13,6 +13,7 @@ mod evidence;
 mod folders;
 mod gateways;
 mod guide;
+mod inputs;
 mod keys;
 mod links;
 mod refusals;

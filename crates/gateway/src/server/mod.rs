@@ -150,7 +150,7 @@ impl Gateway {
         let s3 = Port {
             name: "s3",
             listener: self.s3,
-            connections_max: self.config.connections_max,
+            connections_max: self.config.connections_max.min(self.node.memory().plan().connections),
             tls: self.tls,
             drain: self.config.drain_timeout,
             idle: self.config.idle_timeout,
@@ -213,7 +213,10 @@ impl Gateway {
             authenticator: Authenticator::new(frontend.identities.clone(), config.signature_v2),
             sts: Sts::new(self.node.clone(), frontend.identities.clone()),
             access_log: self.access_log.as_ref().map(|(log, _)| log.clone()),
-            documents: Documents::new(config.body_idle_timeout, config.documents_len_max),
+            documents: Documents::new(
+                config.body_idle_timeout,
+                config.documents_len_max.min(self.node.memory().plan().documents_len),
+            ),
             domains: self.domains.clone(),
             service: builder.build(),
             frontend,

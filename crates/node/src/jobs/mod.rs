@@ -6,6 +6,7 @@ pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
 mod lifecycle;
+mod reclaim;
 mod repair;
 pub(crate) mod rotation;
 mod usage;
@@ -28,6 +29,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(usage::run(Background::of(group)));
     handovers::spawn(group);
     lifecycle::spawn(group);
+    reclaim::spawn(group);
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
     }
