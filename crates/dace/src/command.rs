@@ -133,6 +133,8 @@ pub(crate) struct Known {
     pub(crate) pended: Option<SlotSet>,
     /// How often it was asked for by its id.
     pub(crate) fetches: u32,
+    /// When (ns of the monotonic clock) its one fetch timer fires; `None` when none is armed.
+    pub(crate) fetches_at: Option<u64>,
     /// The highest ballot that anybody speaks of.
     pub(crate) heard: u64,
     /// Until when (ns of the monotonic clock) whoever began the ballot joined last is given time.
@@ -164,6 +166,7 @@ impl Known {
             attempts: 0,
             pended: None,
             fetches: 0,
+            fetches_at: None,
             heard: 0,
             yields_until: 0,
             recovers_at: None,

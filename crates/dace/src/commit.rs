@@ -216,7 +216,7 @@ impl Core {
             let known = self.commands.at(id).expect("it was found above");
             if known.payload.is_none() {
                 // Said about, and never attached: no copy was kept. Who has forgotten it says so.
-                self.arm(self.timing.fetch_ns, Timer::Fetch(id));
+                self.arm_fetch(self.timing.fetch_ns, id);
             }
             let known = self.commands.at(id).expect("it was found above");
             if known.endorsed {

@@ -355,6 +355,7 @@ impl Core {
         self.clock.advance(now);
         if suspected {
             self.hasten(member);
+            self.fetch_from_others(member);
         }
         self.advance();
     }

@@ -45,7 +45,8 @@ pub(crate) fn everywhere() -> Arc<dyn Zones> {
     Arc::new(Everywhere)
 }
 
-/// How long leases are, and how far clocks are trusted. Equal at all replicas.
+/// How long leases are, and how far clocks are trusted. The term may differ between replicas and over time, because
+/// each grant states its length. The rate error must be equal at all replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseTiming {
     /// How long a grant runs, in ns of its grantor's monotonic clock.
@@ -113,6 +114,8 @@ const ROUNDS_MAX: u32 = 4;
 #[derive(Clone)]
 struct Waiting {
     zone: Zone,
+    /// The prefix that contains everything that is read.
+    keys: Zone,
     slots: SlotSet,
     rounds: u32,
     pending: BTreeSet<CommandId>,
@@ -128,6 +131,10 @@ pub(crate) struct Leases {
     waiting: BTreeMap<u64, Waiting>,
     /// Deadlines as they were put out last.
     published: BTreeMap<Zone, u64>,
+    /// Whether the renewal timer is armed. One timer renews all zones.
+    is_renewing: bool,
+    /// The length of each member's newest grant, in ns.
+    terms_ns: BTreeMap<Member, u64>,
 }
 
 impl Leases {
@@ -151,6 +158,17 @@ impl Core {
     /// How long leases are and how far clocks are trusted.
     pub fn set_lease_timing(&mut self, timing: LeaseTiming) {
         self.lease_timing = timing;
+    }
+
+    /// Sets the length of the grants given from now on. Running grants keep theirs.
+    pub fn set_lease_term(&mut self, term_ns: u64) {
+        self.lease_timing.term_ns = term_ns;
+    }
+
+    /// The longest term of this replica and of the newest grants that it has received, in ns.
+    #[must_use]
+    pub fn longest_lease_term_ns(&self) -> u64 {
+        self.leases.terms_ns.values().copied().fold(self.lease_timing.term_ns, u64::max)
     }
 
     /// Says which zones commands touch. Without it every command touches all.
@@ -196,6 +214,18 @@ impl Core {
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.clock.advance(now);
         self.leases.held.remove(zone);
+        self.advance();
+    }
+
+    /// Stops counting on all grants, including those still on their way, because the monotonic clock may have stood
+    /// still. The next renewal requests new ones.
+    pub fn void_leases(&mut self, now: Now) {
+        self.clock.advance(now);
+        for held in self.leases.held.values_mut() {
+            held.requests.clear();
+            held.grants.clear();
+        }
+        self.revoke_published();
         self.advance();
     }
 
@@ -254,7 +284,21 @@ impl Core {
                 said.body = body;
             });
         }
-        self.arm(self.lease_timing.term_ns / 3, Timer::Renew);
+        if !core::mem::replace(&mut self.leases.is_renewing, true) {
+            self.arm(self.renewal_interval_ns(), Timer::Renew);
+        }
+    }
+
+    /// A third of the shortest term. The lower bound keeps a peer's tiny grants from flooding the journal.
+    fn renewal_interval_ns(&self) -> u64 {
+        let own_ns = self.lease_timing.term_ns;
+        self.leases.terms_ns.values().copied().fold(own_ns, u64::min).max(own_ns / 4) / 3
+    }
+
+    /// The renewal timer has fired.
+    pub(crate) fn renewal_due(&mut self) {
+        self.leases.is_renewing = false;
+        self.renew_leases();
     }
 
     /// Asks for what was wanted before anything could be said: as a rule in a new epoch.
@@ -265,7 +309,7 @@ impl Core {
     }
 
     /// Asks for every zone wanted again.
-    pub(crate) fn renew_leases(&mut self) {
+    fn renew_leases(&mut self) {
         let zones: Vec<Zone> = self.leases.held.keys().cloned().collect();
         for zone in zones {
             self.request_lease(&zone);
@@ -284,6 +328,7 @@ impl Core {
             Some((zone.clone(), *sent))
         });
         let Some((zone, sent)) = asked else { return };
+        self.leases.terms_ns.insert(member, header.aux);
         let timing = self.lease_timing;
         let counted = if self.mutates(Mutant::DriftIgnored) { header.aux } else { timing.counted_ns(header.aux) };
         let from = if self.mutates(Mutant::LeaseFromReceipt) { self.clock.mono_ns() } else { sent };
@@ -332,6 +377,10 @@ impl Core {
             return;
         }
         self.leases.held.clear();
+        self.revoke_published();
+    }
+
+    fn revoke_published(&mut self) {
         for zone in std::mem::take(&mut self.leases.published).into_keys() {
             self.outputs.push_back(Output::Lease { zone, until: 0 });
         }
@@ -358,6 +407,18 @@ impl Core {
     /// Begins a read of `slots` in a leased zone; [`Output::LeasedReady`] names the number given here when the local
     /// state may be read, which is at once when nothing is pending there.
     pub fn handle_leased_read(&mut self, now: Now, zone: &Zone, slots: SlotSet) -> Result<u64, LeaseError> {
+        self.handle_leased_read_of(now, zone, zone, slots)
+    }
+
+    /// The same for a read that shows only keys with the prefix `keys`, which lies in `zone`. It does not wait for
+    /// writes of other keys that share its slots.
+    pub fn handle_leased_read_of(
+        &mut self,
+        now: Now,
+        zone: &Zone,
+        keys: &Zone,
+        slots: SlotSet,
+    ) -> Result<u64, LeaseError> {
         self.clock.advance(now);
         self.activate_leases();
         if self.lease_until(zone).is_none() {
@@ -368,7 +429,7 @@ impl Core {
         }
         self.leases.last_read += 1;
         let read = self.leases.last_read;
-        let pending = self.pending_under(zone, &slots);
+        let pending = self.pending_under(keys, &slots);
         // With a rule taken out a lease outlives its epoch, in which nothing is executed any more.
         let waits = !pending.is_empty() && self.ended().is_none();
         if !waits || self.mutates(Mutant::LeasedReadNoWait) {
@@ -376,7 +437,9 @@ impl Core {
             self.outputs.push_back(Output::LeasedReady { read });
         } else {
             self.counters.leased_reads_waited += 1;
-            self.leases.waiting.insert(read, Waiting { zone: zone.clone(), slots, rounds: 1, pending });
+            self.leases
+                .waiting
+                .insert(read, Waiting { zone: zone.clone(), keys: keys.clone(), slots, rounds: 1, pending });
         }
         self.advance();
         Ok(read)
@@ -409,7 +472,7 @@ impl Core {
                 return true;
             }
             let single = matches!(&open.slots, SlotSet::Some(slots) if slots.len() == 1);
-            let pending = if single { BTreeSet::new() } else { self.pending_under(&open.zone, &open.slots) };
+            let pending = if single { BTreeSet::new() } else { self.pending_under(&open.keys, &open.slots) };
             let held = single || self.lease_until(&open.zone).is_some();
             if pending.is_empty() && held {
                 self.counters.leased_reads += 1;

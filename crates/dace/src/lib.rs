@@ -36,6 +36,7 @@ mod core;
 mod cut;
 mod epoch;
 mod execute;
+mod fetch;
 mod floors;
 mod grant;
 mod id_map;

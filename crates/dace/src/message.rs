@@ -15,7 +15,6 @@ use crate::output::{Output, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;
 use crate::stream::Hello;
-use crate::timer::Timer;
 
 /// See the file's documentation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -122,21 +121,6 @@ impl Core {
         for (from, message) in core::mem::take(&mut self.early) {
             self.handle_message(now, from, message);
         }
-    }
-
-    /// Asks the members in turn, those first that have attached the command.
-    pub(crate) fn fetch(&mut self, id: CommandId) {
-        let Some(known) = self.commands.at_mut(id).filter(|known| known.payload.is_none()) else { return };
-        known.fetches = known.fetches.wrapping_add(1);
-        let attempt = known.fetches as usize;
-        let attached = |member: &usize| known.attaches[*member].is_some();
-        let mut order: Vec<usize> = self.preference.iter().copied().filter(attached).collect();
-        order.extend(self.preference.iter().copied().filter(|member| !attached(member)));
-        let Some(to) = order.get(attempt.saturating_sub(1) % order.len().max(1)) else { return };
-        let to = self.config.members[*to];
-        self.counters.fetches += 1;
-        self.outputs.push_back(Output::Send { to, message: Message::Fetch { id } });
-        self.arm(self.timing.fetch_ns, Timer::Fetch(id));
     }
 
     fn handle_fetch(&mut self, to: ReplicaId, id: CommandId) {

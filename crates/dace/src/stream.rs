@@ -3,7 +3,7 @@
 use types::journal::{LayoutError, RecordHeader, RecordKind, decode_proposal};
 use types::{CommandId, Incarnation, Now, ReplicaId, Slot, SlotSet, Timestamp};
 
-use crate::command::{Attach, By, Payload, Said, Stage, bit};
+use crate::command::{Attach, By, Payload, Said, Stage};
 use crate::config::Member;
 use crate::core::Core;
 use crate::journal::{Opened, Stream};
@@ -12,7 +12,6 @@ use crate::output::Record;
 use crate::readings::Verdict;
 use crate::reconfig::check_body;
 use crate::status::Phase;
-use crate::timer::Timer;
 
 /// What a writer says first on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -388,7 +387,7 @@ impl Core {
             self.journals[member].blocks.insert((timestamp, id), known.slots());
         }
         if known.payload.is_none() && !self.mutates(Mutant::NoFetch) {
-            self.arm(self.timing.fetch_ns, Timer::Fetch(id));
+            self.fetch_soon(id);
         }
     }
 
@@ -564,8 +563,7 @@ impl Core {
         }
         known.endorsed = true;
         if known.stage == Stage::Undecided && !self.is_alone() && self.phase != Phase::Restoring {
-            let suspected = self.config.member(id.replica).is_some_and(|member| self.suspects & bit(member) != 0);
-            self.recover_in(self.recovery_delay(id, suspected), id);
+            self.recover_in(self.recovery_delay(id, self.suspects_coordinator(id)), id);
         }
     }
 

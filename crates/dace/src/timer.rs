@@ -13,7 +13,8 @@ pub struct Timing {
     pub give_up_ns: u64,
     /// A replica recovers a command that it knows and that is not decided. Staggered by replica.
     pub recover_ns: u64,
-    /// A replica asks others for a command that it knows by its id only.
+    /// A replica asks others for a command that it knows by its id only. It asks sooner, and until the command is
+    /// decided, if it suspects the coordinator.
     pub fetch_ns: u64,
     /// A reader asks those again that did not answer.
     pub read_ns: u64,
@@ -98,6 +99,19 @@ impl Core {
         self.timers.arm(mono_ns, Timer::Recover(id));
     }
 
+    /// Arms the one fetch timer of a command to fire in `ns`, unless it fires sooner already.
+    pub(crate) fn arm_fetch(&mut self, ns: u64, id: CommandId) {
+        let due = self.clock.mono_ns().saturating_add(ns);
+        let Some(known) = self.commands.at_mut(id) else { return };
+        if known.fetches_at.is_some_and(|at| at <= due) {
+            return;
+        }
+        if let Some(at) = known.fetches_at.replace(due) {
+            self.timers.disarm(at, Timer::Fetch(id));
+        }
+        self.timers.arm(due, Timer::Fetch(id));
+    }
+
     /// Does what is due.
     pub(crate) fn fire_timers(&mut self) {
         while let Some(timer) = self.timers.take_due(self.clock.mono_ns()) {
@@ -108,7 +122,7 @@ impl Core {
                 Timer::Fetch(id) => self.fetch(id),
                 Timer::Choose(id) => self.choose(id, true),
                 Timer::Read(read) => self.ask_again(read),
-                Timer::Renew => self.renew_leases(),
+                Timer::Renew => self.renewal_due(),
                 Timer::GrantEnds => self.grant_ends(),
             }
         }

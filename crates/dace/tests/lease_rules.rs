@@ -198,3 +198,82 @@ fn a_leased_read_waits_for_what_is_decided() {
     let leased = &group.node(3).leased;
     assert_eq!((leased.len(), leased[0].1), (1, 2));
 }
+
+#[test]
+fn zones_that_are_wanted_one_after_the_other_share_one_renewal_timer() {
+    const ZONES: usize = 10;
+    let mut group = Group::new(3, 1);
+    (1..=3).for_each(|r| set_up(&mut group, r, 3000));
+    group.start_all();
+    for number in 0..ZONES {
+        let now = group.node(3).now;
+        group.core(3).want_lease(now, &Zone(format!("b/{number}/").into()), [1; 32]).unwrap();
+        group.drain(3);
+        group.advance(10 * MS);
+    }
+    for _ in 0..300 {
+        group.advance(10 * MS);
+        group.tick(3);
+    }
+    assert_eq!(said(&group, 3, RecordKind::LeaseRequest).len(), 4 * ZONES, "one request and three renewals each");
+}
+
+#[test]
+fn a_holder_renews_in_time_for_grants_that_are_shorter_than_its_own() {
+    let mut group = Group::new(3, 1);
+    [(1, 600), (2, 600), (3, 2000)].into_iter().for_each(|(r, term_ms)| set_up(&mut group, r, term_ms));
+    group.start_all();
+    want(&mut group);
+    for step in 0..60 {
+        group.exchange();
+        group.advance(40 * MS);
+        group.tick(3);
+        // The first renewal was planned before any grant was known.
+        assert!(step < 15 || group.core(3).lease_until(&zone()).is_some(), "step {step}");
+    }
+}
+
+/// The payload of a command is the name of its key.
+struct Names;
+
+impl dace::Zones for Names {
+    fn touches(&self, payload: &[u8], zone: &Zone) -> bool {
+        payload.starts_with(&zone.0)
+    }
+}
+
+#[test]
+fn a_leased_read_waits_for_its_own_key_and_not_for_others_in_its_slot() {
+    let mut group = leased();
+    group.core(3).set_zones(std::sync::Arc::new(Names));
+    group.exchange();
+    let slot = SlotSet::of(vec![Slot(1)]);
+    group.submit(3, &slot, b"b/dog").0.unwrap();
+    let now = group.node(3).now;
+    let mut read = |key: &'static str| {
+        let read = group.core(3).handle_leased_read_of(now, &zone(), &Zone(key.into()), slot.clone()).unwrap();
+        group.drain(3);
+        read
+    };
+    let (dog, cat) = (read("b/dog"), read("b/cat"));
+    assert_eq!(group.node(3).leased, [(cat, 0)]);
+    group.exchange();
+    assert_eq!(group.node(3).leased, [(cat, 0), (dog, 1)]);
+}
+
+#[test]
+fn a_voided_lease_needs_grants_for_a_new_request() {
+    let mut group = leased();
+    group.deliver(3, 1).unwrap();
+    group.flush(1, None);
+    group.deliver(1, 3).unwrap();
+    assert!(group.core(3).lease_until(&zone()).is_some());
+    let now = group.node(3).now;
+    group.core(3).void_leases(now);
+    group.exchange();
+    assert_eq!(group.core(3).lease_until(&zone()), None, "the second grant answers a request from before");
+    group.advance(7_000 * MS);
+    group.tick(3);
+    group.exchange();
+    assert!(group.core(3).lease_until(&zone()).is_some());
+}

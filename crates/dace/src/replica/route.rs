@@ -158,10 +158,21 @@ impl Replica {
 
     /// Begins a read under a lease of the newest epoch ([`Core::handle_leased_read`]).
     pub fn handle_leased_read(&mut self, now: Now, zone: &Zone, slots: &SlotSet) -> Result<(Epoch, u64), LeaseError> {
+        self.handle_leased_read_of(now, zone, zone, slots)
+    }
+
+    /// See [`Core::handle_leased_read_of`].
+    pub fn handle_leased_read_of(
+        &mut self,
+        now: Now,
+        zone: &Zone,
+        keys: &Zone,
+        slots: &SlotSet,
+    ) -> Result<(Epoch, u64), LeaseError> {
         let outlives = |core: &Core| core.mutates(Mutant::LeaseOutlivesEpoch) && core.lease_until(zone).is_some();
         let held = self.served.iter().find(|(_, served)| outlives(&served.core)).map(|(epoch, _)| *epoch);
         let Some(epoch) = held.or(self.present().map(|(epoch, _)| epoch)) else { return Err(LeaseError::NotHeld) };
-        let read = self.with(now, epoch, |core| core.handle_leased_read(now, zone, slots.clone()));
+        let read = self.with(now, epoch, |core| core.handle_leased_read_of(now, zone, keys, slots.clone()));
         Ok((epoch, read.unwrap_or(Err(LeaseError::NotHeld))?))
     }
 
@@ -178,6 +189,17 @@ impl Replica {
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.zones.remove(zone);
         let _ = self.at_present(now, |core| core.drop_lease(now, zone));
+    }
+
+    /// See [`Core::void_leases`].
+    pub fn void_leases(&mut self, now: Now) {
+        let epochs: Vec<Epoch> = self.served.keys().copied().collect();
+        epochs.into_iter().for_each(|epoch| _ = self.with(now, epoch, |core| core.void_leases(now)));
+    }
+
+    /// See [`Core::set_lease_term`]. Cores of later epochs start with the term of their set-up.
+    pub fn set_lease_term(&mut self, term_ns: u64) {
+        self.served.values_mut().for_each(|served| served.core.set_lease_term(term_ns));
     }
 
     /// Every record of an epoch's journal up to `position` is durable ([`Core::handle_durable`]).
