@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use dace::Membership;
 use types::{Now, ReplicaId};
 
+use crate::clock_watch::ClockOffset;
 use crate::config::Timers;
 use crate::effect::{Effect, Observation};
 
@@ -16,6 +17,8 @@ pub(crate) struct Context<W, R> {
     pub(crate) membership: Membership,
     /// The time of the current input.
     pub(crate) now: Now,
+    /// The offset between the clocks when they were last compared.
+    pub(crate) clock_offset: ClockOffset,
     pub(crate) timers: Timers,
     /// Whether the core has started, which it does after the rollback check.
     pub(crate) is_started: bool,
@@ -31,6 +34,15 @@ impl<W, R> Context<W, R> {
 
     pub(crate) fn observe(&mut self, observation: Observation) {
         self.emit(Effect::Observed(observation));
+    }
+
+    /// Ends the leases if the wall clock has jumped. Must precede every use of a lease by the core.
+    pub(crate) fn watch_clock(&mut self) {
+        let before = core::mem::replace(&mut self.clock_offset, ClockOffset::of(self.now));
+        if !before.holds_at(self.now) {
+            self.consensus.void_leases(self.now);
+            self.observe(Observation::ClockJumped { by_ns: before.distance_ns(self.clock_offset) });
+        }
     }
 
     pub(crate) fn is_member(&self) -> bool {

@@ -147,6 +147,8 @@ pub enum Observation {
     SnapshotNeeded { cut: Timestamp },
     /// The core refuses to request a lease.
     LeaseRefused { zone: Zone, error: LeaseError },
+    /// The wall clock jumped against the monotonic clock, which ended this replica's leases.
+    ClockJumped { by_ns: u64 },
     /// A read of many slots found no moment without writes, or its lease ended.
     ReadContended { was_leased: bool },
     /// A read is asked again, because its epoch ended.

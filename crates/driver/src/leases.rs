@@ -14,7 +14,9 @@ use arc_swap::ArcSwap;
 use dace::Zone;
 use types::command::PutZone;
 use types::limits::SLOTS;
-use types::{Command, Epoch, ReplicaId, Slot, SlotSet};
+use types::{Command, Epoch, Now, ReplicaId, Slot, SlotSet};
+
+use crate::clock_watch::ClockOffset;
 
 /// Tells the core which commands touch a zone.
 pub struct CatalogZones;
@@ -34,6 +36,8 @@ pub struct Leases {
     pending: Box<[AtomicU32]>,
     /// The same for writes that touch every slot.
     pending_everywhere: AtomicU32,
+    /// The offset between the clocks under which the published leases were counted.
+    clock_offset: AtomicU64,
 }
 
 /// The zones, and the leases that this replica should hold.
@@ -74,7 +78,7 @@ pub enum Step {
     Expiry,
     /// Load the number of pending writes.
     Pending,
-    /// Compare the expiry with the clock.
+    /// Compare the expiry with the clock, and check that the wall clock has not jumped.
     Clock,
     /// Check that the lease was not revoked since the expiry was loaded.
     Revocation,
@@ -97,7 +101,7 @@ pub struct Probe {
 impl Probe {
     /// Takes one step. Returns false if the lease is not held.
     #[inline]
-    pub fn step(&mut self, step: Step, leases: &Leases, lease: &Lease, slot: Slot, now_ns: impl Fn() -> u64) -> bool {
+    pub fn step(&mut self, step: Step, leases: &Leases, lease: &Lease, slot: Slot, now: impl Fn() -> Now) -> bool {
         match step {
             Step::Expiry => {
                 self.revocations = lease.revocations.load(SeqCst);
@@ -108,7 +112,10 @@ impl Probe {
                 self.is_pending = leases.is_pending(slot);
                 true
             }
-            Step::Clock => now_ns() < self.expiry_ns,
+            Step::Clock => {
+                let now = now();
+                now.mono_ns < self.expiry_ns && leases.clock_offset().holds_at(now)
+            }
             Step::Revocation => lease.revocations.load(SeqCst) == self.revocations,
         }
     }
@@ -134,20 +141,25 @@ impl Lease {
 impl Default for Leases {
     fn default() -> Self {
         let pending = (0..SLOTS).map(|_| AtomicU32::new(0)).collect();
-        Self { table: ArcSwap::default(), pending, pending_everywhere: AtomicU32::new(0) }
+        Self {
+            table: ArcSwap::default(),
+            pending,
+            pending_everywhere: AtomicU32::new(0),
+            clock_offset: AtomicU64::new(0),
+        }
     }
 }
 
 /// The readers' side.
 impl Leases {
     /// Whether a read of one slot may be served from the local state. `contains` tells whether a zone contains what is
-    /// read, and `now_ns` reads the monotonic clock.
-    pub fn check(&self, slot: Slot, contains: impl Fn(&[u8]) -> bool, now_ns: impl Fn() -> u64) -> Check {
+    /// read, and `now` reads the clocks.
+    pub fn check(&self, slot: Slot, contains: impl Fn(&[u8]) -> bool, now: impl Fn() -> Now) -> Check {
         let table = self.table.load();
         let mut pending = None;
         for lease in table.leases.iter().filter(|lease| contains(&lease.zone.0)) {
             let mut probe = Probe::default();
-            if !Step::ORDER.into_iter().all(|step| probe.step(step, self, lease, slot, &now_ns)) {
+            if !Step::ORDER.into_iter().all(|step| probe.step(step, self, lease, slot, &now)) {
                 continue;
             }
             if !probe.is_pending {
@@ -212,11 +224,25 @@ impl Leases {
         lease.expiry_ns.store(expiry_ns, SeqCst);
     }
 
-    /// Replaces the zones. Returns those whose lease `replica` should now request, and those that it should release.
-    pub(crate) fn set_zones(&self, zones: Vec<PutZone>, replica: ReplicaId) -> (Vec<Zone>, Vec<Zone>) {
+    fn clock_offset(&self) -> ClockOffset {
+        ClockOffset(self.clock_offset.load(SeqCst))
+    }
+
+    /// Publishes the offset between the clocks. After a jump, the leases must have been revoked first.
+    pub(crate) fn set_clock_offset(&self, offset: ClockOffset) {
+        // Every reader loads this value, so it is not stored for the noise of reading two clocks in a row.
+        const NOISE_NS: u64 = 100_000;
+        if self.clock_offset().distance_ns(offset) > NOISE_NS {
+            self.clock_offset.store(offset.0, SeqCst);
+        }
+    }
+
+    /// Replaces the zones. Returns those whose lease `holder` should now request, and those that it should release. A
+    /// replica that may not hold leases passes `None`.
+    pub(crate) fn set_zones(&self, zones: Vec<PutZone>, holder: Option<ReplicaId>) -> (Vec<Zone>, Vec<Zone>) {
         let before = self.table.load_full();
         let (mut leases, mut added) = (Vec::new(), Vec::new());
-        for wanted in zones.iter().filter(|zone| zone.holders.has(replica)) {
+        for wanted in zones.iter().filter(|zone| holder.is_some_and(|replica| zone.holders.has(replica))) {
             let zone = Zone(wanted.zone.clone().into_bytes().into());
             leases.push(before.leases.iter().find(|lease| lease.zone == zone).cloned().unwrap_or_else(|| {
                 added.push(zone.clone());
@@ -247,7 +273,8 @@ mod tests {
 
     const NOW: u64 = 100;
     const LATER: u64 = 200;
-    const ME: ReplicaId = ReplicaId(1);
+    const ME: Option<ReplicaId> = Some(ReplicaId(1));
+    const CLOCKS: Now = Now { mono_ns: NOW, wall_ns: NOW };
 
     fn everyone(zone: &str) -> PutZone {
         PutZone { zone: zone.to_owned(), holders: Holders::Everyone, home: None }
@@ -268,7 +295,7 @@ mod tests {
     fn a_read_needs_a_lease_of_its_zone_and_no_pending_write() {
         let leases = wanting(&["logs/", "photos/"]);
         let slot = Slot::of("photos", "cat");
-        let check = || leases.check(slot, |zone| catalog::zone::holds_key(zone, "photos", "cat"), || NOW);
+        let check = || leases.check(slot, |zone| catalog::zone::holds_key(zone, "photos", "cat"), || CLOCKS);
         assert_eq!(check(), Check::Unleased);
         leases.set_expiry(Epoch(1), &zone("logs/"), LATER);
         assert_eq!(check(), Check::Unleased, "that is another zone");
@@ -289,7 +316,7 @@ mod tests {
     #[test]
     fn a_lease_ends_with_its_epoch_and_an_older_epoch_cannot_revoke_it() {
         let leases = wanting(&[""]);
-        let is_held = || leases.check(Slot(1), |_| true, || NOW) == Check::Ready;
+        let is_held = || leases.check(Slot(1), |_| true, || CLOCKS) == Check::Ready;
         leases.set_expiry(Epoch(1), &zone(""), LATER);
         assert!(is_held());
         leases.set_expiry(Epoch(1), &zone(""), 0);
@@ -299,7 +326,7 @@ mod tests {
         assert!(is_held());
         let next_epoch_begins = || {
             leases.set_expiry(Epoch(3), &zone(""), LATER);
-            NOW
+            CLOCKS
         };
         assert_eq!(leases.check(Slot(1), |_| true, next_epoch_begins), Check::Unleased, "in the middle of a check");
         assert!(is_held());
@@ -319,6 +346,18 @@ mod tests {
         leases.set_zones(vec![everyone("a/")], ME);
         leases.set_expiry(Epoch(1), &zone("a/"), LATER);
         assert_eq!((old.leases[0].expiry_ns(), leases.table().leases[0].expiry_ns()), (0, LATER));
+    }
+
+    #[test]
+    fn a_reader_does_not_use_a_lease_after_the_wall_clock_has_jumped() {
+        let leases = wanting(&[""]);
+        let wall_ns = 1_700_000_000_000_000_000;
+        leases.set_clock_offset(ClockOffset::of(Now { mono_ns: NOW, wall_ns }));
+        leases.set_expiry(Epoch(1), &zone(""), LATER);
+        let check = |wall_ns| leases.check(Slot(1), |_| true, || Now { mono_ns: NOW, wall_ns });
+        assert_eq!(check(wall_ns + 1_000_000), Check::Ready);
+        assert_eq!(check(wall_ns + 60_000_000), Check::Unleased);
+        assert_eq!(check(wall_ns - 60_000_000), Check::Unleased);
     }
 
     #[test]

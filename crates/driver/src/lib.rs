@@ -16,6 +16,7 @@
 //! [`leases::Leases`] answers reads under a lease without a lock.
 
 mod bootstrap;
+mod clock_watch;
 mod config;
 mod context;
 mod driver;
@@ -34,6 +35,7 @@ mod snapshots;
 mod startup;
 mod streams;
 mod tail;
+mod tuning;
 mod writes;
 
 pub use self::config::{Config, Timers};
@@ -45,4 +47,5 @@ pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};
 pub use self::tail::{Tail, len_of};
+pub use self::tuning::TuningLimits;
 pub use self::writes::submission;

@@ -166,6 +166,12 @@ impl Peers {
         self.by_id.iter().filter(|(_, peer)| peer.health.is_reachable()).map(|(id, _)| *id).collect()
     }
 
+    /// The longest silence after which a reachable member is suspected, which includes the round trip to it.
+    pub(crate) fn slowest_response_ns<W, R>(&self, context: &Context<W, R>) -> u64 {
+        let members = self.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable());
+        members.map(|(_, peer)| peer.health.timeout_ns(true, &context.timers)).max().unwrap_or(0)
+    }
+
     /// Counts the members for which `test` holds, and `own` if it is a member.
     pub(crate) fn count(&self, own: ReplicaId, membership: &Membership, test: impl Fn(&Health) -> bool) -> usize {
         let counts = |id: &&ReplicaId| **id == own || self.by_id.get(*id).is_some_and(|peer| test(&peer.health));

@@ -25,6 +25,8 @@ pub struct Read<R> {
     pub slots: SlotSet,
     /// A zone that contains what is read, and whose lease may be held here.
     pub zone: Option<Zone>,
+    /// A prefix inside `zone` that contains what is read. Under a lease, only writes with this prefix delay the read.
+    pub keys: Option<Zone>,
     /// Whether it needs all its slots as of one instant, as a listing does.
     pub is_atomic: bool,
     /// When it was requested, on the monotonic clock.
@@ -71,7 +73,9 @@ impl<R> Reads<R> {
     fn begin<W>(&mut self, context: &mut Context<W, R>, mut waiting: Waiting<R>) {
         let (now, read) = (context.now, &mut waiting.read);
         if let Some(zone) = &read.zone {
-            if let Ok(number) = context.consensus.handle_leased_read(now, zone, &read.slots) {
+            context.watch_clock();
+            let keys = read.keys.as_ref().unwrap_or(zone);
+            if let Ok(number) = context.consensus.handle_leased_read_of(now, zone, keys, &read.slots) {
                 self.in_core.insert(number, waiting);
                 return;
             }

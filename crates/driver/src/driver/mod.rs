@@ -8,11 +8,12 @@ mod turn;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use dace::{Reconfig, ReconfigError, Stored, Submission};
+use dace::{LeaseTiming, Reconfig, ReconfigError, Stored, Submission, Timing};
 use types::command::PutZone;
 use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 
 use crate::bootstrap::Bootstrap;
+use crate::clock_watch::ClockOffset;
 use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
 use crate::effect::{Effect, Observation};
@@ -26,6 +27,7 @@ use crate::sessions::Offer;
 use crate::snapshots::Snapshots;
 use crate::startup::RollbackCheck;
 use crate::streams::Streams;
+use crate::tuning::TuningLimits;
 use crate::writes::Writes;
 use outputs::Progress;
 use turn::{TURN, Task};
@@ -49,6 +51,9 @@ pub struct Driver<W, R> {
     agenda: VecDeque<Task>,
     preference_due_ns: u64,
     zones_changed: bool,
+    may_hold_leases: bool,
+    /// Set while timeouts and the lease term follow measured delays.
+    tuning: Option<TuningLimits>,
     /// Whether the held reads were tried since the last input, and some were held again.
     has_retried_reads: bool,
     cluster_version_max: u32,
@@ -86,6 +91,8 @@ impl<W, R> Driver<W, R> {
             agenda: VecDeque::new(),
             preference_due_ns: 0,
             zones_changed: true,
+            may_hold_leases: true,
+            tuning: None,
             has_retried_reads: false,
             cluster_version_max: config.cluster_version_max,
             context: Context {
@@ -93,6 +100,7 @@ impl<W, R> Driver<W, R> {
                 consensus,
                 membership,
                 now,
+                clock_offset: ClockOffset::of(now),
                 timers,
                 is_started,
                 effects: VecDeque::new(),
@@ -120,6 +128,8 @@ impl<W, R> Driver<W, R> {
                 self.agenda.extend([Task::Flush, Task::Heartbeat]);
             } else if !self.streams.read_next(&mut self.context, &mut self.peers) {
                 self.has_retried_reads = false;
+                // The core has no output left, so every lease from before a jump is revoked by now.
+                self.leases.set_clock_offset(self.context.clock_offset);
                 return None;
             }
         }
@@ -136,6 +146,7 @@ impl<W, R> Driver<W, R> {
     /// Does whatever is due.
     pub fn handle_tick(&mut self, now: Now) {
         self.context.now = now;
+        self.context.watch_clock();
         self.context.consensus.handle_tick(now);
         self.agenda.extend(TURN);
     }
@@ -161,6 +172,7 @@ impl<W, R> Driver<W, R> {
     /// A frame arrived on either lane.
     pub fn handle_frame(&mut self, now: Now, from: ReplicaId, frame: Frame) {
         self.context.now = now;
+        self.context.watch_clock();
         let Self { context, peers, streams, rollback_check, snapshots, .. } = self;
         peers.heard(context, from, &frame);
         match frame {
@@ -256,7 +268,7 @@ impl<W, R> Driver<W, R> {
     /// replica should hold, and releases the others.
     pub fn handle_zones(&mut self, zones: Vec<PutZone>) {
         let context = &mut self.context;
-        let (added, removed) = self.leases.set_zones(zones, context.replica);
+        let (added, removed) = self.leases.set_zones(zones, self.may_hold_leases.then_some(context.replica));
         for zone in removed {
             context.consensus.drop_lease(context.now, &zone);
         }
@@ -264,6 +276,29 @@ impl<W, R> Driver<W, R> {
             if let Err(error) = context.consensus.want_lease(context.now, &zone, context.entropy.salt()) {
                 context.observe(Observation::LeaseRefused { zone, error });
             }
+        }
+    }
+
+    /// Gives up all leases for good. Returns when their grants will have expired, on the monotonic clock. Writes wait
+    /// for this replica's votes until then, so a replica that stops should keep running that long.
+    pub fn release_leases(&mut self, now: Now) -> u64 {
+        self.context.now = now;
+        let table = self.leases.table();
+        self.may_hold_leases = false;
+        self.handle_zones(table.zones.clone());
+        if table.leases.is_empty() || self.peers.reachable().is_empty() {
+            return now.mono_ns;
+        }
+        let term_ns = self.cores().map(dace::Core::longest_lease_term_ns).max().unwrap_or(0);
+        // The newest request may still be on its way to the grantors.
+        now.mono_ns.saturating_add(term_ns).saturating_add(self.peers.slowest_response_ns(&self.context) / 2)
+    }
+
+    /// Lets the timeouts and the lease term follow measured delays within `limits`. `None` restores the defaults.
+    pub fn set_tuning(&mut self, limits: Option<TuningLimits>) {
+        if core::mem::replace(&mut self.tuning, limits).is_some() && limits.is_none() {
+            self.context.consensus.set_timing(Timing::default());
+            self.context.consensus.set_lease_term(LeaseTiming::default().term_ns);
         }
     }
 

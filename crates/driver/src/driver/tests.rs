@@ -56,3 +56,29 @@ fn only_a_refusal_of_this_process_stops_it() {
     driver.handle_frame(NOW, PEER, Frame::Unvouched { life, reason: String::new() });
     assert!(matches!(driver.poll_effect(NOW), Some(Effect::Stop(crate::Stop::Refused { by: PEER, .. }))));
 }
+
+#[test]
+fn a_jump_of_the_wall_clock_is_noticed_once_and_elapsed_time_is_not() {
+    const SECOND: u64 = 1_000_000_000;
+    let mut driver = linked();
+    let mut jumps = |mono_ns: u64, wall_ns: u64| {
+        let now = Now { mono_ns, wall_ns };
+        driver.handle_tick(now);
+        let is_jump = |effect: &Effect<(), ()>| matches!(effect, Effect::Observed(Observation::ClockJumped { .. }));
+        core::iter::from_fn(|| driver.poll_effect(now)).filter(is_jump).count()
+    };
+    assert_eq!(jumps(SECOND, SECOND), 0);
+    assert_eq!(jumps(SECOND, 9 * SECOND), 1);
+    assert_eq!(jumps(2 * SECOND, 10 * SECOND), 0);
+}
+
+#[test]
+fn a_replica_that_has_released_its_leases_keeps_the_homes_and_requests_no_lease() {
+    let mut driver = linked();
+    let zones = vec![PutZone { zone: "b/".to_owned(), holders: types::command::Holders::Everyone, home: Some(PEER) }];
+    driver.handle_zones(zones.clone());
+    assert_eq!(driver.leases.table().leases.len(), 1);
+    driver.release_leases(NOW);
+    driver.handle_zones(zones);
+    assert_eq!((driver.leases.table().leases.len(), driver.leases.home("b", "k")), (0, Some(PEER)));
+}

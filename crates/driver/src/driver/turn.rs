@@ -74,6 +74,11 @@ impl<W, R> Driver<W, R> {
             }
             Task::Prefer => {
                 preference::update(context, peers);
+                if let Some(limits) = &self.tuning {
+                    let (timing, term_ns) = limits.tune(peers.slowest_response_ns(context));
+                    context.consensus.set_timing(timing);
+                    context.consensus.set_lease_term(term_ns);
+                }
                 self.update_health();
             }
             Task::LookUpGenesis => {
