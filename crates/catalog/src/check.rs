@@ -63,6 +63,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         }
         Op::CompleteUpload(request) => complete(request),
         Op::AbortUpload(abort) => key(&abort.key),
+        Op::Autopilot(op) => crate::autopilot::check(op),
         Op::PutAccessKey(put) => {
             access_key(&put.access_key)?;
             ensure((1..=SEALED_LEN_MAX).contains(&put.sealed.len()), "the sealed secret is empty or too long")?;

@@ -146,6 +146,8 @@ fn kind(op: &Op) -> FactKind {
         Op::PutObject(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
         Op::CopyObject(_) => FactKind::Copy,
+        // Not a kind of its own, which verifiers of earlier releases would refuse.
+        Op::Autopilot(_) => FactKind::ZonePut,
         Op::CreateUpload(_) => FactKind::UploadCreate,
         Op::UploadPart(_) => FactKind::UploadPart,
         Op::CompleteUpload(_) => FactKind::Complete,
@@ -180,6 +182,10 @@ fn describe(fact: &mut Fact, command: &Command) {
         }
         Op::ChangeObject(op) => {
             (*bucket, *key) = names(&op.bucket, &op.key);
+            detail.configuration = configuration(command);
+        }
+        Op::Autopilot(_) => {
+            types::command::Autopilot::KEY.clone_into(key);
             detail.configuration = configuration(command);
         }
         Op::PutObject(op) => describe_put(fact, op),

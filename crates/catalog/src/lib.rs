@@ -6,6 +6,7 @@
 //! key's slot, or *shared*, changed only by commands that touch every slot (`docs/determinism.md`).
 //! [`execute`] is the only way to change the state, [`query`] the way to read it.
 
+pub mod autopilot;
 mod check;
 mod condition;
 mod content;

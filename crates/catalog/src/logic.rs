@@ -67,6 +67,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::CreateUpload(create) => plain(&create.attributes) && !create.encrypted,
         Op::UploadPart(part) => part.sealed_key.is_none(),
+        Op::Autopilot(_) => return crate::autopilot::LOGIC_WITH_AUTOPILOT,
         Op::CompleteUpload(complete) => unversioned(&complete.condition),
         Op::AbortUpload(abort) => !abort.expired,
         Op::Genesis(_)

@@ -40,6 +40,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::UploadPart(op) => upload::part(run, op, fact),
         Op::CompleteUpload(op) => complete::complete(run, op, fact),
         Op::AbortUpload(op) => upload::abort(run, op, fact),
+        Op::Autopilot(op) => crate::autopilot::apply(run, op),
         Op::PutAccessKey(op) => cluster::put_access_key(run, op),
         Op::DeleteAccessKey(op) => cluster::delete_access_key(run, op),
         Op::PutNode(op) => cluster::put_node(run, op),

@@ -223,6 +223,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::BeginEpoch(_) => (14, key::shared_window(b'e', "")),
         Op::ConfigureBucket(op) => (18, key::shared_window(b'b', &op.bucket)),
         Op::ChangeObject(op) => (19, key::window(&op.bucket, &op.key)),
+        Op::Autopilot(_) => (46, key::window("", types::command::Autopilot::KEY)),
         Op::PutZone(op) => (15, key::shared_window(b'z', &op.zone)),
         Op::Erase(op) => (21, key::window(&op.bucket, &op.key)),
         Op::Transact(_) => {

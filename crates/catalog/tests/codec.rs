@@ -36,6 +36,8 @@ fn check_rows(state: &MemoryState) {
             b'o' | b'v' => again::<ObjectRow>(value),
             b'u' => again::<UploadRow>(value),
             b'p' => again::<PartRow>(value),
+            b'A' if key[1] == b'm' => again::<catalog::autopilot::ModeRow>(value),
+            b'A' => again::<catalog::autopilot::HistoryRow>(value),
             b'i' => again::<PartIndexRow>(value),
             b'f' => again::<DocumentRow>(value),
             b'l' => again::<LifecycleRow>(value),

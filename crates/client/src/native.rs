@@ -144,6 +144,35 @@ impl Client {
         self.json(Request::new(Method::GET, format!("{ROOT}/members"))).await
     }
 
+    /// The state of the autopilot: `{"local", "pilot", "ranges", "names"}`.
+    pub async fn autopilot(&self) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/autopilot"))).await
+    }
+
+    /// Sets the autopilot's mode: `off`, `optimizer`, `shadow` or `learned`.
+    pub async fn set_autopilot_mode(&self, mode: &str) -> Result<Value, Error> {
+        let request = Request::new(Method::POST, format!("{ROOT}/autopilot"))
+            .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
+            .body(json!({ "mode": mode }).to_string());
+        self.json(request).await
+    }
+
+    /// The autopilot's view of the key range that contains a prefix of `bucket/key`: `{"range", "names"}`.
+    pub async fn autopilot_explanation(&self, prefix: &str) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/autopilot/explain")).query("prefix", prefix)).await
+    }
+
+    /// The autopilot's newest decisions: `{"decisions", "names"}`.
+    pub async fn autopilot_history(&self) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/autopilot/history"))).await
+    }
+
+    /// The autopilot's recent observations after a time, in Unix milliseconds: `{"frames", "names"}`.
+    pub async fn autopilot_trace(&self, after_ms: u64) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/autopilot/trace")).query("after", after_ms.to_string()))
+            .await
+    }
+
     /// What is said of zones.
     pub async fn zones(&self) -> Result<Value, Error> {
         self.json(Request::new(Method::GET, format!("{ROOT}/zones"))).await

@@ -1,5 +1,6 @@
 //! The command line, as clap reads it. `docs/cli.md` and the man pages are generated from the help texts here.
 
+mod autopilot;
 mod bench;
 mod cluster;
 mod erase;
@@ -13,6 +14,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
@@ -58,6 +60,9 @@ pub(crate) enum Command {
     /// Inspect the links between the nodes of a cluster
     #[command(subcommand)]
     Mesh(MeshCommand),
+    /// Inspect and control the automatic choice of read leases and homes
+    #[command(subcommand)]
+    Autopilot(AutopilotCommand),
     /// Run a simulated quantum key distribution (QKD) server for development and tests
     Kme(KmeArgs),
     /// Print every change under a prefix, once and in order
@@ -181,6 +186,12 @@ pub(crate) struct ServeArgs {
     /// With `--engine raft`: replica number of the preferred leader; the same on all nodes
     #[arg(long, value_name = "NODE")]
     raft_leader: Option<String>,
+    /// Whether this node may hold read leases; turn off on a virtual machine that can be frozen [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    leases_hold: Option<String>,
+    /// Model file of the autopilot's learned policy [default: built in]
+    #[arg(long, value_name = "FILE")]
+    autopilot_model: Option<String>,
     /// Let anonymous clients read checkpoints, tiles and proofs [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     ledger_public: Option<String>,
@@ -250,6 +261,8 @@ impl ServeArgs {
             ("admin.listen", &self.admin),
             ("engine", &self.engine),
             ("raft.leader", &self.raft_leader),
+            ("leases.hold", &self.leases_hold),
+            ("autopilot.model", &self.autopilot_model),
             ("ledger.public", &self.ledger_public),
             ("ledger.receipts", &self.ledger_receipts),
             ("ledger.witnesses", &witnesses),

@@ -11,6 +11,7 @@
 
 mod access;
 mod auth;
+mod autopilot_metrics;
 mod body;
 mod config;
 mod context;

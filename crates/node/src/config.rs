@@ -90,6 +90,10 @@ pub struct NodeConfig {
     pub unsealed_max: usize,
     /// How often the node looks whether the lifecycle of a bucket has something to do.
     pub lifecycle_every: Duration,
+    /// Whether this node may hold read leases. A virtual machine that can be frozen must not.
+    pub hold_leases: bool,
+    /// The autopilot's model file, instead of the built-in model.
+    pub autopilot_model: Option<PathBuf>,
     /// The region that this node says it is in.
     pub region: String,
     /// Witnesses outside the cluster that are to cosign the log, at most [`types::limits::WITNESSES_MAX`]; alike at all members.
@@ -122,6 +126,8 @@ impl NodeConfig {
             checkpoint_len: 4 * types::limits::SEGMENT_LEN,
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),
+            hold_leases: true,
+            autopilot_model: None,
             region: "us-east-1".to_owned(),
             witnesses: Vec::new(),
             witness_quorum: 0,

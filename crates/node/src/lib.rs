@@ -55,10 +55,12 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
+pub use api::{AutopilotError, RecordedDecision};
 pub use api::{Node, NodeStatus, ZoneState};
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
 pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, ProofError, StartError, StopReason, WriteError};
+pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};

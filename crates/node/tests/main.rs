@@ -9,6 +9,7 @@ mod filled;
 mod leftover;
 
 // Tests.
+mod autopilot;
 mod backup;
 mod cosigned;
 mod distance;

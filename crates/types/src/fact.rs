@@ -59,7 +59,8 @@ pub enum FactKind {
     /// An epoch began: the members changed, or how many of them may fail, or the logic.
     #[n(15)]
     EpochBegin = 15,
-    /// What is said of a zone was changed: who holds its lease, who coordinates its writes.
+    /// What is said of a zone was changed: who holds its lease, who coordinates its writes. Also the autopilot's
+    /// mode and decisions.
     #[n(16)]
     ZonePut = 16,
     /// Nothing was changed: a listing was ordered among the writes.

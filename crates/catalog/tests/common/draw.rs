@@ -412,10 +412,18 @@ impl Draw {
                 let (bucket, key, upload) = self.upload();
                 Op::AbortUpload(AbortUpload { bucket, key, upload, expired: self.one_in(3) })
             }
-            114..126 => Op::ChangeObject(self.change()),
+            114..125 => Op::ChangeObject(self.change()),
+            125 => Op::Autopilot(self.autopilot()),
             126..130 => Op::Erase(self.erase()),
             _ => self.shared(),
         }
+    }
+
+    fn autopilot(&mut self) -> Autopilot {
+        if self.one_in(2) {
+            return Autopilot::SetMode(self.pick(&AutopilotMode::ALL));
+        }
+        Autopilot::Record((0..self.below(3)).map(|range| ops::decision(&self.bucket(), range)).collect())
     }
 
     /// Begins an erasure, or tells what to forget: often of one that was begun.

@@ -254,3 +254,17 @@ pub fn if_absent() -> Condition {
 pub fn checksum(algorithm: ChecksumAlgorithm, kind: ChecksumKind, value: &[u8]) -> Checksum {
     Checksum { algorithm, kind, value: Bytes::copy_from_slice(value) }
 }
+
+/// A decision of the autopilot that leases a range to the second member.
+pub fn decision(bucket: &str, range: u64) -> Decision {
+    Decision {
+        bucket: bucket.to_owned(),
+        range,
+        holders: vec![types::ReplicaId(2)],
+        home: None,
+        reason: DecisionReason::Load,
+        before_us: 76_000,
+        after_us: 600,
+        model: Some([7; 32]),
+    }
+}

@@ -1,6 +1,7 @@
 //! What each operation means: one test per rule of S3 that is easy to get wrong.
 
 mod attributes;
+mod autopilot;
 mod buckets;
 mod cluster;
 mod conditions;

@@ -5,9 +5,10 @@ use std::path::Path;
 use serde_json::json;
 use server::cluster::{Bootstrap, bootstrap, issue_token};
 
+use super::autopilot::CLOCK_NOTE;
 use super::serve::{absolute, quoted};
 use crate::cli::{ClusterInitArgs, ClusterTokenArgs};
-use crate::console::{Console, Report, columns};
+use crate::console::{Console, Report, columns, wrap};
 use crate::settings::{Origin, Sourced, keys_folder, reached, region};
 
 const DAY_S: u64 = 24 * 60 * 60;
@@ -43,6 +44,8 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Resu
         style.bold("The cluster is founded."),
         columns(style, &rows)
     );
+    let note = format!("With the second member, the autopilot starts to grant read leases. {CLOCK_NOTE}");
+    text.push_str(&format!("\n{}\n", wrap(&note, 104, "")));
     if mesh.starts_with("127.") || mesh.starts_with("localhost:") {
         let note = "Only nodes on this machine reach it there; for others, start it with --mesh-advertise HOST:PORT.";
         text.push_str(&format!("\n{}\n", style.dim(note)));

@@ -1,5 +1,6 @@
 //! The commands, one file each.
 
+mod autopilot;
 mod bench;
 mod cluster;
 mod completions;
@@ -47,6 +48,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Status(args) => status::run(&args, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
         Command::Mesh(MeshCommand::Explain(args)) => mesh::run_explain(&args, console, environment).await,
+        Command::Autopilot(command) => Box::pin(autopilot::run(&command, console, environment)).await,
         Command::Kme(args) => Box::pin(kme::run(&args, console, environment)).await,
         Command::Watch(args) => Box::pin(watch::run(&args, console, environment)).await,
         Command::Witness(args) => Box::pin(witness::run(&args, console, environment)).await,

@@ -59,7 +59,11 @@ fn describe(status: &Value, endpoint: &str, ready: bool, console: Console) -> St
             ),
         ),
     ];
-    head + &columns(style, &rows) + &witnesses(status, style) + &links(&status["mesh"], &status["peers"], console)
+    let autopilot = super::autopilot::node_summary(status, style);
+    head + &columns(style, &rows)
+        + &autopilot
+        + &witnesses(status, style)
+        + &links(&status["mesh"], &status["peers"], console)
 }
 
 /// What witnesses outside the cluster have cosigned; nothing where none are asked.

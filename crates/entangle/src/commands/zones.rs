@@ -48,7 +48,7 @@ pub(super) async fn run_zone(
 }
 
 /// `s3://BUCKET`, `s3://BUCKET/PREFIX` or `s3://` as a prefix of `bucket/key`.
-fn zone_of(text: &str) -> Result<String, Failure> {
+pub(super) fn zone_of(text: &str) -> Result<String, Failure> {
     let Some(name) = text.strip_prefix("s3://") else {
         return Err(Failure::usage(format!(
             "{text:?} is no zone; write it as s3://BUCKET, s3://BUCKET/PREFIX, or s3:// for everything"
@@ -62,7 +62,7 @@ fn describe(zones: &Value, console: Console) -> String {
     let text = |value: &Value| value.as_str().unwrap_or("?").escape_debug().to_string();
     let all = zones["zones"].as_array().map(Vec::as_slice).unwrap_or_default();
     if all.is_empty() {
-        return "No zone has a lease or a home: every node asks a quorum for reads, and coordinates what it is given."
+        return "No zone has a lease or a home set by hand. `entangle autopilot status` shows the automatic ones."
             .to_owned();
     }
     let lines: Vec<(String, String)> = all

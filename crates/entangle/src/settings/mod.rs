@@ -70,6 +70,8 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("admin.listen", "admin", "ENTANGLE_ADMIN", "127.0.0.1:9600"),
     setting("engine", "engine", "ENTANGLE_ENGINE", "dace"),
     setting("raft.leader", "raft-leader", "ENTANGLE_RAFT_LEADER", ""),
+    setting("leases.hold", "leases-hold", "ENTANGLE_LEASES_HOLD", "true"),
+    setting("autopilot.model", "autopilot-model", "ENTANGLE_AUTOPILOT_MODEL", ""),
     setting("ledger.public", "ledger-public", "ENTANGLE_LEDGER_PUBLIC", "false"),
     setting("ledger.receipts", "ledger-receipts", "ENTANGLE_LEDGER_RECEIPTS", "true"),
     setting("ledger.witnesses", "witness", "ENTANGLE_WITNESSES", ""),
@@ -138,6 +140,8 @@ pub(crate) struct Settings {
     /// `None`: no admin port.
     pub(crate) admin: Option<SocketAddr>,
     pub(crate) engine: node::Engine,
+    pub(crate) hold_leases: bool,
+    pub(crate) autopilot_model: Option<PathBuf>,
     pub(crate) ledger_public: bool,
     pub(crate) receipts: bool,
     /// Witnesses outside the cluster that are to cosign the ledger.
@@ -196,6 +200,8 @@ impl Settings {
             tls: layers.tls()?,
             admin: layers.admin()?,
             engine: parse::engine(&layers.find("engine"), layers.optional("raft.leader").as_ref())?,
+            hold_leases: parse::boolean(&layers.find("leases.hold"))?,
+            autopilot_model: layers.optional("autopilot.model").map(|found| found.text.into()),
             ledger_public: parse::boolean(&layers.find("ledger.public"))?,
             receipts: parse::boolean(&layers.find("ledger.receipts"))?,
             witness_quorum: witnesses::quorum(&layers.find("ledger.witness_quorum"), &witnesses)?,

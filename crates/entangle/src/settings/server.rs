@@ -28,6 +28,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.checkpoint_len = settings.disk_journal_len;
     config.write_timeout = settings.write_timeout;
     config.receipts = settings.receipts && !settings.bench.without_ledger;
+    config.hold_leases = settings.hold_leases;
+    config.autopilot_model.clone_from(&settings.autopilot_model);
     config.witnesses.clone_from(&settings.witnesses);
     config.witness_quorum = settings.witness_quorum;
     config.region.clone_from(&settings.region);

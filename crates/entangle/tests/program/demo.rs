@@ -24,6 +24,7 @@ fn it_tells_its_story_and_cleans_up() {
         "asia-northeast1 reads what was written meanwhile",
         "us-east4 and europe-west2: nothing passes between them",
         "through asia-northeast1",
+        "load moves europe-west2 starts to read",
         "-----BEGIN ENTANGLE RECEIPT-----",
         "verified offline",
         "one byte flipped, refused",

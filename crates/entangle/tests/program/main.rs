@@ -3,6 +3,7 @@
 
 mod support;
 
+mod autopilot;
 mod bench;
 mod cluster;
 mod compatibility;

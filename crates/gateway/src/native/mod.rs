@@ -1,6 +1,7 @@
 //! The native routes under `/_entangle/v1/`, on the S3 port and with S3's signatures, where the host names
 //! no bucket.
 
+mod autopilot;
 mod erase;
 mod keys;
 mod members;
@@ -62,6 +63,7 @@ enum Route<'a> {
     Key(&'a str),
     Members,
     Zones,
+    Autopilot(&'a str),
     Watch,
     Object(&'a str),
     Transaction,
@@ -79,6 +81,7 @@ impl<'a> Route<'a> {
             "members" => Self::Members,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
+            "autopilot" => Self::Autopilot(""),
             "watch" => Self::Watch,
             "txn" => Self::Transaction,
             "outcome" => Self::Outcome,
@@ -90,6 +93,7 @@ impl<'a> Route<'a> {
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
                 Some(("keys", key)) => Self::Key(key),
+                Some(("autopilot", part)) => Self::Autopilot(part),
                 Some(("o", object)) => Self::Object(object),
                 _ => return None,
             },
@@ -109,6 +113,7 @@ impl<'a> Route<'a> {
             Self::Keys | Self::Key(_) => "NativeKeys",
             Self::Members => "NativeMembers",
             Self::Zones => "NativeZones",
+            Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
             // Until it goes to the operation that it is.
             Self::Object(_) => "NativeObject",
@@ -184,6 +189,7 @@ impl NativeRoutes {
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
+            (_, Route::Autopilot(part)) => Box::pin(self.autopilot(&context, request, part)).await,
             (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&decode(key)?, &request)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }

@@ -1,5 +1,6 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
+mod autopilot;
 mod directory;
 mod ledger;
 pub mod links;
@@ -39,6 +40,7 @@ use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
 use peers::RaftEngine;
 
+pub use self::autopilot::{AutopilotError, RecordedDecision};
 pub use membership::ZoneState;
 pub use peers::Peers;
 pub use status::NodeStatus;

@@ -67,6 +67,12 @@ pub(super) async fn serve(
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
         Request::Nodes => directory::answer(&group.members)?,
+        Request::Observe(plan) => encode(&group.autopilot.report(peer, plan)),
+        Request::Follow(plan) => {
+            group.autopilot.follow(peer, Some(plan));
+            Bytes::new()
+        }
+        Request::AskPilot(question) => encode(&super::autopilot::answer(group, question).await),
         Request::Erased => encode(&*erasure.lock()),
         Request::Store => {
             group.inbox.tell(Event::Store);

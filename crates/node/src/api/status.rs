@@ -4,6 +4,7 @@ use serde::Serialize;
 use store::state::State as _;
 
 use super::Node;
+use crate::group::autopilot::AutopilotStatus;
 use crate::group::ledger::WitnessAccount;
 use crate::metrics::MetricsSnapshot;
 use crate::net::PeerAccount;
@@ -48,6 +49,8 @@ pub struct NodeStatus {
     pub space: SpaceStatus,
     /// What it thinks of the other nodes.
     pub peers: Vec<PeerAccount>,
+    /// The autopilot, and the leases of this node.
+    pub autopilot: AutopilotStatus,
     /// How it stands with the witnesses outside the cluster.
     pub witnesses: Vec<WitnessAccount>,
     /// Clients that watch for changes of objects.
@@ -148,6 +151,7 @@ impl Node {
                 cache_len: group.reads.cache.len(),
             },
             peers: group.links.accounts(),
+            autopilot: group.autopilot.status(),
             witnesses: group.ledger.witnesses.accounts(),
             watchers: group.watchers.count() as u64,
             counters: group.host.metrics.snapshot(),

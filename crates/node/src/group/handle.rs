@@ -15,6 +15,7 @@ use types::{Incarnation, ReplicaId};
 use crate::blobs::Blobs;
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
+use crate::group::autopilot::Autopilot;
 use crate::group::identity::{GROUP, Identity};
 use crate::group::inbox::{Event, Inbox};
 use crate::group::ledger::Ledger;
@@ -64,6 +65,7 @@ pub(crate) struct Group {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) transfer: Transfer,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) autopilot: Arc<Autopilot>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) writes: Writes,
     pub(crate) watchers: Arc<Watchers>,
@@ -94,8 +96,17 @@ impl Group {
         let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe()));
         let transfer = Transfer::new(&host, &state, &log, &links);
         let ledger = Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log)?);
-        let reads =
-            Reads::new(host.clone(), readiness.clone(), state.clone(), ledger.clone(), inbox.clone(), leased.clone());
+        let autopilot = Autopilot::new(&host.config, members.clone(), links.clone(), inbox.clone(), leased.clone());
+        let observer = autopilot.observer.clone();
+        let reads = Reads::new(
+            host.clone(),
+            readiness.clone(),
+            state.clone(),
+            ledger.clone(),
+            inbox.clone(),
+            leased.clone(),
+            observer.clone(),
+        );
         let watchers = Watchers::new(host.clone(), &identity, readiness.clone(), overlay.clone(), ledger.clone());
         let writes = Writes {
             host: host.clone(),
@@ -108,6 +119,7 @@ impl Group {
             links: links.clone(),
             inbox: inbox.clone(),
             leased,
+            observer,
         };
         let group = Self {
             host,
@@ -120,6 +132,7 @@ impl Group {
             ledger,
             transfer,
             inbox,
+            autopilot: Arc::new(autopilot),
             reads: Arc::new(reads),
             writes,
             watchers: Arc::new(watchers),

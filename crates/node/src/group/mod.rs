@@ -10,6 +10,7 @@
 //! | `watch` | change feeds |
 //! | `write` | the write path |
 //! | `read` | the read path |
+//! | `autopilot` | request counters, and the plan of lease holders and homes |
 //! | `inbox` | the messages to the engine's loop |
 //! | `transfer` | serving and fetching snapshots |
 //! | `ledger` | signed heads, proofs, receipts, handovers and witnesses |
@@ -18,6 +19,7 @@
 //! | `state` | the stored state with its overlay |
 //! | `identity` | the group's ID, genesis and first epoch |
 
+pub(crate) mod autopilot;
 pub(crate) mod handle;
 pub(crate) mod identity;
 pub(crate) mod inbox;

@@ -1,5 +1,6 @@
 //! Background work of a running node.
 
+mod autopilot;
 mod background;
 mod collect;
 pub(crate) mod erase;
@@ -26,6 +27,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     lifecycle::spawn(group);
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
+        autopilot::spawn(group);
     }
     erasure
 }

@@ -51,6 +51,15 @@ pub(crate) enum Request {
     /// The nodes of the cluster that have not left .
     #[n(11)]
     Nodes,
+    /// Follow the pilot's plan, and report the load since the last such request (`Option<autopilot::Report>`).
+    #[n(55)]
+    Observe(#[n(0)] Option<autopilot::Plan>),
+    /// Follow the pilot's plan. The response is empty.
+    #[n(56)]
+    Follow(#[n(0)] autopilot::Plan),
+    /// A question for the pilot. The response is JSON, as text; `None` if the peer is not the pilot.
+    #[n(57)]
+    AskPilot(#[n(0)] PilotQuestion),
     /// How far the peer is with what was erased (`Progress`).
     #[n(12)]
     Erased,
@@ -70,6 +79,20 @@ impl Request {
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, FrameError> {
         decode(bytes)
     }
+}
+
+/// What an operator wants to know of the autopilot's pilot.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) enum PilotQuestion {
+    /// Its status and its key ranges.
+    #[n(0)]
+    Overview,
+    /// The range that contains this prefix of `bucket/key`.
+    #[n(1)]
+    Explain(#[n(0)] String),
+    /// Its observations after this time, in Unix milliseconds.
+    #[n(2)]
+    Trace(#[n(0)] u64),
 }
 
 /// Identifies a chunk of a body in a request.

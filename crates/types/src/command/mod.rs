@@ -1,5 +1,6 @@
 //! Commands: what clients ask the replicated state machine to do. Encoded as CBOR with numbered fields.
 
+mod autopilot;
 mod buckets;
 mod cluster;
 mod erasure;
@@ -8,6 +9,7 @@ mod uploads;
 
 use minicbor::{Decode, Encode};
 
+pub use autopilot::{Autopilot, AutopilotMode, Decision, DecisionReason};
 pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
@@ -118,6 +120,9 @@ pub enum Op {
     /// the logic on.
     #[n(15)]
     PutZone(#[n(0)] PutZone),
+    /// Sets the autopilot's mode or records its decisions. From version 5 of the logic on.
+    #[n(46)]
+    Autopilot(#[n(0)] Autopilot),
     /// `*` Takes a node into the directory, for a join token that is good once. It gets the next replica
     /// number. From version 2 of the logic on.
     #[n(16)]
@@ -169,6 +174,7 @@ impl Op {
             Self::UploadPart(part) => Some((&part.bucket, &part.key)),
             Self::CompleteUpload(complete) => Some((&complete.bucket, &complete.key)),
             Self::AbortUpload(abort) => Some((&abort.bucket, &abort.key)),
+            Self::Autopilot(_) => None,
             Self::ChangeObject(change) => Some((&change.bucket, &change.key)),
             Self::Erase(erase) => Some((&erase.bucket, &erase.key)),
             Self::Transact(transact) => transact.operations.first().map(Operation::key),
@@ -242,6 +248,7 @@ impl Command {
             Op::UploadPart(part) => one(&part.bucket, &part.key),
             Op::CompleteUpload(complete) => one(&complete.bucket, &complete.key),
             Op::AbortUpload(abort) => one(&abort.bucket, &abort.key),
+            Op::Autopilot(_) => SlotSet::of(vec![Autopilot::slot()]),
             Op::ChangeObject(change) => one(&change.bucket, &change.key),
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
             Op::Transact(transact) if transact.operations.is_empty() && transact.compares.is_empty() => one("", ""),

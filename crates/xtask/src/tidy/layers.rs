@@ -10,7 +10,7 @@ use super::{Finding, Tree};
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 25] = [
+const LAYERS: [&str; 26] = [
     "api",
     "offline",
     "jobs",
@@ -21,6 +21,7 @@ const LAYERS: [&str; 25] = [
     "group::watch",
     "group::write",
     "group::read",
+    "group::autopilot",
     "group::inbox",
     "group::transfer",
     "group::ledger",

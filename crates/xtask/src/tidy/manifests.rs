@@ -29,6 +29,9 @@ const ALLOWED_IN_CORES: [&str; 17] = [
 /// What the driver may use in addition: the cores that it drives, and an atomic pointer for its lock-free readers.
 const ALLOWED_IN_DRIVER: [&str; 4] = ["arc-swap", "catalog", "dace", "detector"];
 
+/// What the autopilot may use in addition: an atomic pointer for its counters, and the codecs of models and traces.
+const ALLOWED_IN_AUTOPILOT: [&str; 3] = ["arc-swap", "safetensors", "serde"];
+
 /// Crates that do not know each other: only `node` knows them all.
 const STRANGERS: [&str; 3] = ["dace", "catalog", "ledger"];
 
@@ -75,7 +78,8 @@ fn check_crate(path: &str, name: &str, manifest: &Table, findings: &mut Vec<Find
         let is_development = section == "dev-dependencies";
         let mut refuse = |why: String| findings.push(Finding::error(path, 0, why));
         let is_allowed = ALLOWED_IN_CORES.contains(&dependency.as_str())
-            || (name == "driver" && ALLOWED_IN_DRIVER.contains(&dependency.as_str()));
+            || (name == "driver" && ALLOWED_IN_DRIVER.contains(&dependency.as_str()))
+            || (name == "autopilot" && ALLOWED_IN_AUTOPILOT.contains(&dependency.as_str()));
         if is_core && !is_development && !is_allowed {
             refuse(format!("a crate without IO may not depend on `{dependency}`"));
         }

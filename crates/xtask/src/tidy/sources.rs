@@ -8,7 +8,7 @@ const LINES_WARNED: usize = 600;
 const LINES_MAX: usize = 1000;
 
 /// The crates without IO.
-pub(super) const CORES: [&str; 7] = ["types", "dace", "catalog", "ledger", "verify", "detector", "driver"];
+pub(super) const CORES: [&str; 8] = ["types", "dace", "catalog", "ledger", "verify", "detector", "driver", "autopilot"];
 
 /// Paths that a core's source may not name; `clippy.toml` in each core forbids the commonest calls besides.
 const ABSENT_FROM_CORES: [&str; 11] = [

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use types::command::{Holders, PutZone};
 
 use super::story::{Latency, Story, ms};
-use super::world::{Region, World, patiently, until};
+use super::world::{PATIENCE, Region, World, patiently, until};
 use super::{BUCKET, KEY, failed};
 use crate::commands::ledger::Unverified;
 use crate::commands::receipt::check;
@@ -45,6 +45,7 @@ pub(super) async fn tell(story: &mut Story, world: &mut World) -> anyhow::Result
     partition(story, world).await?;
     new_member(story, world).await?;
     leases(story, world).await?;
+    autopilot(story, world).await?;
     detour(story, world).await?;
     receipts(story, world).await?;
     one_ledger(story, world).await
@@ -275,6 +276,37 @@ async fn leases(story: &mut Story, world: &World) -> anyhow::Result<()> {
         all.iter().zip(medians).map(|(region, median)| format!("{} {}", region.name, ms(median))).collect();
     story.step("their price", format!("a write waits for the farthest holder: {}", took.join(", ")));
     node.put_zone("", zone(Holders::Nobody)).await?;
+    Ok(())
+}
+
+/// The readers move from one region to another, and the autopilot makes their reads local each time.
+async fn autopilot(story: &mut Story, world: &World) -> anyhow::Result<()> {
+    for region in &world.regions {
+        until("the leases set by hand have ended", || (region.node.autopilot().leases_held == 0).then_some(())).await?;
+    }
+    world.regions[0].node.set_autopilot_mode("", autopilot::DEFAULT_MODE).await?;
+    for (step, region) in [("autopilot", &world.regions[2]), ("load moves", &world.regions[1])] {
+        let read = async || {
+            let began = Instant::now();
+            region.read(BUCKET, KEY, LETTER.len()).await.map(|_| began.elapsed())
+        };
+        let (began, before) = (Instant::now(), read().await?);
+        while region.node.autopilot().leases_held == 0 {
+            if began.elapsed() > PATIENCE {
+                return Err(failed(format!("the autopilot gives {} no lease", region.name)));
+            }
+            tokio::try_join!(read(), read(), read())?;
+        }
+        let noticed = began.elapsed();
+        let mut times = Vec::new();
+        for _ in 0..READS {
+            times.push(read().await?);
+        }
+        times.sort_unstable();
+        let (name, before, noticed, after) = (region.name, ms(before), ms(noticed), ms(times[READS / 2]));
+        story
+            .step(step, format!("{name} starts to read, in {before}; {noticed} later it has a lease unasked: {after}"));
+    }
     Ok(())
 }
 

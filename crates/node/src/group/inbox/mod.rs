@@ -97,6 +97,8 @@ pub(crate) struct Reading {
     pub(crate) slots: SlotSet,
     /// The zone under whose lease it may be answered, if that is held.
     pub(crate) zone: Option<Zone>,
+    /// See [`driver::Read::keys`].
+    pub(crate) keys: Option<Zone>,
     /// Whether it is of more than one slot, and so needs the state of one instant.
     pub(crate) whole: bool,
     /// When it was asked for, in ns of the monotonic clock.
@@ -129,6 +131,8 @@ pub(crate) enum Event {
     Keep(Kept),
     /// This node has signed heads of the log.
     Signed,
+    /// The autopilot's plan has changed.
+    Zones,
     /// Something came of another node.
     Peer(ReplicaId, Heard),
     /// Store what is sealed now.

@@ -2,6 +2,7 @@
 //! the loop asks a majority for the commands in flight in the read's slots, and the read waits until they are
 //! executed here.
 
+use autopilot::Access;
 use dace::{Mutant, Zone};
 use driver::leases::Check;
 use tokio::sync::oneshot;
@@ -25,14 +26,17 @@ pub(crate) trait ReadIndex: Send + Sync {
 
 impl Reads {
     pub(crate) async fn catch_up(&self, bucket: &str, key: &str) -> Result<(), WriteError> {
+        if !key.is_empty() {
+            self.observer.count(Access::Read, bucket, key);
+        }
         // What a bucket is, is in every zone.
-        self.catch_up_slot(Slot::of(bucket, key), |zone| key.is_empty() || catalog::zone::holds_key(zone, bucket, key))
-            .await
+        let holds = |zone: &[u8]| key.is_empty() || catalog::zone::holds_key(zone, bucket, key);
+        self.catch_up_slot(Slot::of(bucket, key), holds, || (!key.is_empty()).then(|| prefix(bucket, key))).await
     }
 
     pub(crate) async fn catch_up_shared(&self) -> Result<(), WriteError> {
         // Any slot will do: what is shared is of all.
-        self.catch_up_slot(Slot(0), |_| true).await
+        self.catch_up_slot(Slot(0), |_| true, || None).await
     }
 
     /// The same for all keys, though not for all at one instant.
@@ -40,10 +44,15 @@ impl Reads {
         if self.readiness.is_alone() {
             return self.host.running();
         }
-        self.ask(SlotSet::All, None, false).await.map(drop)
+        self.ask(SlotSet::All, (None, None), false).await.map(drop)
     }
 
-    async fn catch_up_slot(&self, slot: Slot, holds: impl Fn(&[u8]) -> bool) -> Result<(), WriteError> {
+    async fn catch_up_slot(
+        &self,
+        slot: Slot,
+        holds: impl Fn(&[u8]) -> bool,
+        keys: impl FnOnce() -> Option<Zone>,
+    ) -> Result<(), WriteError> {
         self.host.running()?;
         if self.readiness.is_alone() {
             return Ok(());
@@ -52,20 +61,20 @@ impl Reads {
         if let Some(leader) = self.leader.get() {
             return self.ask_leader(leader).await;
         }
-        let zone = match self.check_lease(slot, holds) {
+        let lease = match self.check_lease(slot, holds) {
             Check::Ready => {
                 self.host.metrics.read(true);
                 return Ok(());
             }
-            Check::Pending(zone) => Some(zone),
-            Check::Unleased => None,
+            Check::Pending(zone) => (Some(zone), keys()),
+            Check::Unleased => (None, None),
         };
-        self.ask(SlotSet::of(vec![slot]), zone, false).await.map(drop)
+        self.ask(SlotSet::of(vec![slot]), lease, false).await.map(drop)
     }
 
     /// Whether a lease of a zone that `holds` what is read allows a local read of this slot.
     pub(super) fn check_lease(&self, slot: Slot, holds: impl Fn(&[u8]) -> bool) -> Check {
-        match self.leased.check(slot, holds, || clock::now().mono_ns) {
+        match self.leased.check(slot, holds, clock::now) {
             Check::Pending(_) if crate::faults::is_without(Mutant::LeasedReadNoWait) => Check::Ready,
             check => check,
         }
@@ -83,7 +92,9 @@ impl Reads {
             return Ok(self.state.view());
         }
         let holds = |zone: &[u8]| bucket.is_none_or(|bucket| catalog::zone::holds_bucket(zone, bucket));
-        let view = self.ask(SlotSet::All, self.leased.held(holds, clock::now().mono_ns), true).await?;
+        bucket.into_iter().for_each(|bucket| self.observer.count(Access::Read, bucket, ""));
+        let lease = (self.leased.held(holds, clock::now().mono_ns), bucket.map(|bucket| prefix(bucket, "")));
+        let view = self.ask(SlotSet::All, lease, true).await?;
         view.ok_or_else(|| WriteError::Failed("a read got no view".to_owned()))
     }
 
@@ -96,11 +107,16 @@ impl Reads {
         Ok(())
     }
 
-    async fn ask(&self, slots: SlotSet, zone: Option<Zone>, whole: bool) -> Result<Option<View>, WriteError> {
+    async fn ask(
+        &self,
+        slots: SlotSet,
+        (zone, keys): (Option<Zone>, Option<Zone>),
+        whole: bool,
+    ) -> Result<Option<View>, WriteError> {
         // Who holds a lease needs nobody.
         if zone.is_some() { self.host.running() } else { self.readiness.check_soon().await }?;
         let (answer, answered) = oneshot::channel();
-        let reading = Reading { slots, zone, whole, since_ns: clock::now().mono_ns, answer };
+        let reading = Reading { slots, zone, keys, whole, since_ns: clock::now().mono_ns, answer };
         self.inbox.request(&self.host, Submitted::Read(reading))?;
         match tokio::time::timeout(self.host.config.write_timeout, answered).await {
             Ok(Ok(answer)) => answer,
@@ -109,4 +125,8 @@ impl Reads {
             Err(_) => Err(WriteError::NotReady("no majority of the members answered in time".to_owned())),
         }
     }
+}
+
+fn prefix(bucket: &str, key: &str) -> Zone {
+    Zone(format!("{bucket}/{key}").into())
 }

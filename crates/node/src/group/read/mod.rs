@@ -14,6 +14,7 @@ pub(crate) mod stale;
 use core::fmt;
 use std::sync::Arc;
 
+use autopilot::Observer;
 use bytes::Bytes;
 use catalog::rows::BucketRow;
 use types::limits::BUCKETS_KEPT_LEN_MAX;
@@ -43,6 +44,7 @@ pub(crate) struct Reads {
     inbox: Arc<Inbox>,
     /// Leases and pending writes, as the loop publishes them.
     pub(crate) leased: Arc<Leases>,
+    observer: Arc<Observer>,
     pub(crate) cache: ObjectCache,
     pub(crate) buckets: BucketCache<BucketRow>,
     fresh_since: FreshSince,
@@ -59,6 +61,7 @@ impl Reads {
         ledger: Arc<Ledger>,
         inbox: Arc<Inbox>,
         leased: Arc<Leases>,
+        observer: Arc<Observer>,
     ) -> Self {
         Self {
             cache: ObjectCache::new(host.config.object_cache_len),
@@ -72,6 +75,7 @@ impl Reads {
             ledger,
             inbox,
             leased,
+            observer,
         }
     }
 }

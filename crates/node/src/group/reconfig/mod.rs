@@ -97,15 +97,30 @@ async fn confirm_key(group: &Group, node: ReplicaId) -> Result<(), ChangeError> 
     let Some(row) = group.members.nodes()?.into_iter().find(|row| row.node.member.replica == node) else {
         return Ok(());
     };
+    execute_patiently(group, Op::PutNode(row.node)).await
+}
+
+/// Writes an operation, and retries while the node is overloaded.
+async fn execute_patiently(group: &Group, op: Op) -> Result<(), ChangeError> {
     let began = tokio::time::Instant::now();
     loop {
-        match group.writes.execute("", Op::PutNode(row.node.clone())).await {
+        match group.writes.execute("", op.clone()).await {
             Err(WriteError::SlowDown(_)) if began.elapsed() < CHANGE_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             outcome => return Ok(outcome.map(drop)?),
         }
     }
+}
+
+/// A new cluster gets its second member, and starts with the autopilot on unless an operator has set a mode.
+async fn start_autopilot(group: &Group) -> Result<(), ChangeError> {
+    let is_unset = group.state.read(|rows| catalog::autopilot::mode(rows))?.is_none();
+    if is_unset && group.host.config.engine == crate::config::Engine::Dace {
+        let set = types::command::Autopilot::SetMode(autopilot::DEFAULT_MODE);
+        execute_patiently(group, Op::Autopilot(set)).await?;
+    }
+    Ok(())
 }
 
 /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
@@ -153,6 +168,9 @@ pub(crate) async fn change(group: &Group, change: Change) -> Result<Arc<Membersh
         group.members.current().members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < group.members.current().members.len() {
         have_bodies(group, &stay, needed(next.f, stay.len())).await?;
+    }
+    if present.entry.is_none() && present.members.len() == 1 && next.members.len() > 1 {
+        Box::pin(start_autopilot(group)).await?;
     }
     let mut memberships = group.members.subscribe();
     let proposed = propose(group, next);

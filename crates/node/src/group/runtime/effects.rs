@@ -1,11 +1,13 @@
 //! Performs the effects of the driver on the journals, the state, the links and the waiting clients.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use driver::{Effect, Frame, Observation, Proposer, ReadPath, Rejection, Stop};
+use driver::{Effect, Frame, Observation, Proposer, ReadPath, Rejection, Stop, TuningLimits};
 use store::journal::{Base, Flushed};
+use types::command::AutopilotMode;
 use types::fact::FactKind;
-use types::{CommandId, Epoch};
+use types::{CommandId, Epoch, Op};
 
 use super::report;
 use super::run::{Loop, Reader};
@@ -15,8 +17,8 @@ use crate::group::inbox::{Proposal, Submitted};
 use crate::group::readiness::refusal;
 use crate::host::clock;
 use crate::net::seals::PeerBatch;
-use crate::replica::Executed;
 use crate::replica::command::submission;
+use crate::replica::{Executed, apply};
 
 /// The commands executed in one drain, whose clients get their responses together.
 struct Responses<'a> {
@@ -72,6 +74,9 @@ impl Loop {
                 if executed.facts.iter().any(|fact| fact.kind == FactKind::ZonePut) {
                     self.driver.handle_zones_changed();
                 }
+                if executed.facts.first().is_some_and(|fact| fact.kind == FactKind::Erase) {
+                    self.forget_prefixes(id, &body);
+                }
                 responses.executed.push(executed);
             }
             Effect::Cut { epoch, cut } => {
@@ -82,10 +87,7 @@ impl Loop {
             }
             Effect::Checkpoint => self.tell_sealer(SealingMessage::Checkpoint),
             Effect::LookUpGenesis => self.look_up_genesis()?,
-            Effect::LookUpZones => {
-                let rows = self.group.state.read_now(|rows| catalog::query::zones(rows)).map_err(StopReason::state)?;
-                self.driver.handle_zones(rows.into_iter().map(|row| row.zone).collect());
-            }
+            Effect::LookUpZones => self.look_up_zones()?,
             Effect::FetchSnapshot { cut, peers } => self.fetch(cut, &peers),
             Effect::Send(to, frame) => self.transport.send(to, &frame),
             Effect::Announce(notice) => {
@@ -154,6 +156,26 @@ impl Loop {
         Ok(())
     }
 
+    fn look_up_zones(&mut self) -> Result<(), StopReason> {
+        let state = &self.group.state;
+        let rows = state.read_now(|rows| catalog::query::zones(rows)).map_err(StopReason::state)?;
+        let mode =
+            state.read_now(|rows| catalog::autopilot::mode(rows)).map_err(StopReason::state)?.unwrap_or_default();
+        self.driver.set_tuning((mode != AutopilotMode::Off).then_some(TuningLimits::DEFAULT));
+        self.driver.handle_zones(self.group.autopilot.zones(mode, rows.into_iter().map(|row| row.zone).collect()));
+        Ok(())
+    }
+
+    /// An erasure was executed: the autopilot drops the directories of its key.
+    fn forget_prefixes(&mut self, id: CommandId, body: &bytes::Bytes) {
+        if let Ok((_, command)) = apply::decode(id, body)
+            && let Op::Erase(erase) = command.op
+            && self.group.autopilot.follower.lock().erase(&erase.bucket, &erase.key)
+        {
+            self.driver.handle_zones_changed();
+        }
+    }
+
     fn look_up_genesis(&mut self) -> Result<(), StopReason> {
         match self.group.state.read_now(|rows| catalog::query::genesis(rows)).map_err(StopReason::state)? {
             Some(row) if row.genesis != self.group.identity.genesis => return Err(StopReason::OtherGenesis),
@@ -186,6 +208,7 @@ impl Loop {
         report::log(&self.group.host.metrics, observation);
         match observation {
             Observation::HealthUpdated => report::publish_health(&self.group, &self.driver.peer_health()),
+            Observation::ClockJumped { .. } => _ = self.group.autopilot.clock_jumps.fetch_add(1, Ordering::Relaxed),
             // A member may sign its ledger once the rollback check has passed.
             Observation::Started { .. } if self.group.members.current().has(self.group.identity.replica) => {
                 self.tell_sealer(SealingMessage::KeepHead);

@@ -43,6 +43,9 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         Observation::LeaseRefused { zone, error } => {
             tracing::warn!(?zone, %error, "cannot request the lease of a key range");
         }
+        Observation::ClockJumped { by_ns } => {
+            tracing::warn!(by_ms = by_ns / NS_PER_MS, "the wall clock jumped; any read leases of this node have ended");
+        }
         Observation::Started { is_unanimous: true }
         | Observation::HealthUpdated
         | Observation::ClaimsRefused { .. }

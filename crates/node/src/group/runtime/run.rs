@@ -69,10 +69,15 @@ impl Loop {
     fn serve(&mut self) -> Result<(), StopReason> {
         let (mut requests, mut events) = (Vec::new(), Vec::new());
         let mut stop_at: Option<Instant> = None;
+        // Until then other members may wait for this one's votes, because it held a lease.
+        let mut grants_end_ns = 0;
+        if !self.group.host.config.hold_leases {
+            self.driver.release_leases(clock::now());
+        }
         loop {
             self.end_turn()?;
             let is_drained = self.waiting.is_empty() && !self.driver.has_voided_writes();
-            if stop_at.is_some_and(|at| is_drained || at <= Instant::now()) {
+            if stop_at.is_some_and(|at| (is_drained && clock::now().mono_ns >= grants_end_ns) || at <= Instant::now()) {
                 return Ok(());
             }
             let deadline = self.driver.deadline().min(self.batcher.deadline(&self.journals).unwrap_or(u64::MAX));
@@ -81,6 +86,8 @@ impl Loop {
             for event in events.drain(..) {
                 if matches!(event, Event::Stop) {
                     stop_at.get_or_insert(Instant::now() + SHUTDOWN_TIMEOUT);
+                    self.group.autopilot.retire();
+                    grants_end_ns = grants_end_ns.max(self.driver.release_leases(clock::now()));
                 }
                 self.handle_event(event)?;
             }
@@ -119,6 +126,7 @@ impl Loop {
             }
             Event::Keep(head) => self.batcher.keep_head(head, clock::now().mono_ns),
             Event::Signed => self.driver.handle_heads_signed(),
+            Event::Zones => self.driver.handle_zones_changed(),
             Event::Store => self.tell_sealer(SealingMessage::Checkpoint),
             Event::Copy(view) => self.tell_sealer(SealingMessage::Copy(view)),
             Event::Stop => {}
@@ -131,9 +139,9 @@ impl Loop {
     fn handle_request(&mut self, request: Submitted) {
         match request {
             Submitted::Write(write) => self.driver.handle_write(clock::now(), write.submission.clone(), write),
-            Submitted::Read(Reading { slots, zone, whole, since_ns, answer }) => {
+            Submitted::Read(Reading { slots, zone, keys, whole, since_ns, answer }) => {
                 let reader = Reader { needs_view: whole, answer };
-                self.driver.handle_read(clock::now(), Read { slots, zone, is_atomic: whole, since_ns, reader });
+                self.driver.handle_read(clock::now(), Read { slots, zone, keys, is_atomic: whole, since_ns, reader });
             }
             Submitted::Follow(following) => self.followers.add(following),
             Submitted::Change(Changing { next, answer }) => {

@@ -19,11 +19,13 @@ mod propose;
 use std::sync::Arc;
 use std::time::Instant;
 
+use autopilot::{Access, Observer};
 use types::{Op, Outcome, Refusal};
 
 use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
 use crate::error::WriteError;
+use crate::group::autopilot::count_write;
 use crate::group::identity::Identity;
 use crate::group::inbox::Inbox;
 use crate::group::ledger::Ledger;
@@ -50,6 +52,7 @@ pub(crate) struct Writes {
     pub(super) links: Arc<Links>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) leased: Arc<Leases>,
+    pub(super) observer: Arc<Observer>,
 }
 
 impl Writes {
@@ -59,6 +62,7 @@ impl Writes {
         let (wait, began) = (request.wait, Instant::now());
         self.readiness.check_soon().await?;
         let accepted = self.accept(request)?;
+        count_write(&self.observer, &accepted.command.op);
         let bodies = Named::of(&self.blobs, &accepted.command.op);
         bodies.renew().await?;
         // Shared with the core, not copied.
@@ -97,6 +101,11 @@ impl Writes {
         let answered = self.propose(accepted)?;
         let answer = self.commit(answered).await?;
         let course = answer.course;
+        if course.is_some_and(|course| course.is_slow || course.stable.is_some())
+            && let Some(fact) = answer.executed().facts.first().filter(|fact| !fact.bucket.is_empty())
+        {
+            self.observer.count(Access::Conflict, &fact.bucket, &fact.key);
+        }
         let written = self.ack(answer, wait).await?;
         if let Some(course) = course {
             self.host.metrics.written(began, &course);

@@ -103,6 +103,8 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
         return Err(EraseError::RetryWindow);
     }
     if begun.renewed.is_none() {
+        // A lease of the autopilot on one of the key's directories would put that name into the new segments.
+        soon(|| !group.autopilot.follower.lock().is_draining(), EraseError::JournalsNotTrimmed).await?;
         begun.renewed = Some(renew_journals(group).await?);
     }
     trim_journals(group, begun.renewed.as_deref().unwrap_or_default()).await?;

@@ -1,0 +1,311 @@
+//! Predicts the latency of a key range's requests under each choice of lease holders and home.
+//!
+//! Members are identified by their index in the membership, and sets of them are bit masks. A *cost* is the sum of the
+//! latencies of one second's requests, in milliseconds. The constants are fitted to simulations of the real driver;
+//! `train/README.md` says how.
+
+use serde::{Deserialize, Serialize};
+use types::limits::MEMBERS_MAX;
+
+/// The part of a round that passes before a decision takes effect: reports, the ledger entry, the plan and the grants.
+pub const SWITCH_LAG: f64 = 0.6;
+/// The local work of a read.
+const READ_MS: f64 = 0.5;
+/// The flushes and the local work of a write.
+const WRITE_MS: f64 = 3.5;
+/// A typical lease term. Writes wait this long for a holder that has died or was just dropped.
+pub(crate) const LEASE_TERM_S: f64 = 0.8;
+/// How long a conflict delays a write, in round trips to the other writers: with `f = 1`, and with more.
+const CONFLICT_TRIPS: [f64; 2] = [0.6, 1.6];
+/// The same if a home coordinates all writes.
+const HOME_CONFLICT_TRIPS: [f64; 2] = [0.1, 0.1];
+/// For how many such round trips two writes of a key can conflict.
+const CONFLICT_WINDOW_TRIPS: f64 = 1.0;
+/// How long a read that meets a pending write of its key waits, in commit times: under a lease, and by quorum.
+const READ_WAIT_COMMITS: [f64; 2] = [0.8, 0.3];
+
+/// The lease holders and the home of a key range. The default is neither.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Choice {
+    /// The members that hold the lease.
+    pub holders: u32,
+    /// The member that coordinates the writes.
+    pub home: Option<usize>,
+}
+
+/// The requests of a key range, per second.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Load {
+    /// Reads, by member.
+    pub reads: Vec<f64>,
+    /// Writes, by member.
+    pub writes: Vec<f64>,
+    /// Writes that took the slow path or waited for another write. A home hides them, so predictions do not use this.
+    pub conflicts: f64,
+    /// The product of two different members' write rates of a key, summed over keys and ordered pairs of members.
+    pub write_pairs: f64,
+    /// The product of a key's read rate and write rate, summed over keys.
+    pub read_pairs: f64,
+}
+
+impl Load {
+    /// No requests at any of `members`.
+    #[must_use]
+    pub fn idle(members: usize) -> Self {
+        Self { reads: vec![0.0; members], writes: vec![0.0; members], ..Self::default() }
+    }
+
+    /// All reads and writes.
+    #[must_use]
+    pub fn requests(&self) -> f64 {
+        self.reads.iter().chain(&self.writes).sum()
+    }
+}
+
+/// What the pilot knows of a member.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Member {
+    /// Whether it sends reports.
+    pub is_up: bool,
+    /// Whether it is allowed to hold leases.
+    pub may_hold: bool,
+    /// How often it is expected to fail.
+    pub failures_per_hour: f64,
+}
+
+impl Member {
+    /// A member that has not failed recently.
+    pub const HEALTHY: Self = Self { is_up: true, may_hold: true, failures_per_hour: 1.0 };
+}
+
+/// The cost of a load under one choice.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct Cost {
+    /// Of the reads.
+    pub reads: f64,
+    /// Of the writes.
+    pub writes: f64,
+}
+
+impl Cost {
+    /// Of all requests.
+    #[must_use]
+    pub fn total(self) -> f64 {
+        self.reads + self.writes
+    }
+}
+
+/// The choice in effect for a key range, and its recent past.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Position {
+    /// The current choice.
+    pub choice: Choice,
+    /// The choice of the round before.
+    pub previous: Choice,
+    /// Rounds since the choice changed.
+    pub age: u32,
+}
+
+impl Default for Position {
+    fn default() -> Self {
+        Self { choice: Choice::default(), previous: Choice::default(), age: u32::MAX }
+    }
+}
+
+impl Position {
+    /// Begins the next round with `choice`. Returns whether that is a change.
+    pub fn step(&mut self, choice: Choice) -> bool {
+        let is_change = choice != self.choice;
+        *self = Self { choice, previous: self.choice, age: if is_change { 0 } else { self.age.saturating_add(1) } };
+        is_change
+    }
+}
+
+/// The members of a group and the delays between them.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Network {
+    pub(crate) members: Vec<Member>,
+    pub(crate) faults: usize,
+    pub(crate) round_trips_ms: Vec<Vec<f64>>,
+    /// For each member, the round trip to its nearest majority.
+    majority_ms: Vec<f64>,
+    /// For each member, the time to commit a write that waits for no holder.
+    commit_ms: Vec<f64>,
+}
+
+impl Network {
+    /// A group that tolerates `faults` failures. The round trips are a square matrix with a row for each member.
+    #[must_use]
+    pub fn new(members: Vec<Member>, faults: usize, round_trips_ms: Vec<Vec<f64>>) -> Self {
+        let n = members.len();
+        let (majority, fast) = (n / 2 + 1, (n / 2 + 1).max(n / 2 + faults));
+        let quorums = |from: usize| {
+            let others = (0..n).filter(|to| *to != from && members[*to].is_up).map(|to| round_trips_ms[from][to]);
+            let mut nearest: Vec<f64> = others.chain([0.0]).collect();
+            nearest.sort_by(f64::total_cmp);
+            let majority_ms = nearest[majority.min(nearest.len()) - 1];
+            // Without a fast quorum, a write takes two round trips.
+            (majority_ms, nearest.get(fast - 1).copied().unwrap_or(2.0 * majority_ms))
+        };
+        let (majority_ms, commit_ms) = (0..n).map(quorums).unzip();
+        Self { members, faults, round_trips_ms, majority_ms, commit_ms }
+    }
+
+    /// The number of members.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.members.len()
+    }
+
+    /// The round trip between two members.
+    #[must_use]
+    pub fn round_trip_ms(&self, from: usize, to: usize) -> f64 {
+        self.round_trips_ms[from][to]
+    }
+
+    /// The cost of a load under a choice that has taken effect.
+    #[must_use]
+    pub fn cost(&self, load: &Load, choice: Choice) -> Cost {
+        Demand::new(self, load).under(&self.leased(choice.holders)).cost(choice.home)
+    }
+
+    /// The cost of the round that `position` has begun. After a change, the previous choice still serves a part of the
+    /// round, and writes wait for the previous holders throughout.
+    #[must_use]
+    pub fn round_cost(&self, load: &Load, Position { choice, previous, .. }: Position) -> f64 {
+        let settled = self.cost(load, choice);
+        if choice == previous {
+            return settled.total();
+        }
+        let writes = self.cost(load, Choice { holders: choice.holders | previous.holders, ..choice }).writes;
+        SWITCH_LAG * self.cost(load, previous).total() + (1.0 - SWITCH_LAG) * (settled.reads + writes)
+    }
+
+    pub(crate) fn mean_majority_ms(&self) -> f64 {
+        self.majority_ms.iter().sum::<f64>() / self.size().max(1) as f64
+    }
+
+    pub(crate) fn leased(&self, holders: u32) -> Leased {
+        let mut leased = Leased { holders, commit_ms: [0.0; MEMBERS_MAX], stall_ms: 0.0 };
+        leased.commit_ms[..self.size()].copy_from_slice(&self.commit_ms);
+        for holder in members_of(holders) {
+            leased.stall_ms += self.stall_ms(holder);
+            for (commit_ms, round_trips_ms) in leased.commit_ms.iter_mut().zip(&self.round_trips_ms) {
+                *commit_ms = commit_ms.max(round_trips_ms[holder]);
+            }
+        }
+        leased
+    }
+
+    /// The expected wait of a write for a member that has died: each failure stalls a term's writes for half a term.
+    fn stall_ms(&self, member: usize) -> f64 {
+        self.members[member].failures_per_hour / 3600.0 * LEASE_TERM_S * LEASE_TERM_S / 2.0 * 1000.0
+    }
+}
+
+/// The members in a mask.
+pub(crate) fn members_of(mut mask: u32) -> impl Iterator<Item = usize> {
+    core::iter::from_fn(move || {
+        let member = (mask != 0).then(|| mask.trailing_zeros() as usize)?;
+        mask &= mask - 1;
+        Some(member)
+    })
+}
+
+/// What a set of holders means for writes, whatever the load.
+pub(crate) struct Leased {
+    holders: u32,
+    /// By coordinator.
+    commit_ms: [f64; MEMBERS_MAX],
+    stall_ms: f64,
+}
+
+/// What a load costs, whatever the holders.
+pub(crate) struct Demand<'a> {
+    network: &'a Network,
+    load: &'a Load,
+    reads: f64,
+    writes: f64,
+    /// The cost of forwarding all writes to each member.
+    forwarding: [f64; MEMBERS_MAX],
+    /// The cost if each conflict delayed its write by one round trip to the other writers.
+    conflict_trips: f64,
+    /// Writes per second of the key that a typical read asks for.
+    overwrites: f64,
+}
+
+impl<'a> Demand<'a> {
+    pub(crate) fn new(network: &'a Network, load: &'a Load) -> Self {
+        let (reads, writes): (f64, f64) = (load.reads.iter().sum(), load.writes.iter().sum());
+        let mut forwarding = [0.0; MEMBERS_MAX];
+        let mut trips = 0.0;
+        for (member, (own, round_trips_ms)) in load.writes.iter().zip(&network.round_trips_ms).enumerate() {
+            forwarding[member] = dot(&load.writes, round_trips_ms);
+            trips += own * ratio(forwarding[member], writes - own);
+        }
+        let rivals = ratio(load.write_pairs.max(0.0), writes) * CONFLICT_WINDOW_TRIPS * ratio(trips, writes) / 1000.0;
+        let overwrites = ratio(load.read_pairs.max(0.0), reads);
+        Self { network, load, reads, writes, forwarding, conflict_trips: saturate(rivals) * trips, overwrites }
+    }
+
+    pub(crate) fn under<'b>(&'b self, leased: &'b Leased) -> Priced<'b> {
+        let (mut leased_reads, mut quorum_reads) = (0.0, 0.0);
+        for (member, (reads, majority_ms)) in self.load.reads.iter().zip(&self.network.majority_ms).enumerate() {
+            if leased.holders >> member & 1 == 1 {
+                leased_reads += reads;
+            } else {
+                quorum_reads += reads * majority_ms;
+            }
+        }
+        let [under_lease, by_quorum] = READ_WAIT_COMMITS;
+        Priced {
+            demand: self,
+            leased,
+            unhindered_reads: quorum_reads + self.reads * READ_MS,
+            waiting_reads: under_lease * leased_reads + by_quorum * (self.reads - leased_reads),
+        }
+    }
+}
+
+/// What a load costs under a set of holders, whatever the home.
+pub(crate) struct Priced<'a> {
+    demand: &'a Demand<'a>,
+    leased: &'a Leased,
+    unhindered_reads: f64,
+    /// The reads, each weighted by the commit times that it would wait for a pending write.
+    waiting_reads: f64,
+}
+
+impl Priced<'_> {
+    pub(crate) fn cost(&self, home: Option<usize>) -> Cost {
+        let Self { demand, leased, .. } = self;
+        let path = usize::from(demand.network.faults > 1);
+        let (commits, extra) = match home {
+            None => (dot(&demand.load.writes, &leased.commit_ms), CONFLICT_TRIPS[path] * demand.conflict_trips),
+            Some(home) => {
+                let forwarding = demand.forwarding[home] + demand.writes * demand.network.stall_ms(home);
+                (demand.writes * leased.commit_ms[home], forwarding + HOME_CONFLICT_TRIPS[path] * demand.conflict_trips)
+            }
+        };
+        let commit_ms = ratio(commits, demand.writes);
+        let wait_ms = saturate(demand.overwrites * commit_ms / 1000.0) * commit_ms;
+        Cost {
+            reads: self.unhindered_reads + self.waiting_reads * wait_ms,
+            writes: commits + extra + demand.writes * (WRITE_MS + leased.stall_ms),
+        }
+    }
+}
+
+pub(crate) fn dot(left: &[f64], right: &[f64]) -> f64 {
+    left.iter().zip(right).map(|(left, right)| left * right).sum()
+}
+
+/// A quotient that is zero where there is next to nothing to divide by.
+pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
+    if whole > 1e-9 { part / whole } else { 0.0 }
+}
+
+/// Roughly the probability of at least one event, where so many are expected.
+fn saturate(expected: f64) -> f64 {
+    expected / (1.0 + expected)
+}

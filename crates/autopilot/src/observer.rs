@@ -1,0 +1,215 @@
+//! Counts a member's requests by prefix, in fixed memory and without locks.
+//!
+//! A request counts for the deepest directory of its key that has an entry, or can get one. Each depth has a table of
+//! its own, so a flood of deep directories cannot crowd out the shallow ones. A prefix is never a whole key.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI32, AtomicU32, AtomicU64};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwapOption;
+use minicbor::{Decode, Encode};
+use types::ReplicaId;
+use types::limits::BUCKET_NAME_LEN_MAX;
+
+use crate::plan::Plan;
+
+/// Directory levels below a bucket that are told apart.
+pub(crate) const DEPTH_MAX: usize = 3;
+/// Bytes of a prefix, with its bucket.
+pub(crate) const PREFIX_LEN_MAX: usize = 256;
+/// Counters in a sketch of keys.
+pub(crate) const SKETCH_LEN: usize = 32;
+const ENTRIES_PER_DEPTH: usize = 128;
+const PROBES_MAX: usize = 16;
+
+/// What a request did with a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Access {
+    /// A linearizable read. An empty key stands for a listing.
+    Read,
+    /// A write.
+    Write,
+    /// A write, already counted, that took the slow path or waited for another write.
+    Conflict,
+}
+
+/// What one member has observed since its previous report.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Report {
+    /// How long it has counted.
+    #[n(0)]
+    pub window_ms: u32,
+    /// The requests by prefix. Each request is in one entry only.
+    #[n(1)]
+    pub prefixes: Vec<Counts>,
+    /// The round trips of its links, in microseconds.
+    #[n(2)]
+    pub round_trips_us: Vec<(ReplicaId, u32)>,
+    /// Whether it is allowed to hold leases.
+    #[n(3)]
+    pub may_hold: bool,
+    /// The plan that it follows, if the pilot has none yet.
+    #[n(4)]
+    pub plan: Option<Plan>,
+}
+
+/// The requests under one prefix.
+///
+/// The keys are summarised in count sketches: each request adds 1 or -1 to one counter, as the hash of its key says.
+/// The inner product of two sketches estimates how many pairs of their requests have the same key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Counts {
+    /// `bucket/`, or a directory in it, such as `bucket/a/b/`.
+    #[n(0)]
+    pub prefix: String,
+    /// See [`Access::Read`].
+    #[n(1)]
+    pub reads: u32,
+    /// See [`Access::Write`].
+    #[n(2)]
+    pub writes: u32,
+    /// See [`Access::Conflict`].
+    #[n(3)]
+    pub conflicts: u32,
+    /// The sketch of the keys read.
+    #[n(4)]
+    pub read_keys: [i32; SKETCH_LEN],
+    /// The sketch of the keys written.
+    #[n(5)]
+    pub write_keys: [i32; SKETCH_LEN],
+}
+
+/// The request counters of one member. It counts nothing until the first [`Observer::take`].
+#[derive(Default)]
+pub struct Observer {
+    window: ArcSwapOption<Window>,
+}
+
+struct Window {
+    since_ns: u64,
+    /// One open-addressing table for each depth, one after the other.
+    entries: Box<[Entry]>,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// The hash of the prefix; 0 while the entry is free.
+    tag: AtomicU64,
+    /// Set only by the thread that claimed the entry, so nobody waits for it.
+    prefix: OnceLock<String>,
+    reads: AtomicU32,
+    writes: AtomicU32,
+    conflicts: AtomicU32,
+    read_keys: [AtomicI32; SKETCH_LEN],
+    write_keys: [AtomicI32; SKETCH_LEN],
+}
+
+impl Observer {
+    /// The most memory that the counters of one window take, in bytes.
+    pub const LEN_MAX: usize = (DEPTH_MAX + 1) * ENTRIES_PER_DEPTH * (size_of::<Entry>() + PREFIX_LEN_MAX);
+
+    /// Counts a request.
+    pub fn count(&self, access: Access, bucket: &str, key: &str) {
+        let window = self.window.load();
+        let Some((entry, key_hash)) = window.as_ref().and_then(|window| window.entry(bucket, key)) else { return };
+        let (counter, sketch) = match access {
+            Access::Read => (&entry.reads, Some(&entry.read_keys)),
+            Access::Write => (&entry.writes, Some(&entry.write_keys)),
+            Access::Conflict => (&entry.conflicts, None),
+        };
+        counter.fetch_add(1, Relaxed);
+        if let Some(sketch) = sketch {
+            sketch[key_hash as usize % SKETCH_LEN].fetch_add(if key_hash >> 63 == 0 { 1 } else { -1 }, Relaxed);
+        }
+    }
+
+    /// Returns a report with the counts so far, and starts again. The ranges of `plan` get their entries first, so that
+    /// their writes are never counted for a parent.
+    pub fn take(&self, now_ns: u64, plan: &Plan) -> Report {
+        let entries = (0..(DEPTH_MAX + 1) * ENTRIES_PER_DEPTH).map(|_| Entry::default()).collect();
+        let next = Window { since_ns: now_ns, entries };
+        for (bucket, directory) in plan.placements.iter().filter_map(|placed| placed.prefix.split_once('/')) {
+            next.entry(bucket, &format!("{directory}."));
+        }
+        let Some(window) = self.window.swap(Some(Arc::new(next))) else { return Report::default() };
+        Report {
+            window_ms: u32::try_from(now_ns.saturating_sub(window.since_ns) / 1_000_000).unwrap_or(u32::MAX),
+            prefixes: window.entries.iter().filter_map(Entry::counts).collect(),
+            ..Report::default()
+        }
+    }
+
+    /// Stops counting, and forgets the prefixes.
+    pub fn stop(&self) {
+        self.window.store(None);
+    }
+}
+
+impl Window {
+    /// The entry that counts a key, and the hash of the key.
+    fn entry(&self, bucket: &str, key: &str) -> Option<(&Entry, u64)> {
+        if bucket.len() > BUCKET_NAME_LEN_MAX {
+            return None;
+        }
+        let mut hash = bucket.bytes().chain([b'/']).fold(FNV_OFFSET, fnv);
+        // For each depth: the hash of the directory, and its length within the key.
+        let mut directories = [(hash, 0); DEPTH_MAX + 1];
+        let mut depth = 0;
+        let len_max = key.len().min(PREFIX_LEN_MAX - bucket.len());
+        for (len, byte) in (1..).zip(key.bytes()) {
+            hash = fnv(hash, byte);
+            if byte == b'/' && depth < DEPTH_MAX && len < len_max {
+                depth += 1;
+                directories[depth] = (hash, len);
+            }
+        }
+        let entry = (0..=depth).rev().find_map(|depth| {
+            let (hash, len) = directories[depth];
+            self.claim(depth, mix(hash).max(1), || [bucket, "/", &key[..len]].concat())
+        })?;
+        Some((entry, mix(hash)))
+    }
+
+    fn claim(&self, depth: usize, tag: u64, prefix: impl Fn() -> String) -> Option<&Entry> {
+        let table = &self.entries[depth * ENTRIES_PER_DEPTH..][..ENTRIES_PER_DEPTH];
+        let mut probed = (0..PROBES_MAX).map(|probe| &table[(tag as usize).wrapping_add(probe) % ENTRIES_PER_DEPTH]);
+        probed.find(|entry| match entry.tag.load(Relaxed) {
+            0 => match entry.tag.compare_exchange(0, tag, Relaxed, Relaxed) {
+                Ok(_) => entry.prefix.set(prefix()).is_ok(),
+                Err(winner) => winner == tag,
+            },
+            owner => owner == tag,
+        })
+    }
+}
+
+impl Entry {
+    fn counts(&self) -> Option<Counts> {
+        let [reads, writes, conflicts] = [&self.reads, &self.writes, &self.conflicts].map(|count| count.load(Relaxed));
+        let prefix = self.prefix.get().filter(|_| reads > 0 || writes > 0 || conflicts > 0)?.clone();
+        let load = |sketch: &[AtomicI32; SKETCH_LEN]| sketch.each_ref().map(|counter| counter.load(Relaxed));
+        Some(Counts {
+            prefix,
+            reads,
+            writes,
+            conflicts,
+            read_keys: load(&self.read_keys),
+            write_keys: load(&self.write_keys),
+        })
+    }
+}
+
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+
+/// One step of FNV-1a.
+fn fnv(hash: u64, byte: u8) -> u64 {
+    (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+}
+
+/// The finalizer of SplitMix64, a bijection that spreads every input bit over the output.
+pub(crate) fn mix(mut word: u64) -> u64 {
+    word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ (word >> 31)
+}

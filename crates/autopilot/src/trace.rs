@@ -1,0 +1,164 @@
+//! Traces of the pilot's observations, and their replay against a policy (`docs/formats/autopilot.md`).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use types::limits::MEMBERS_MAX;
+
+use crate::forecast::{Forecast, LAST};
+use crate::latency::{Choice, Load, Member, Network, Position, ratio};
+use crate::model::Model;
+use crate::optimizer::{Parameters, Scores};
+use crate::plan::PLACEMENTS_MAX;
+use crate::ranges::{RANGES_MAX, Range, Ranges};
+
+const VERSION: u32 = 1;
+/// No rate or delay in a frame is larger, so that no cost overflows.
+const NUMBER_MAX: f64 = 1e24;
+
+/// The observations of one round. It names no bucket, prefix or key.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Frame {
+    /// The version of the format.
+    pub version: u32,
+    /// Unix milliseconds.
+    pub time_ms: u64,
+    /// The members, in rising order of their IDs.
+    pub members: Vec<Member>,
+    /// How many of them may fail.
+    pub faults: usize,
+    /// A row for each member.
+    pub round_trips_ms: Vec<Vec<f64>>,
+    /// The busiest selected ranges.
+    pub ranges: Vec<RangeLoad>,
+}
+
+/// The load of one key range in one round.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RangeLoad {
+    /// The ID of the range, in hex.
+    pub id: String,
+    /// Its requests.
+    pub load: Load,
+}
+
+/// Why a frame cannot be replayed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum FrameError {
+    /// It has another format.
+    #[error("it has version {0} of the trace format, and this build reads version {VERSION}")]
+    Version(u32),
+    /// Its lists do not fit together.
+    #[error("it needs 1 to {MEMBERS_MAX} members, an entry for each in every list, and at most {RANGES_MAX} ranges")]
+    Shape,
+    /// A number is impossible.
+    #[error("a rate or a delay is negative or too large")]
+    Number,
+}
+
+impl Frame {
+    pub(crate) fn new(time_ms: u64, network: &Network, ranges: &Ranges) -> Self {
+        let mut selected: Vec<&Range> = ranges.by_prefix.values().filter(|range| range.is_selected).collect();
+        selected.sort_by(|a, b| b.forecast.recent_requests().total_cmp(&a.forecast.recent_requests()));
+        let load =
+            |range: &Range| RangeLoad { id: format!("{:016x}", range.id), load: range.forecast.views[LAST].clone() };
+        Self {
+            version: VERSION,
+            time_ms,
+            members: network.members.clone(),
+            faults: network.faults,
+            round_trips_ms: network.round_trips_ms.clone(),
+            ranges: selected.into_iter().take(PLACEMENTS_MAX).map(load).collect(),
+        }
+    }
+
+    fn network(&self) -> Result<Network, FrameError> {
+        if self.version != VERSION {
+            return Err(FrameError::Version(self.version));
+        }
+        let n = self.members.len();
+        let loads = || self.ranges.iter().map(|range| &range.load);
+        let lists = || self.round_trips_ms.iter().chain(loads().flat_map(|load| [&load.reads, &load.writes]));
+        let fits = (1..=MEMBERS_MAX).contains(&n) && self.faults < n && self.ranges.len() <= RANGES_MAX;
+        if !fits || self.round_trips_ms.len() != n || lists().any(|list| list.len() != n) {
+            return Err(FrameError::Shape);
+        }
+        let failures = self.members.iter().map(|member| member.failures_per_hour);
+        let pairs = loads().flat_map(|load| [load.write_pairs.abs(), load.read_pairs.abs()]);
+        if !lists().flatten().copied().chain(failures).chain(pairs).all(|number| (0.0..=NUMBER_MAX).contains(&number)) {
+            return Err(FrameError::Number);
+        }
+        Ok(Network::new(self.members.clone(), self.faults, self.round_trips_ms.clone()))
+    }
+}
+
+/// Who chooses in a replay.
+#[derive(Clone, Copy, Debug)]
+pub enum Policy<'a> {
+    /// Nobody: there are no leases and no homes.
+    Off,
+    /// The optimizer.
+    Optimizer,
+    /// The model, and the optimizer where the model's inputs are out of range.
+    Learned(&'a Model),
+}
+
+impl Policy<'_> {
+    /// The choice for the next round.
+    #[must_use]
+    pub fn choose(self, network: &Network, forecast: &Forecast, position: Position) -> Choice {
+        match self {
+            Self::Off => Choice::default(),
+            Self::Optimizer => Scores::new(network, forecast).shortlist(position).optimizer(),
+            Self::Learned(model) => {
+                let shortlist = Scores::for_model(network, forecast).shortlist(position);
+                shortlist.learned(model).unwrap_or_else(|| shortlist.optimizer())
+            }
+        }
+    }
+}
+
+/// Runs a policy on recorded rounds, and predicts the latency that it would have given.
+pub struct Replay<'a> {
+    policy: Policy<'a>,
+    members: usize,
+    ranges: BTreeMap<String, (Forecast, Position)>,
+    cost: f64,
+    /// The requests so far.
+    pub requests: f64,
+    /// The changes that the policy has made.
+    pub decisions: u64,
+}
+
+impl<'a> Replay<'a> {
+    /// Starts without leases and homes.
+    #[must_use]
+    pub fn new(policy: Policy<'a>) -> Self {
+        Self { policy, members: 0, ranges: BTreeMap::new(), cost: 0.0, requests: 0.0, decisions: 0 }
+    }
+
+    /// Replays the next round.
+    pub fn feed(&mut self, frame: &Frame) -> Result<(), FrameError> {
+        let network = frame.network()?;
+        let mut before = core::mem::take(&mut self.ranges);
+        if core::mem::replace(&mut self.members, network.size()) != network.size() {
+            before.clear();
+        }
+        for RangeLoad { id, load } in &frame.ranges {
+            let new = || (Forecast::new(network.size(), Parameters::TUNED), Position::default());
+            let (mut forecast, mut position) = before.remove(id).unwrap_or_else(new);
+            self.cost += network.round_cost(load, position);
+            self.requests += load.requests();
+            forecast.update(load);
+            self.decisions += u64::from(position.step(self.policy.choose(&network, &forecast, position)));
+            self.ranges.insert(id.clone(), (forecast, position));
+        }
+        Ok(())
+    }
+
+    /// The predicted mean latency of the requests so far.
+    #[must_use]
+    pub fn mean_ms(&self) -> f64 {
+        ratio(self.cost, self.requests)
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of the autopilot, from requests at the observers to the plan at the followers.
+#![allow(clippy::unwrap_used)]
+
+mod cluster;
+
+mod decisions;
+mod limits;
+mod model;

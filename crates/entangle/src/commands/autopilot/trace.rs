@@ -1,0 +1,106 @@
+//! `entangle autopilot record` and `replay`
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use autopilot::{Frame, MODEL_LEN_MAX, Model, Policy, Replay};
+use serde_json::{Value, json};
+
+use super::{list, table};
+use crate::cli::{RecordArgs, ReplayArgs};
+use crate::console::{Console, Report, Style, counted};
+use crate::exit::Failure;
+use crate::remote::Remote;
+use crate::settings::Environment;
+use crate::signals::Shutdown;
+
+/// The pilot keeps half a minute of observations.
+const POLL_EVERY: Duration = Duration::from_secs(2);
+/// Bytes of one line of a trace.
+const LINE_LEN_MAX: u64 = 4 << 20;
+
+pub(super) async fn record(args: &RecordArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let remote = Remote::open(&args.remote, environment)?;
+    let newest = |response: &Value| list(&response["frames"]).last().and_then(|frame| frame["time_ms"].as_u64());
+    let first = remote.client.autopilot_trace(0).await.map_err(|error| remote.failure(&error))?;
+    let mut after_ms = newest(&first).unwrap_or_default();
+    let unwritable = |error| Failure::failed(format!("cannot write {}: {error}", args.file.display()));
+    let mut file = File::create_new(&args.file).map_err(unwritable)?;
+    let mut shutdown = Shutdown::listen()?;
+    let (end, mut rounds) = (Instant::now() + Duration::from_secs(args.seconds.into()), 0);
+    while let Some(left) = end.checked_duration_since(Instant::now()) {
+        tokio::select! {
+            () = tokio::time::sleep(left.min(POLL_EVERY)) => {}
+            _ = shutdown.next() => break,
+        }
+        match remote.client.autopilot_trace(after_ms).await {
+            Ok(response) => {
+                for frame in list(&response["frames"]) {
+                    file.write_all(format!("{frame}\n").as_bytes()).map_err(unwritable)?;
+                    rounds += 1;
+                }
+                after_ms = newest(&response).unwrap_or(after_ms);
+            }
+            Err(error) if error.is_retryable() => console.remark(&format!("the trace may have a gap: {error}")),
+            Err(error) => return Err(remote.failure(&error).into()),
+        }
+    }
+    let name = args.file.display().to_string();
+    let text = format!("Recorded {} in {name}.", counted(rounds, "round", "rounds"));
+    Ok(Report::done(json!({ "file": name, "rounds": rounds }), text))
+}
+
+pub(super) fn replay(args: &ReplayArgs, style: Style) -> Result<Report, Failure> {
+    let mut models = Vec::new();
+    for path in &args.model {
+        models.push((path.display().to_string(), load(path)?));
+    }
+    let learned = models.iter().map(|(name, model)| (name.as_str(), Policy::Learned(model)));
+    let policies = [("off", Policy::Off), ("optimizer", Policy::Optimizer)].into_iter().chain(learned);
+    let mut replays: Vec<(&str, Replay<'_>)> = policies.map(|(name, policy)| (name, Replay::new(policy))).collect();
+    let name = args.file.display();
+    let mut reader = BufReader::new(File::open(&args.file).map_err(|error| unreadable(&args.file, &error))?);
+    let (mut line, mut rounds) = (Vec::new(), 0);
+    for number in 1_u64.. {
+        line.clear();
+        let read = reader.by_ref().take(LINE_LEN_MAX).read_until(b'\n', &mut line);
+        if read.map_err(|error| unreadable(&args.file, &error))? == 0 {
+            break;
+        }
+        let json = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii();
+        if json.is_empty() {
+            continue;
+        }
+        let invalid = |error: &dyn std::fmt::Display| {
+            Failure::usage(format!("{name}, line {number}: not a round from `entangle autopilot record`: {error}"))
+        };
+        let frame: Frame = serde_json::from_slice(json).map_err(|error| invalid(&error))?;
+        replays.iter_mut().try_for_each(|(_, replay)| replay.feed(&frame)).map_err(|error| invalid(&error))?;
+        rounds += 1;
+    }
+    let requests = replays[0].1.requests.round() as u64;
+    let line = |(name, replay): &(&str, Replay<'_>)| {
+        let decisions = counted(replay.decisions, "decision", "decisions");
+        ((*name).to_owned(), format!("{:.1} ms, {decisions}", replay.mean_ms()))
+    };
+    let (requests_text, rounds_text) = (counted(requests, "request", "requests"), counted(rounds, "round", "rounds"));
+    let lines = table(style, &replays.iter().map(line).collect::<Vec<_>>());
+    let text = format!("Predicted mean latency of {requests_text} in {rounds_text}:\n\n{lines}");
+    let entry = |(name, replay): &(&str, Replay<'_>)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
+    let policies: Vec<Value> = replays.iter().map(entry).collect();
+    Ok(Report::done(json!({ "rounds": rounds, "requests": requests, "policies": policies }), text))
+}
+
+fn load(path: &Path) -> Result<Model, Failure> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MODEL_LEN_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| unreadable(path, &error))?;
+    let invalid = |error| Failure::usage(format!("the model file {} cannot be used: {error}", path.display()));
+    Model::from_bytes(&bytes).map_err(invalid)
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::usage(format!("cannot read {}: {error}", path.display()))
+}

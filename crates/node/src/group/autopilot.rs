@@ -1,0 +1,238 @@
+//! This member's part of the autopilot: its request counters, the plan that it follows, and the pilot while this member
+//! is the first that is not suspected. `jobs/autopilot.rs` runs the rounds.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use autopilot::{Access, Follower, MODEL_LEN_MAX, Model, ModelError, Observer, Pilot, Plan, Report};
+use driver::leases::Leases;
+use parking_lot::Mutex;
+use serde::Serialize;
+use types::command::{AutopilotMode, PutZone};
+use types::{Op, ReplicaId};
+
+use crate::config::NodeConfig;
+use crate::group::inbox::{Event, Inbox};
+use crate::group::members::Members;
+use crate::host::clock;
+use crate::net::Links;
+
+/// The directories of one command that are counted.
+const COUNTED_KEYS_MAX: usize = 16;
+
+pub(crate) struct Autopilot {
+    pub(crate) observer: Arc<Observer>,
+    pub(crate) follower: Mutex<Follower>,
+    /// Held for the length of a decision, so only blocking threads lock it.
+    pub(crate) pilot: Mutex<Option<Pilot>>,
+    /// What the pilot's last round gave.
+    pub(crate) piloting: Mutex<Option<Piloting>>,
+    pub(crate) model: Result<Arc<Model>, LoadError>,
+    pub(crate) decisions: AtomicU64,
+    pub(crate) clock_jumps: AtomicU64,
+    mode: Mutex<AutopilotMode>,
+    may_hold: AtomicBool,
+    members: Arc<Members>,
+    links: Arc<Links>,
+    inbox: Arc<Inbox>,
+    leases: Arc<Leases>,
+}
+
+/// The autopilot as one node sees it. It names no prefix, because the admin port shows it to anyone.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct AutopilotStatus {
+    /// `off`, `optimizer`, `shadow` or `learned`.
+    pub mode: &'static str,
+    /// The member that decides; `None` while the autopilot is off or the node is the only member.
+    pub pilot: Option<u32>,
+    /// Whether this node is allowed to hold leases.
+    pub may_hold_leases: bool,
+    /// The leases that it holds now, including those set by hand.
+    pub leases_held: usize,
+    /// The key ranges to which the autopilot has given lease holders or a home.
+    pub placements: usize,
+    /// The SHA-256 of this node's model file.
+    pub model: Option<String>,
+    /// Why this node has no model.
+    pub model_error: Option<String>,
+    /// The decisions that this node has recorded since its start.
+    pub decisions: u64,
+    /// How often a jump of the wall clock has ended this node's leases.
+    pub clock_jumps: u64,
+    /// Present at the pilot.
+    pub piloting: Option<Piloting>,
+}
+
+/// The result of the pilot's last round.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+pub struct Piloting {
+    /// Tracked prefixes.
+    pub ranges: usize,
+    /// Why the optimizer stands in for the model: `no_model`, `out_of_range`, `slow` or `worse`.
+    pub fallback: Option<&'static str>,
+    /// The predicted mean latency of the last minutes' requests without the autopilot.
+    pub off_ms: f64,
+    /// The same under the optimizer.
+    pub optimizer_ms: f64,
+    /// The same under the learned policy.
+    pub learned_ms: f64,
+    /// The time that deciding took, in microseconds.
+    pub round_us: u64,
+}
+
+/// Why there is no model.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    #[error("no model file is configured")]
+    Missing,
+    #[error("the model file {0} cannot be read: {1}")]
+    Read(String, std::io::Error),
+    #[error("the model file {0} cannot be used: {1}")]
+    Invalid(String, ModelError),
+}
+
+impl Autopilot {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        members: Arc<Members>,
+        links: Arc<Links>,
+        inbox: Arc<Inbox>,
+        leases: Arc<Leases>,
+    ) -> Self {
+        let model = load(config.autopilot_model.as_deref()).map(Arc::new);
+        if let (Some(_), Err(error)) = (&config.autopilot_model, &model) {
+            tracing::error!(%error, "the autopilot has no model, and will decide with the optimizer alone");
+        }
+        Self {
+            observer: Arc::default(),
+            follower: Mutex::default(),
+            pilot: Mutex::default(),
+            piloting: Mutex::default(),
+            model,
+            decisions: AtomicU64::new(0),
+            clock_jumps: AtomicU64::new(0),
+            mode: Mutex::default(),
+            may_hold: AtomicBool::new(config.hold_leases),
+            members,
+            links,
+            inbox,
+            leases,
+        }
+    }
+
+    pub(crate) fn mode(&self) -> AutopilotMode {
+        *self.mode.lock()
+    }
+
+    /// The member that decides, if there is anything to decide.
+    pub(crate) fn pilot_id(&self) -> Option<ReplicaId> {
+        let is_on = self.mode() != AutopilotMode::Off && self.members.current().members.len() > 1;
+        self.members.first_alive().filter(|_| is_on)
+    }
+
+    /// Takes the mode and the zones from the state, and returns the zones that the driver is to follow.
+    pub(crate) fn zones(&self, mode: AutopilotMode, manual: Vec<PutZone>) -> Vec<PutZone> {
+        *self.mode.lock() = mode;
+        if mode == AutopilotMode::Off { manual } else { self.follower.lock().zones(manual) }
+    }
+
+    /// This node is stopping, and tells the pilot that it holds no more leases.
+    pub(crate) fn retire(&self) {
+        self.may_hold.store(false, Relaxed);
+    }
+
+    /// Follows a plan. Returns false, and ignores it, unless its sender is the pilot as far as this member knows.
+    pub(crate) fn follow(&self, from: ReplicaId, plan: Option<Plan>) -> bool {
+        let is_pilot = self.pilot_id() == Some(from);
+        if is_pilot && self.follower.lock().follow(plan) {
+            self.inbox.tell(Event::Zones);
+        }
+        is_pilot
+    }
+
+    /// Follows the pilot's plan, and returns what was observed since the last report.
+    pub(crate) fn report(&self, to: ReplicaId, plan: Option<Plan>) -> Option<Report> {
+        let wants_plan = plan.is_none();
+        if !self.follow(to, plan) {
+            return None;
+        }
+        let plan = self.follower.lock().plan().clone();
+        let round_trip = |member: &ReplicaId| {
+            let round_trip = self.links.link_to(*member)?.round_trip()?;
+            Some((*member, u32::try_from(round_trip.as_micros()).unwrap_or(u32::MAX)))
+        };
+        let counted = self.observer.take(clock::now().mono_ns, &plan);
+        Some(Report {
+            round_trips_us: self.members.current().members.iter().filter_map(round_trip).collect(),
+            may_hold: self.may_hold.load(Relaxed),
+            plan: wants_plan.then_some(plan),
+            ..counted
+        })
+    }
+
+    /// A round has passed: a plan expires without a pilot, and nothing is counted then.
+    pub(crate) fn tick(&self) {
+        let is_on = self.pilot_id().is_some();
+        let mut follower = self.follower.lock();
+        if follower.tick(is_on) {
+            self.inbox.tell(Event::Zones);
+        }
+        if !follower.has_pilot() {
+            self.observer.stop();
+        }
+    }
+
+    pub(crate) fn status(&self) -> AutopilotStatus {
+        let now_ns = clock::now().mono_ns;
+        let placements = self.follower.lock().plan().placements.len();
+        AutopilotStatus {
+            mode: self.mode().name(),
+            pilot: self.pilot_id().map(|pilot| pilot.0),
+            may_hold_leases: self.may_hold.load(Relaxed),
+            leases_held: self.leases.table().leases.iter().filter(|lease| now_ns < lease.expiry_ns()).count(),
+            placements,
+            model: self.model.as_ref().ok().map(|model| hex::encode(model.hash())),
+            model_error: self.model.as_ref().err().map(ToString::to_string),
+            decisions: self.decisions.load(Relaxed),
+            clock_jumps: self.clock_jumps.load(Relaxed),
+            piloting: *self.piloting.lock(),
+        }
+    }
+}
+
+/// Counts a write once for each directory that it touches, since it waits for the lease holders of all of them.
+pub(crate) fn count_write(observer: &Observer, op: &Op) {
+    fn directory<'a>((bucket, key): (&'a str, &'a str)) -> (&'a str, &'a str) {
+        (bucket, key.rsplit_once('/').map_or("", |(directory, _)| directory))
+    }
+    fn count<'a>(observer: &Observer, keys: impl IntoIterator<Item = (&'a str, &'a str)>) {
+        let mut last = None;
+        let is_new = |key: &(&'a str, &'a str)| last.replace(directory(*key)) != Some(directory(*key));
+        for (bucket, key) in keys.into_iter().filter(is_new).take(COUNTED_KEYS_MAX) {
+            observer.count(Access::Write, bucket, key);
+        }
+    }
+    match op {
+        // Counting it would bring back a part of the name.
+        Op::Erase(_) => {}
+        Op::Transact(transact) => count(observer, transact.keys()),
+        Op::DeleteObjects(delete) => count(observer, delete.items.iter().map(|item| (&*delete.bucket, &*item.key))),
+        Op::CopyObject(copy) => {
+            count(observer, [(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)])
+        }
+        _ => op.first_key().into_iter().for_each(|(bucket, key)| observer.count(Access::Write, bucket, key)),
+    }
+}
+
+fn load(path: Option<&Path>) -> Result<Model, LoadError> {
+    let Some(path) = path else { return Err(LoadError::Missing) };
+    let (name, mut bytes) = (path.display().to_string(), Vec::new());
+    match File::open(path).and_then(|file| file.take(MODEL_LEN_MAX as u64 + 1).read_to_end(&mut bytes)) {
+        Ok(_) => Model::from_bytes(&bytes).map_err(|error| LoadError::Invalid(name, error)),
+        Err(error) => Err(LoadError::Read(name, error)),
+    }
+}
