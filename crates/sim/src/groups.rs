@@ -118,6 +118,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_reconfigured: arguments.reconfigs.into(),
             is_leased: arguments.leases || arguments.drift == Drift::Beyond,
             is_calm: arguments.calm,
+            autopilot: arguments.autopilot,
             trace: arguments.trace,
             ..Options::new(seed, *nodes, *faults)
         };
@@ -211,8 +212,13 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
         Reconfigs::Never => " --reconfigs never",
     };
     let drift = if arguments.drift == Drift::Beyond { " --drift beyond" } else { "" };
+    let autopilot = match arguments.autopilot {
+        Some(group::Piloting::Real) => " --autopilot real",
+        Some(group::Piloting::Hostile) => " --autopilot hostile",
+        None => "",
+    };
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{reconfigs}{drift}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{reconfigs}{drift}{autopilot}",
         failure.seed
     );
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod attacks;
+mod autopilot;
 mod group;
 mod latency;
 mod leases;

@@ -75,7 +75,7 @@ fn rules_of_reconfiguration_are_missed() {
 #[test]
 fn rules_about_leases_in_reconfigurations_are_missed() {
     let rules = [
-        (Mutant::ReconfigInNoZone, 20_044),
+        (Mutant::ReconfigInNoZone, 20_046),
         (Mutant::LeasedReadAfterSeal, 20_027),
         (Mutant::LeaseOutlivesEpoch, 20_012),
     ];

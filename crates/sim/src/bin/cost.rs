@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use autopilot::{Access, Observer, Plan};
 use bytes::Bytes;
 use dace::{Membership, Record, Remains, Stored, Submission, Vouch};
 use node::replica::overlay::Overlay;
@@ -49,7 +50,8 @@ fn main() {
 }
 
 #[inline(never)]
-fn step_accept(command: &Command) -> Submission {
+fn step_accept(command: &Command, observer: &Observer) -> Submission {
+    command.op.first_key().into_iter().for_each(|(bucket, key)| observer.count(Access::Write, bucket, key));
     let (slots, salt) = (command.slots(), [2; 32]);
     let body = Bytes::from(encode_proposal(&slots, &command.to_bytes().expect("a short command")));
     Submission { slots, salt, body_hash: body_hash(&salt, &body), body }
@@ -107,13 +109,16 @@ struct Group {
     members: [Member; 3],
     now: Now,
     allocations: Allocations,
+    observer: Observer,
     sealed: usize,
 }
 
 impl Group {
     fn start() -> Self {
         let now = Now { mono_ns: 0, wall_ns: 1_700_000_000_000_000_000 };
-        let mut group = Self { members: MEMBERS.map(Member::new), now, allocations: Allocations::default(), sealed: 0 };
+        let (allocations, observer) = (Allocations::default(), Observer::default());
+        observer.take(0, &Plan::default());
+        let mut group = Self { members: MEMBERS.map(Member::new), now, allocations, observer, sealed: 0 };
         for at in 0..MEMBERS.len() {
             group.call(at, Replica::handle_start).expect("an empty journal");
             group.flush(at);
@@ -131,7 +136,7 @@ impl Group {
     fn submit(&mut self, at: usize, op: Op) {
         let command =
             Command { salt: [1; 32], principal: "cost".to_owned(), request: None, op, judged: Vec::new(), logic: 0 };
-        let submission = self.allocations.of("accept", || step_accept(&command));
+        let submission = self.allocations.of("accept", || step_accept(&command, &self.observer));
         self.call(at, |it, now| it.handle_submit(now, command, submission)).expect("there is room");
     }
 

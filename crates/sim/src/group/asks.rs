@@ -42,7 +42,7 @@ impl World {
         }
         let wall = Timestamp(self.clock(machine).wall_ns);
         let ask = self.mix.next(client, home, wall);
-        let slots = client::slots(&ask);
+        let (machine, slots) = (self.route(machine, &ask), client::slots(&ask));
         let operation = self.judge.history.begin(self.queue.now(), ask, slots);
         self.asked += 1;
         self.ask(client, machine, operation)
@@ -67,7 +67,8 @@ impl World {
     /// not atomic with the request and safety must not depend on it.
     pub(crate) fn ask(&mut self, client: usize, machine: usize, operation: usize) -> Checked {
         let (now, clock) = (self.queue.now(), self.clock(machine));
-        let Some(life) = self.machines[machine].life.as_mut() else {
+        let is_frozen = self.machines[machine].frozen.is_some();
+        let Some(life) = self.machines[machine].life.as_mut().filter(|_| !is_frozen) else {
             self.turn_client(client, 5 * MS);
             return Ok(());
         };
@@ -96,11 +97,16 @@ impl World {
     pub(crate) fn read_by_driver(&mut self, at: usize, reader: Asker, zone: Option<Zone>) {
         let clock = self.clock(at);
         let slots = self.judge.history.operations[reader.1].slots.clone();
+        let keys = match &self.judge.history.operations[reader.1].ask {
+            Ask::Get { bucket, key } => Some(Zone(format!("{bucket}/{key}").into())),
+            Ask::List { bucket } => Some(Zone(format!("{bucket}/").into())),
+            Ask::Write(_) => None,
+        };
         let Some(life) = self.machines[at].life.as_mut() else { return };
         let is_held = |zone: &Zone| life.lease(zone).is_some_and(|lease| clock.mono_ns < lease.expiry_ns());
         self.coverage.leases_not_held += u64::from(zone.as_ref().is_some_and(|zone| !is_held(zone)));
         life.queued.push(reader);
-        life.driver.handle_read(clock, Read { slots, zone, is_atomic: true, since_ns: clock.mono_ns, reader });
+        life.driver.handle_read(clock, Read { slots, zone, keys, is_atomic: true, since_ns: clock.mono_ns, reader });
     }
 
     /// The client's next turn; what was to come before is void.

@@ -110,7 +110,7 @@ impl Mix {
         self.write("prober", op)
     }
 
-    fn write(&mut self, principal: &str, op: Op) -> Ask {
+    pub(crate) fn write(&mut self, principal: &str, op: Op) -> Ask {
         self.made += 1;
         let token = self.random.one_in(self.token_in);
         let request =

@@ -68,6 +68,11 @@ impl Clock {
         self.rate_ppb = rate_ppb;
     }
 
+    /// The monotonic clock has stood still since it showed `mono_ns`. The wall clock must be a kept one.
+    pub(crate) fn stand_still(&mut self, at: Instant, mono_ns: u64) {
+        (self.mono, self.since) = (mono_ns, at);
+    }
+
     /// Somebody sets the wall clock forth or back.
     pub(crate) fn jump(&mut self, by_ns: i64) {
         self.wall_offset += by_ns;

@@ -157,6 +157,18 @@ coverage! {
     looks,
     /// Reads beside the loop that had to go to it.
     looks_in_vain,
+    /// Jumps of the wall clock that a driver noticed.
+    clock_jumps,
+    /// Decisions of an autopilot.
+    autopilot_decisions,
+    /// Leases that an autopilot made a member want.
+    autopilot_leases,
+    /// Writes that went to a home.
+    writes_forwarded,
+    /// Holders that handed back their leases.
+    leases_handed_back,
+    /// Holders whose monotonic clock stood still.
+    holders_frozen,
     /// Runs in which the group changes.
     reconfigured,
     /// Reconfigs proposed.

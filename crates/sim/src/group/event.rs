@@ -37,6 +37,8 @@ pub(crate) enum Turn {
     Fetched { image: Arc<Image> },
     /// A lock-free reader takes its next step.
     Look { number: u64 },
+    /// The autopilot's plan arrives.
+    Plan(Option<autopilot::Plan>),
 }
 
 /// Something that happens.
@@ -58,6 +60,8 @@ pub(crate) enum Event {
     Leases,
     /// A holder is besieged.
     Siege,
+    /// The autopilot has a round.
+    Autopilot,
     /// Whoever runs the group changes its members.
     Reconfig,
     /// A process ends in the midst of a change of members.
@@ -76,6 +80,7 @@ impl Event {
             | Self::Fault
             | Self::Leases
             | Self::Siege
+            | Self::Autopilot
             | Self::Reconfig
             | Self::Trap { .. } => None,
         }

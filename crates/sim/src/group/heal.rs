@@ -96,6 +96,7 @@ impl World {
         }
         self.begin_leases()?;
         self.begin_reconfigs();
+        self.begin_autopilot();
         let first = self.random.below(self.plan.calm + 1);
         self.queue.after(first, Event::Fault);
         let until = self.queue.now() + self.plan.storm;
@@ -143,6 +144,7 @@ impl World {
     fn is_done(&self) -> bool {
         self.asked >= self.plan.operations
             && !self.is_siege_due()
+            && !self.is_autopilot_due()
             && !self.is_reconfig_due()
             && self.clients.iter().all(|client| client.waiting.is_none())
     }

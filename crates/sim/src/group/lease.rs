@@ -70,7 +70,7 @@ impl Leases {
     pub(crate) fn new(options: &Options, plan: &Plan, nodes: usize) -> Self {
         let mut random = Random::new(options.seed, "group leases");
         let drift = options.drift;
-        let is_on = random.one_in(2) || options.is_leased;
+        let is_on = random.one_in(2) || options.is_leased || options.autopilot.is_some();
         let longest = plan.delays.iter().flatten().copied().max().unwrap_or(MS);
         let trip = 2 * longest + 3 * plan.flush.1;
         let term_ns = trip * *random.pick(&[2, 4, 12, 30, 30]) + 10 * MS;
@@ -174,6 +174,11 @@ impl World {
         if !self.leases.is_on {
             return Ok(());
         }
+        // In half of the runs with an autopilot, nobody else wants a zone.
+        if self.options.autopilot.is_some() && self.leases.random.one_in(2) {
+            self.begin_readers();
+            return Ok(());
+        }
         for at in 0..self.machines.len() {
             for zone in self.leases.zones.clone() {
                 if self.leases.random.one_in(2) {
@@ -201,7 +206,14 @@ impl World {
 
     /// How long a client thinks between an answer and the next ask.
     pub(crate) fn think(&self, client: usize) -> u64 {
-        if self.leases.reading.contains(&client) { self.leases.think } else { self.plan.think }
+        if self.leases.reading.contains(&client) {
+            self.leases.think
+        } else if self.options.autopilot.is_some() {
+            // Spreads the operations over the autopilot's rounds.
+            self.plan.storm * self.plan.clients as u64 / self.plan.operations
+        } else {
+            self.plan.think
+        }
     }
 
     /// A client that only reads asks for something, of whoever may hold a lease of it.
@@ -210,13 +222,15 @@ impl World {
         let ask = self.mix.read(home);
         let is_open = |at: &usize| self.machines[*at].is_awake() && !self.machines[*at].is_rolled_back;
         let wants = |at: &usize| self.leases.wanted[*at].iter().any(|zone| holds(zone, &ask));
-        let machines: Vec<usize> = (0..self.machines.len()).filter(|at| is_open(at) && wants(at)).collect();
+        // The autopilot grants leases where the readers are.
+        let is_asked = |at: &usize| wants(at) || (*at == home && self.options.autopilot.is_some());
+        let machines: Vec<usize> = (0..self.machines.len()).filter(|at| is_open(at) && is_asked(at)).collect();
         if machines.is_empty() {
             self.turn_client(client, self.leases.think);
             return Ok(());
         }
         let machine = if machines.contains(&home) { home } else { *self.leases.random.pick(&machines) };
-        let slots = client::slots(&ask);
+        let (machine, slots) = (self.route(machine, &ask), client::slots(&ask));
         let operation = self.judge.history.begin(self.queue.now(), ask, slots);
         self.ask(client, machine, operation)
     }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use dace::{Core, Membership, Zone};
 use driver::Driver;
 use driver::leases::{Lease, Leases};
-use types::{CommandId, Epoch};
+use types::{CommandId, Epoch, Now};
 
+use super::autopilot::Cockpit;
 use super::clock::Clock;
 use super::disk::Disk;
 use super::event::Event;
@@ -39,6 +40,8 @@ pub(crate) struct Machine {
     pub(crate) lives: u64,
     pub(crate) fate: Fate,
     pub(crate) is_paused: bool,
+    /// If the pause also stops the monotonic clock: what the clocks showed when it began.
+    pub(crate) frozen: Option<Now>,
     /// What came while the process was paused.
     pub(crate) inbox: VecDeque<Event>,
     /// An older copy of the disk, for a roll-back to come.
@@ -66,6 +69,7 @@ impl Machine {
             lives: 0,
             fate: Fate::Well,
             is_paused: false,
+            frozen: None,
             inbox: VecDeque::new(),
             backup: None,
             is_rolled_back: false,
@@ -131,6 +135,7 @@ pub(crate) struct Life {
     pub(crate) looks_begun: u64,
     pub(crate) transport: Transport,
     pub(crate) observed: Observed,
+    pub(crate) cockpit: Cockpit,
     pub(crate) tick_at: Option<Instant>,
     pub(crate) is_checkpointing: bool,
     /// The driver has asked for a checkpoint that has not begun yet.
@@ -160,6 +165,7 @@ impl Life {
             looks_begun: 0,
             transport: Transport::new(nodes),
             observed: Observed::new(now),
+            cockpit: Cockpit::default(),
             tick_at: None,
             is_checkpointing: false,
             wants_checkpoint: false,

@@ -5,6 +5,7 @@
 
 mod answers;
 mod asks;
+mod autopilot;
 pub(crate) mod check;
 mod client;
 mod clock;
@@ -48,6 +49,18 @@ pub enum Drift {
     Within,
     /// One runs at half its rate: its leases are not safe, and a check must notice.
     Beyond,
+    /// With an autopilot: a frozen holder's wall clock stands still too. Nothing reveals the freeze, and a check must
+    /// notice a stale read.
+    UnseenFreeze,
+}
+
+/// Which autopilot chooses lease holders and homes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Piloting {
+    /// The production autopilot.
+    Real,
+    /// One that oscillates between random plans, and tells members different ones.
+    Hostile,
 }
 
 /// What to run.
@@ -67,6 +80,8 @@ pub struct Options {
     pub drift: Drift,
     /// There are leases whatever the seed says: else in half of the runs.
     pub is_leased: bool,
+    /// The autopilot, if one runs. It implies leases.
+    pub autopilot: Option<Piloting>,
     /// Whether the group changes; `None`: the seed decides.
     pub is_reconfigured: Option<bool>,
     /// Nothing breaks.
@@ -87,6 +102,7 @@ impl Options {
             defect: None,
             drift: Drift::Within,
             is_leased: false,
+            autopilot: None,
             is_reconfigured: None,
             is_calm: false,
             trace: false,

@@ -132,6 +132,7 @@ impl World {
             Observation::LeaseRefused { .. } => return violation("leases", format!("r{}: {observation:?}", at + 1)),
             Observation::ReadContended { was_leased } => return self.read_contended(at, was_leased),
             Observation::ReadRetried => self.coverage.reads_again += 1,
+            Observation::ClockJumped { .. } => self.coverage.clock_jumps += 1,
             Observation::Trusted { .. } | Observation::HealthUpdated => {}
         }
         Ok(())

@@ -169,6 +169,7 @@ impl World {
         let machine = &mut self.machines[at];
         let Some(life) = machine.life.take() else { return Ok(()) };
         machine.is_paused = false;
+        machine.frozen = None;
         machine.inbox.clear();
         let lost = machine.disk.tear(survives);
         let decided = machine.disk.take_decided();

@@ -80,7 +80,7 @@ impl World {
             self.judge.history.operations[look.reader.1].is_leased = true;
             return self.answer_read(at, look.reader, false);
         };
-        let is_held = look.probe.step(*step, &life.leases, &look.lease, look.slot, || clock.mono_ns);
+        let is_held = look.probe.step(*step, &life.leases, &look.lease, look.slot, || clock);
         let has_passed = is_held && !look.probe.is_pending;
         self.trace.mark(&[19, now, at as u64, number, look.done as u64, u64::from(has_passed)]);
         self.trace

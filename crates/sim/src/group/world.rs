@@ -3,6 +3,7 @@
 use driver::Timers;
 use types::{Epoch, GroupId, Now, ReplicaId};
 
+use super::autopilot::Flight;
 use super::check::{Checked, Judge, violation};
 use super::client::{Client, Mix};
 use super::clock::Clock;
@@ -51,6 +52,7 @@ pub(crate) struct World {
     pub(crate) coverage: Coverage,
     pub(crate) losses: Losses,
     pub(crate) leases: Leases,
+    pub(crate) flight: Flight,
     pub(crate) reconf: Reconfigs,
     /// What every driver currently uses.
     pub(crate) timers: Timers,
@@ -78,6 +80,7 @@ impl World {
             coverage: Coverage::default(),
             losses: Losses::new(options.seed, options.is_calm),
             leases: Leases::new(&options, &plan, nodes),
+            flight: Flight::new(&options),
             reconf,
             timers: plan.timers,
             phase: Phase::Founding,
@@ -221,6 +224,7 @@ impl World {
             Event::Fault => self.fault(),
             Event::Leases => self.change_mind(),
             Event::Siege => self.siege(),
+            Event::Autopilot => self.autopilot_round(),
             Event::Reconfig => self.reconfigure(),
             Event::Trap { at, life } => self.trap(at, life),
         }
@@ -229,6 +233,7 @@ impl World {
     /// A paused process goes on with what has piled up.
     pub(crate) fn resume(&mut self, at: usize) -> Checked {
         self.machines[at].is_paused = false;
+        self.thaw(at)?;
         while let Some(event) = self.machines[at].inbox.pop_front() {
             self.happen(event)?;
         }
@@ -245,6 +250,7 @@ impl World {
             Turn::Fetch { cut, peers } => self.fetch(at, cut, peers),
             Turn::Fetched { image } => self.fetched(at, Some(image)),
             Turn::Look { number } => self.looks(at, number),
+            Turn::Plan(plan) => self.follow_plan(at, plan),
         }
     }
 

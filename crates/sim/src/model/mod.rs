@@ -165,6 +165,7 @@ impl Model {
             Op::DeleteAccessKey(op) => self.delete_access_key(&op.access_key),
             Op::PutNode(_) | Op::BeginEpoch(_) | Op::PutZone(_) | Op::Barrier => Ok(Outcome::Done),
             Op::Transact(op) => Ok(self.transact(place, op)),
+            Op::Autopilot(_) => Ok(Outcome::Done),
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
@@ -261,6 +262,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::PutZone(op) => (15, format!("zone {}", op.zone)),
         Op::ConfigureBucket(op) => (18, bucket(&op.bucket)),
         Op::ChangeObject(op) => (19, key(&op.bucket, &op.key)),
+        Op::Autopilot(_) => (46, "autopilot".to_owned()),
         Op::Erase(op) => (21, key(&op.bucket, &op.key)),
         Op::Transact(_) => {
             let (bucket, object) = op.first_key().expect("a transaction has an operation");
