@@ -154,6 +154,8 @@ class Entangle(Store):
                 until(f"node {at} becomes a member", lambda: ask("cluster", "add", f"n{at}", *remote))
             elif self.is_new:
                 until("the first node is ready", lambda: ask("status", *remote))
+                if self.nodes > 1:
+                    ask("autopilot", "mode", "off", *remote)
 
 
 class Garage(Store):

@@ -212,6 +212,8 @@ class Entangle:
     """A cluster with a node in each region."""
 
     to_load = at(S3_PORT)
+    # The mode to set, or None for the default. Off, so that leases and homes are only those that a measurement sets.
+    autopilot = "off"
 
     def __init__(self, wan, binaries, folder, options):
         self.wan, self.folder, self.options = wan, folder, options
@@ -263,6 +265,8 @@ class Entangle:
             # How a node is reached takes a moment to get about.
             until(f"{region} is a member", 90, lambda region=region: self.add(first, region))
             self.until_ready(region)
+        if self.autopilot:
+            self.ask(first, "autopilot", "mode", self.autopilot)
         if self.options.faults:
             self.ask(first, "cluster", "faults", self.options.faults)
         if self.options.leases:

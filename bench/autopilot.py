@@ -1,0 +1,142 @@
+"""Measures the autopilot against no autopilot, Raft and etcd. Called by autopilot.sh, which has built the binaries."""
+
+import argparse
+import csv
+import pathlib
+import signal
+import statistics
+import sys
+import tempfile
+from typing import Any
+
+import systems
+import wan
+
+# When each request was due, in seconds, and its latency in milliseconds.
+Samples = list[tuple[float, float]]
+LOADS = {"sun": "follow the sun, 95 % reads", "writes": "writes only", "uniform": "half reads, half writes", "neighbour": ""}
+OBJECTS = {"objects": 1000, "run": 1}
+
+
+class Autopilot(systems.DaceTwoFaults):
+    """Entangle with default settings."""
+
+    autopilot = None
+
+
+SYSTEMS = {"autopilot": Autopilot, "off": systems.DaceTwoFaults, "raft": systems.Raft, "etcd": systems.Etcd}
+
+
+def run(system: Any, jobs: list[tuple[str, str, dict[str, Any]]], seconds: float) -> list[Samples]:
+    """Runs loads at once, each given as region, operations and options."""
+    logs = [system.folder / f"load-{number}.csv" for number in range(len(jobs))]
+    running = [
+        wan.bench(system, region, op, log=log, clients=64, warm_up=0, seconds=seconds, **options)
+        for (region, op, options), log in zip(jobs, logs, strict=True)
+    ]
+    if errors := [report["errors"] for report in [finish() for finish in running] if report["errors"]]:
+        wan.say(f"  requests failed, and count with the time that they took: {errors}")
+    rows = [list(csv.DictReader(log.read_text().splitlines())) for log in logs]
+    return [[(int(row["due_us"]) / 1e6, (int(row["ended_us"]) - int(row["due_us"])) / 1e3) for row in log] for log in rows]
+
+
+def measure(system: Any, options: argparse.Namespace) -> dict[str, Samples]:
+    regions, phase, found = system.wan.regions, options.phase, {}
+    if "neighbour" in options.loads and isinstance(system, systems.DaceTwoFaults):
+        jobs = [(regions[-1], "get", {"objects": 1, "run": 2, "rate": 5}), (regions[0], "put", {"rate": 5})]
+        found["neighbour reads"], found["neighbour writes"] = run(system, jobs, min(phase, 40))
+    wan.bench(system, regions[0], "get", clients=64, requests=1, warm_up=0, **OBJECTS)()
+    each = {"rate": options.rate / len(regions)}
+    if not isinstance(system, systems.Raft | systems.Etcd):
+        for load, op, more in [("writes", "put", {}), ("uniform", "get=50,update=50", OBJECTS)]:
+            if load in options.loads:
+                found[load] = [one for log in run(system, [(region, op, each | more) for region in regions], phase / 2) for one in log]
+    if "sun" in options.loads:
+        found["sun"] = []
+        for number, region in enumerate(regions):
+            [samples] = run(system, [(region, "get=95,update=5", OBJECTS | {"rate": options.rate})], phase)
+            found["sun"] += [(number * phase + due, ms) for due, ms in samples]
+    return found
+
+
+def report(results: dict[str, dict[str, Samples]], path: pathlib.Path) -> bool:
+    """Writes the table. Returns whether every target that was measured is met."""
+    means = {name: {load: statistics.mean(ms for _, ms in log) for load, log in loads.items()} for name, loads in results.items()}
+    own, rows, met = means.get("autopilot", {}), [], True
+    titles = {load: title for load, title in LOADS.items() if title} | {"neighbour writes": "writes beside a leased prefix"}
+    for load, title in titles.items():
+        others = [found[load] for name, found in means.items() if name != "autopilot" and load in found]
+        share = 0.5 if load == "sun" else 1.03
+        verdict = "" if load not in own or not others else "pass" if own[load] <= share * min(others) else "FAIL"
+        met &= verdict != "FAIL"
+        rows.append([title, *(f"{found[load]:.1f}" if load in found else "" for found in means.values()), f"{share} x", verdict])
+    with path.open("w") as out:
+        command = " ".join(["bench/autopilot.sh", *sys.argv[6:]])
+        print(wan.heading(wan.machine() | {"command": command}), file=out)
+        wan.table(out, ["mean latency, ms", *means, "target against the best other", ""], rows)
+        if reads := results.get("autopilot", {}).get("neighbour reads"):
+            # A read that is twice as fast as the first ones has crossed no link.
+            remote_ms = min(ms for _, ms in reads[:3])
+            local_s = min((due for due, ms in reads if ms < remote_ms / 2), default=float("inf"))
+            met &= local_s <= 30
+            print(f"At 5 reads a second, reads became local after {local_s:.1f} s (target: 30 s).", file=out)
+    return met
+
+
+def plot(results: dict[str, dict[str, Samples]], path: pathlib.Path) -> None:
+    try:
+        import plots
+    except ImportError:
+        wan.say("no plot: matplotlib is missing")
+        return
+    figure, axis = plots.pyplot.subplots(figsize=(7, 3), layout="constrained")
+    for name, loads in results.items():
+        steps: dict[int, list[float]] = {}
+        for due, ms in loads.get("sun", []):
+            steps.setdefault(int(due) // 2 * 2, []).append(ms)
+        style = plots.style({"autopilot": "dace", "off": "dace-f2"}.get(name, name)) | {"label": name}
+        axis.plot(sorted(steps), [statistics.mean(steps[at]) for at in sorted(steps)], **style)
+    axis.set(xlabel="seconds; the load moves to the next region with each phase", ylabel="mean latency, ms", ylim=(0, None))
+    axis.legend(frameon=False)
+    figure.savefig(path)
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parser = argparse.ArgumentParser(prog="bench/autopilot.sh", description=__doc__)
+    parser.add_argument("binaries", type=pathlib.Path, help=argparse.SUPPRESS)
+    parser.add_argument("--wan", help="the emulator")
+    parser.add_argument("--etcd", type=pathlib.Path, help="the directory of etcd and etcdctl")
+    parser.add_argument("--set", default="gcp3", choices=list(wan.SETS), help="the regions")
+    parser.add_argument("--systems", default=",".join(SYSTEMS), help="some of %(default)s")
+    parser.add_argument("--loads", default=",".join(LOADS), help="some of %(default)s")
+    parser.add_argument("--phase", type=float, default=120, help="seconds that the load stays in a region")
+    parser.add_argument("--rate", type=float, default=60, help="requests a second in all")
+    parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table and the plot go")
+    parser.set_defaults(flush_ms=0)
+    options = parser.parse_args()
+    options.systems, options.loads = options.systems.split(","), options.loads.split(",")
+    if unknown := (set(options.systems) - set(SYSTEMS)) | (set(options.loads) - set(LOADS)):
+        parser.error(f"unknown system or load: {', '.join(sorted(unknown))}")
+    try:
+        wan.needs(options.wan)
+    except wan.Unmet as unmet:
+        raise SystemExit(str(unmet)) from None
+    options.out.mkdir(parents=True, exist_ok=True)
+    (matrix, regions), results = wan.SETS[options.set], {}
+    missing: list[str] = []
+    for name in options.systems:
+        wan.say(f"-- {name}")
+        with tempfile.TemporaryDirectory(prefix="entangle-autopilot-", dir=wan.FOLDER) as directory:
+            folder = pathlib.Path(directory)
+            with wan.Wan(options.wan, wan.matrix(matrix), regions, folder) as network, wan.noting_failure(name, missing):
+                system = SYSTEMS[name](network, options.binaries.resolve(), folder, options)
+                results[name] = wan.measured(system, folder, lambda system: measure(system, options))
+    met = report(results, options.out / "autopilot.md")
+    plot(results, options.out / "autopilot.svg")
+    print((options.out / "autopilot.md").read_text(), end="")
+    sys.exit("\n".join(missing) or (0 if met else 3))
+
+
+if __name__ == "__main__":
+    main()
