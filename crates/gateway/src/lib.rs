@@ -12,6 +12,7 @@
 mod access;
 mod access_log;
 mod auth;
+mod autopilot_metrics;
 mod body;
 mod config;
 mod context;

@@ -2,6 +2,7 @@
 //! no bucket.
 
 mod audit;
+mod autopilot;
 mod erase;
 mod keys;
 mod members;
@@ -76,6 +77,7 @@ enum Route<'a> {
     Tokens,
     Token(&'a str),
     Zones,
+    Autopilot(&'a str),
     Watch,
     Object(&'a str),
     Transaction,
@@ -99,6 +101,7 @@ impl<'a> Route<'a> {
             "tokens" => Self::Tokens,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
+            "autopilot" => Self::Autopilot(""),
             "watch" => Self::Watch,
             "txn" => Self::Transaction,
             "outcome" => Self::Outcome,
@@ -113,6 +116,7 @@ impl<'a> Route<'a> {
                 Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
                 Some(("roles", name)) => Self::Role(name),
                 Some(("quotas", bucket)) => Self::Quota(bucket),
+                Some(("autopilot", part)) => Self::Autopilot(part),
                 Some(("o", object)) => Self::Object(object),
                 _ => return None,
             },
@@ -138,6 +142,7 @@ impl<'a> Route<'a> {
             Self::Members | Self::Maintenance => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Zones => "NativeZones",
+            Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
             // Until it goes to the operation that it is.
             Self::Object(_) => "NativeObject",
@@ -254,6 +259,7 @@ impl NativeRoutes {
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
+            (_, Route::Autopilot(part)) => Box::pin(self.autopilot(&context, request, part)).await,
             (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }

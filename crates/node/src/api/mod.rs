@@ -1,6 +1,7 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
 mod audit;
+mod autopilot;
 mod directory;
 mod identity;
 mod ledger;
@@ -42,6 +43,7 @@ use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
 use peers::RaftEngine;
 
+pub use self::autopilot::{AutopilotError, RecordedDecision};
 pub use audit::{LogPage, LogQuery};
 pub use membership::ZoneState;
 pub use peers::Peers;
