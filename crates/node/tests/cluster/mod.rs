@@ -14,7 +14,7 @@ use node::peer::{Link, LinkClosed, Peers, RequestFailed};
 use node::{GroupConfig, Node, NodeConfig, StartError};
 use tokio::sync::mpsc;
 use types::command::Member;
-use types::limits::MESH_REQUEST_LEN_MAX;
+use types::limits::MESH_PUSH_LEN_MAX;
 use types::sign::Signer as _;
 use types::{ClusterId, ReplicaId};
 
@@ -54,7 +54,7 @@ impl Link for TestLink {
 
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
         async move {
-            if request.len() > MESH_REQUEST_LEN_MAX {
+            if request.len() > MESH_PUSH_LEN_MAX {
                 return Err(RequestFailed("too long for a request".to_owned()));
             }
             tokio::time::sleep(self.delay).await;
