@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_rule_survives_a_region_if_no_region_holds_more_than_the_parity() {
-        let survives = |data, parity, regions: &[&str]| Rule { vaults: Vec::new(), data, parity }.survives_region(regions);
+        let survives =
+            |data, parity, regions: &[&str]| Rule { vaults: Vec::new(), data, parity }.survives_region(regions);
         assert!(survives(2, 1, &["a", "b", "c"]));
         assert!(!survives(2, 1, &["a", "b", "b"]));
         assert!(survives(2, 1, &["a", "b", "b", "c"]));

@@ -14,7 +14,8 @@ use crate::rows::{RuleRow, StorageRow, VaultRow, key};
 
 /// Checks what needs no state.
 pub(crate) fn check(op: &ConfigureStorage) -> Result<(), Refusal> {
-    let name = |name: &str| ensure(is_vault_name(name), "a vault name has 1 to 32 lower-case letters, digits and hyphens");
+    let name =
+        |name: &str| ensure(is_vault_name(name), "a vault name has 1 to 32 lower-case letters, digits and hyphens");
     match op {
         ConfigureStorage::AddVault { vault, sealed_key } => {
             name(&vault.name)?;

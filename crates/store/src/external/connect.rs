@@ -51,7 +51,8 @@ impl Settings {
     /// itself, and all members must use the endpoint in the catalog.
     #[must_use]
     pub fn from_environment() -> Self {
-        let text = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let text =
+            std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let is_used = |name: &str| {
             ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|prefix| name.starts_with(prefix)) || name == "IDENTITY_ENDPOINT"
         };
@@ -84,7 +85,9 @@ impl Settings {
                 }
                 // The name is not shown: a key pasted on a line of its own may end in `=`.
                 Err(_) if self.is_strict => {
-                    return Err(config(format!("setting {number} of its credentials file is unknown to this provider")));
+                    return Err(config(format!(
+                        "setting {number} of its credentials file is unknown to this provider"
+                    )));
                 }
                 _ => {}
             }
@@ -117,10 +120,16 @@ impl Location {
             Some(("s3", rest)) => (Provider::S3, rest),
             Some(("gs", rest)) => (Provider::Gcs, rest),
             Some(("az", rest)) => (Provider::Azure, rest),
-            _ => return Err(config("the URL must be s3://BUCKET, gs://BUCKET, az://CONTAINER or an absolute directory")),
+            _ => {
+                return Err(config("the URL must be s3://BUCKET, gs://BUCKET, az://CONTAINER or an absolute directory"));
+            }
         };
         // Both are stored in the catalog, so neither may carry a password or a token.
-        if endpoint.into_iter().chain([url]).any(|text| text.contains(['@', '?', '#']) || text.contains(char::is_whitespace)) {
+        if endpoint
+            .into_iter()
+            .chain([url])
+            .any(|text| text.contains(['@', '?', '#']) || text.contains(char::is_whitespace))
+        {
             return Err(config("a URL may not hold credentials, a query or spaces"));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
@@ -128,7 +137,8 @@ impl Location {
             return Err(config("the URL names no valid bucket"));
         }
         Path::parse(prefix).map_err(|_| config("the prefix in the URL is not a valid path"))?;
-        let host = |endpoint: &str| endpoint.strip_prefix("https://").or(endpoint.strip_prefix("http://")).map(str::len);
+        let host =
+            |endpoint: &str| endpoint.strip_prefix("https://").or(endpoint.strip_prefix("http://")).map(str::len);
         if endpoint.is_some_and(|endpoint| host(endpoint).unwrap_or(0) == 0 || endpoint.parse::<http::Uri>().is_err()) {
             return Err(config("the endpoint must be a URL that begins with https:// or http://"));
         }
@@ -164,7 +174,9 @@ fn cloud(
 ) -> Result<object_store::Result<Arc<dyn ObjectStore>>, ExternalError> {
     let is_http = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     if is_http && !endpoint.is_some_and(is_loopback) && !settings.allows_http() {
-        return Err(config("http:// works only on loopback; use https://, or set ALLOW_HTTP=true in its credentials file"));
+        return Err(config(
+            "http:// works only on loopback; use https://, or set ALLOW_HTTP=true in its credentials file",
+        ));
     }
     let allow_http = is_http.to_string();
     Ok(match provider {
@@ -246,7 +258,8 @@ mod tests {
 
     #[test]
     fn a_credentials_file_may_come_from_any_editor() {
-        let settings = Settings::parse("\u{feff}# a\r\nexport AWS_ACCESS_KEY_ID = \"id\"\r\nAWS_SECRET_ACCESS_KEY=a=b\r\n");
+        let settings =
+            Settings::parse("\u{feff}# a\r\nexport AWS_ACCESS_KEY_ID = \"id\"\r\nAWS_SECRET_ACCESS_KEY=a=b\r\n");
         let settings = settings.unwrap();
         let known = settings.known::<AmazonS3ConfigKey>("aws_").unwrap();
         assert_eq!(known, [(AmazonS3ConfigKey::AccessKeyId, "id"), (AmazonS3ConfigKey::SecretAccessKey, "a=b")]);

@@ -216,6 +216,9 @@ mod tests {
     #[test]
     fn errors_hold_no_credentials() {
         let error = std::io::Error::other("PUT https://a.example/c/x?sv=1&sig=abc failed:\n key hunter22 is wrong");
-        assert_eq!(describe(&error, &["hunter22".to_owned()]), "PUT https://a.example/c/x failed: key [redacted] is wrong");
+        assert_eq!(
+            describe(&error, &["hunter22".to_owned()]),
+            "PUT https://a.example/c/x failed: key [redacted] is wrong"
+        );
     }
 }

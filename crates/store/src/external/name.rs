@@ -29,7 +29,8 @@ impl Shape {
 
     fn is_valid(self) -> bool {
         let width = usize::from(self.data) + usize::from(self.parity);
-        self == Self::COPY || (self.data > 1 && self.parity > 0 && width <= PIECES_MAX && usize::from(self.shard) < width)
+        self == Self::COPY
+            || (self.data > 1 && self.parity > 0 && width <= PIECES_MAX && usize::from(self.shard) < width)
     }
 }
 
@@ -64,7 +65,13 @@ impl PieceName {
 impl fmt::Display for PieceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Shape { data, parity, shard } = self.shape;
-        write!(f, "{}/{:016x}-{:08x}-{data}-{parity}-{shard}.v1", body_folder(self.placement), self.placed_at.0, self.index)
+        write!(
+            f,
+            "{}/{:016x}-{:08x}-{data}-{parity}-{shard}.v1",
+            body_folder(self.placement),
+            self.placed_at.0,
+            self.index
+        )
     }
 }
 
