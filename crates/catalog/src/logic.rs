@@ -21,6 +21,8 @@ pub const LOGIC_VERSION: u32 = 5;
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 /// The version that knows limited access keys, roles, quotas and key rotation.
 pub const LOGIC_WITH_IDENTITIES: u32 = 5;
+/// The version that knows external vaults, and whose members push chunks and remove surplus copies.
+pub const LOGIC_WITH_VAULTS: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version that knows the maintenance permit and revoked gateway tokens.
@@ -67,6 +69,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::ChangeIdentity(_) | Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Quota(_), .. }) => {
             return LOGIC_WITH_IDENTITIES;
         }
+        Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {
             !create.lock && create.acl == CannedAcl::Private && create.ownership == Ownership::Unsaid

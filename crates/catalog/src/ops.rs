@@ -10,6 +10,7 @@ mod erase;
 mod identity;
 mod object;
 mod operate;
+pub(crate) mod storage;
 mod transaction;
 mod upload;
 
@@ -52,6 +53,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::Operate(op) => operate::operate(run, *op),
         Op::Barrier => Ok(Outcome::Done),
         Op::PutZone(op) => cluster::put_zone(run, op),
+        Op::ConfigureStorage(op) => storage::configure(run, op),
         Op::ConfigureBucket(op) => configure::bucket(run, op),
         Op::ChangeObject(op) => configure::object(run, op, fact),
         Op::Transact(op) => transaction::transact(run, op, fact),

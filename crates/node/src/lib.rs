@@ -57,16 +57,19 @@ pub mod peer {
 
 pub use api::operate::OperateError;
 pub use api::{AutopilotError, RecordedDecision};
+pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
 pub use api::{LogPage, LogQuery};
-pub use api::{Node, NodeStatus, ZoneState};
+pub use blobs::health::StorageCounters;
+pub use blobs::vaults::VaultTraffic;
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
-pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};
+pub use config::{Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, ProofError, StartError, StopReason, WriteError};
 pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
 pub use group::reconfig::Change;
+pub use group::repair::{Affected, Condition, Findings};
 pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;
@@ -74,5 +77,6 @@ pub use host::keys::Secret;
 pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::rotation::RotationError;
+pub use net::repair::Report as RepairReport;
 pub use offline::{backup, progress, rescue, verify};
 pub use replica::usage::Usage;

@@ -44,6 +44,8 @@ pub(crate) enum BucketCommand {
     List(ListArgs),
     /// Set the quota of a bucket
     Quota(BucketQuotaArgs),
+    /// Show or set where a bucket's bodies over 128 KiB are stored
+    Placement(super::PlacementArgs),
 }
 
 /// The rights of a key or a role.

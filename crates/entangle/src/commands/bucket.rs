@@ -22,6 +22,7 @@ pub(super) async fn run(
             let total = counted(buckets.len() as u64, "bucket", "buckets");
             Ok(Report::done(listed.clone(), format!("{total}\n{}", describe(buckets, console))))
         }
+        BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
     }
 }

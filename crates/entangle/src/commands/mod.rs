@@ -26,6 +26,7 @@ mod rights;
 mod roles;
 mod serve;
 mod status;
+mod storage;
 mod upgrade;
 mod watch;
 mod witness;
@@ -55,6 +56,8 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,
         Command::Status(args) => status::run(&args, console, environment).await,
+        Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
+        Command::Vault(command) => storage::run_vault(&command, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
         Command::Mesh(MeshCommand::Explain(args)) => mesh::run_explain(&args, console, environment).await,
         Command::Autopilot(command) => Box::pin(autopilot::run(&command, console, environment)).await,

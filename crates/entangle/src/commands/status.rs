@@ -61,6 +61,7 @@ fn describe(status: &Value, endpoint: &str, ready: bool, console: Console) -> St
     ];
     let autopilot = super::autopilot::node_summary(status, style);
     head + &columns(style, &rows)
+        + &super::storage::describe_health(&status["health"], style)
         + &autopilot
         + &witnesses(status, style)
         + &links(&status["mesh"], &status["peers"], console)

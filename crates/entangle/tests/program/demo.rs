@@ -25,6 +25,7 @@ fn it_tells_its_story_and_cleans_up() {
         "us-east4 and europe-west2: nothing passes between them",
         "through asia-northeast1",
         "load moves europe-west2 starts to read",
+        "cloud-a is gone: us-east4 still writes",
         "-----BEGIN ENTANGLE RECEIPT-----",
         "verified offline",
         "one byte flipped, refused",

@@ -12,6 +12,7 @@ mod outcome;
 mod receipt;
 mod rights;
 mod roles;
+mod storage;
 mod transaction;
 mod usage;
 mod watch;
@@ -76,6 +77,8 @@ enum Route<'a> {
     Maintenance,
     Tokens,
     Token(&'a str),
+    Scrub,
+    Storage,
     Zones,
     Autopilot(&'a str),
     Watch,
@@ -99,6 +102,8 @@ impl<'a> Route<'a> {
             "members" => Self::Members,
             "maintenance" => Self::Maintenance,
             "tokens" => Self::Tokens,
+            "scrub" => Self::Scrub,
+            "storage" => Self::Storage,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "autopilot" => Self::Autopilot(""),
@@ -141,6 +146,8 @@ impl<'a> Route<'a> {
             Self::Quota(_) => "NativeQuota",
             Self::Members | Self::Maintenance => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
+            Self::Scrub => "NativeScrub",
+            Self::Storage => "NativeStorage",
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
@@ -168,8 +175,8 @@ impl<'a> Route<'a> {
                 Right::PerResource
             }
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
-            Self::Maintenance => Right::MonitorToRead,
-            Self::Tokens | Self::Token(_) => Right::Administer,
+            Self::Maintenance | Self::Storage => Right::MonitorToRead,
+            Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
         }
@@ -256,6 +263,10 @@ impl NativeRoutes {
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context)).await,
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
+            (Method::GET, Route::Scrub) => self.scrub_status(),
+            (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
+            (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
+            (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

@@ -55,6 +55,8 @@ pub struct NodeStatus {
     pub witnesses: Vec<WitnessAccount>,
     /// Clients that watch for changes of objects.
     pub watchers: u64,
+    /// Reachable members, the redundancy of large objects, and external vaults.
+    pub health: super::HealthStatus,
     /// Counters since the start.
     pub counters: MetricsSnapshot,
 }
@@ -154,6 +156,7 @@ impl Node {
             autopilot: group.autopilot.status(),
             witnesses: group.ledger.witnesses.accounts(),
             watchers: group.watchers.count() as u64,
+            health: self.health(),
             counters: group.host.metrics.snapshot(),
         }
     }

@@ -1,8 +1,9 @@
 //! Background work of a running node.
 
 mod autopilot;
-mod background;
+pub(crate) mod background;
 mod collect;
+mod collect_vaults;
 pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
@@ -10,6 +11,7 @@ mod lifecycle;
 mod reclaim;
 mod repair;
 pub(crate) mod rotation;
+mod scrub;
 mod usage;
 
 use std::sync::Arc;
@@ -18,14 +20,14 @@ use parking_lot::Mutex;
 
 use crate::config::Engine;
 use crate::group::handle::Group;
-use background::Background;
 use erase::Progress;
 
 /// Starts all jobs of a group; they end with the node. Returns this member's erasure progress, which the jobs keep current.
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
     housekeeping::spawn(group, &erasure);
-    tokio::spawn(repair::hold_after_changes(Background::of(group)));
+    repair::spawn(group);
+    scrub::spawn(group);
     tokio::spawn(rotation::follow(Background::of(group)));
     tokio::spawn(usage::run(Background::of(group)));
     handovers::spawn(group);

@@ -171,6 +171,7 @@ impl Model {
             Op::Operate(_) => unreachable!("the workload has no operator"),
             Op::ChangeIdentity(_) => unreachable!("the workload has no roles and no limited keys"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
+            Op::ConfigureStorage(_) => unreachable!("the workload has no external vaults"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
         done.unwrap_or_else(Outcome::Refused)
@@ -261,6 +262,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Operate(_) => (50, "operate".to_owned()),
         Op::Barrier => (17, "barrier".to_owned()),
+        Op::ConfigureStorage(_) => (22, "storage".to_owned()),
         Op::AdmitNode(op) => (16, format!("node {}", op.label)),
         Op::BeginEpoch(_) => (14, "epoch".to_owned()),
         Op::PutZone(op) => (15, format!("zone {}", op.zone)),

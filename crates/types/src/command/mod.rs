@@ -21,6 +21,7 @@ pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, Uplo
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
 use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
+use crate::storage::ConfigureStorage;
 use crate::transaction::{Operation, Transact};
 use crate::{OrderKey, Slot, SlotSet};
 
@@ -185,6 +186,9 @@ pub enum Op {
     /// `*` Changes an access key or a role, or advances a key rotation. From version 5 of the logic on.
     #[n(34)]
     ChangeIdentity(#[n(0)] Box<IdentityChange>),
+    /// `*` Changes the external vaults or a placement rule. From version 5 of the logic on.
+    #[n(22)]
+    ConfigureStorage(#[n(0)] ConfigureStorage),
 }
 
 /// Why bytes are not a command.
@@ -232,6 +236,7 @@ impl Op {
             | Self::Barrier
             | Self::BeginEpoch(_)
             | Self::PutZone(_)
+            | Self::ConfigureStorage(_)
             | Self::ConfigureBucket(_) => None,
         }
     }
@@ -280,6 +285,7 @@ impl Command {
             | Op::Barrier
             | Op::BeginEpoch(_)
             | Op::PutZone(_)
+            | Op::ConfigureStorage(_)
             | Op::ConfigureBucket(_) => SlotSet::All,
             Op::PutObject(put) => one(&put.bucket, &put.key),
             Op::DeleteObjects(delete) if delete.items.is_empty() => one(&delete.bucket, ""),

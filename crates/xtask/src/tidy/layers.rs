@@ -17,6 +17,7 @@ const LAYERS: [&str; 26] = [
     "group::raft",
     "group::runtime",
     "group::reconfig",
+    "group::repair",
     "group::handle",
     "group::watch",
     "group::write",
