@@ -107,7 +107,7 @@ fn deleted_rows_return_their_space_without_further_writes_even_after_a_restart()
     state.reclaim(false, &|| true).unwrap();
     let values = fs::read_dir(folder.path().join("keyspaces/2/blobs")).unwrap();
     let len: u64 = values.map(|file| file.unwrap().metadata().unwrap().len()).sum();
-    assert!(len < 10_000_000, "{len} bytes are left of 20 MB");
+    assert!(len < 3_000_000, "{len} bytes are left of 20 MB");
     assert_eq!(state.garbage().len, 0);
     drop(state);
     let state = open(folder.path()).unwrap();

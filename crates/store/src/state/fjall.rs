@@ -11,7 +11,7 @@ use ::fjall::{
     PersistMode, Readable,
 };
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use types::state::{ReadError, StateRead, Table, Visit};
 
 use super::garbage::{Deleted, Garbage, compaction_len};
@@ -24,6 +24,8 @@ const APPLIED_KEY: &[u8] = b"applied";
 const SEPARATE_LEN: u32 = 4096;
 /// Target size of the files of those bodies. fjall leaves up to three partly deleted files uncompacted.
 const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
+/// Live bytes of a table up to which [`FjallState::reclaim`] writes its values again to free those files too.
+const MOVED_LEN_MAX: u64 = 64 * 1024 * 1024;
 /// The tables whose deleted rows [`FjallState::reclaim`] removes. The others are small and rewritten all the time.
 const RECLAIMED: [Table; 2] = [Table::Bodies, Table::Catalog];
 /// With less free space than this, an unexplained write failure is attributed to the full disk.
@@ -147,6 +149,43 @@ impl FjallState {
     }
 
     fn compact(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        self.compact_files(keyspace, goes_on)?;
+        // fjall never rewrites the last three stale value files. Where little else is left, moving the live values out
+        // makes those files wholly stale.
+        let stale = keyspace.fragmented_blob_bytes();
+        let live = keyspace.disk_space().saturating_sub(stale);
+        if stale > live.max(FULL_LEN) && live <= MOVED_LEN_MAX && goes_on() {
+            self.expect_free(2 * live)?;
+            self.move_values(keyspace)?;
+            self.compact_files(keyspace, goes_on)?;
+        }
+        Ok(())
+    }
+
+    /// Writes every separated value again, unchanged.
+    fn move_values(&self, keyspace: &Keyspace) -> Result<(), StateError> {
+        for row in keyspace.iter() {
+            let key = row.key().map_err(|error| self.failed(error))?;
+            // The lock is taken before the read, so that a concurrent deletion is not undone.
+            let writing = self.shared.writing.lock();
+            let value = keyspace.get(&key).map_err(|error| self.failed(error))?;
+            if let Some(value) = value.filter(|value| value.len() >= SEPARATE_LEN as usize) {
+                let mut batch = self.maintenance_batch();
+                batch.insert(keyspace, key, value);
+                self.commit(batch, &writing)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A batch that changes nothing. Like every batch, it writes to `meta`.
+    fn maintenance_batch(&self) -> fjall::OwnedWriteBatch {
+        let mut batch = self.database.batch().durability(Some(PersistMode::Buffer));
+        batch.insert(&self.meta, FORMAT_KEY, FORMAT);
+        batch
+    }
+
+    fn compact_files(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
         // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
         self.expect_free(self.database.write_buffer_size())?;
         self.release_replaced(goes_on)?;
@@ -170,9 +209,7 @@ impl FjallState {
 
     /// Makes fjall delete the files that compactions replaced. It does so when it rotates a memtable after a later write.
     fn release_replaced(&self, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        let mut rewrite = self.database.batch().durability(Some(PersistMode::Buffer));
-        rewrite.insert(&self.meta, FORMAT_KEY, FORMAT);
-        self.commit(rewrite)?;
+        self.commit(self.maintenance_batch(), &self.shared.writing.lock())?;
         self.flush(&self.meta, goes_on)
     }
 
@@ -192,8 +229,7 @@ impl FjallState {
         if free < len.saturating_add(FULL_LEN) { Err(StateError::Full(self.folder.to_string())) } else { Ok(()) }
     }
 
-    fn commit(&self, batch: fjall::OwnedWriteBatch) -> Result<(), StateError> {
-        let _writing = self.shared.writing.lock();
+    fn commit(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> Result<(), StateError> {
         batch.commit().map_err(|error| self.failed(error))?;
         *self.shared.published.lock() = self.database.snapshot();
         Ok(())
@@ -326,7 +362,7 @@ impl State for FjallState {
             }
         }
         changes.insert(&self.meta, APPLIED_KEY, batch.applied);
-        self.commit(changes)
+        self.commit(changes, &self.shared.writing.lock())
     }
 
     fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
