@@ -5,7 +5,7 @@ use http::{HeaderName, HeaderValue, Method};
 
 use crate::cluster::{change, founded, join, read_at, refused, token_of};
 use crate::replace::{Load, ready};
-use crate::support::{Place, Serving, client, copy_folder};
+use crate::support::{Place, Serving, client};
 
 async fn put_encrypted(client: &Client, key: &str, body: Vec<u8>) {
     let request = Request::new(Method::PUT, format!("/photos/{key}"))
@@ -25,11 +25,9 @@ async fn the_keys_of_a_removed_node_admit_nobody_after_a_rotation() {
     change(&place, &first, &["add", "third"]);
     ready(&place, &second).await;
     ready(&place, &third).await;
-    copy_folder(&place.path("third-keys"), &place.path("copied-keys"));
     change(&place, &first, &["remove", "third"]);
     assert_eq!(third.ended(), 0);
-    copy_folder(&place.path("third"), &place.path("copied"));
-    let (older, copied) = (token_of(&place, "data"), token_of(&place, "copied"));
+    let (older, removed) = (token_of(&place, "data"), token_of(&place, "third"));
 
     let load = Load::begin(vec![first.client(), second.client_with(&place, "data-keys")]);
     let rotated = place.run(&["cluster", "rotate-keys", "--endpoint", second.endpoint(), "--keys", "data-keys"]);
@@ -37,7 +35,7 @@ async fn the_keys_of_a_removed_node_admit_nobody_after_a_rotation() {
     put_encrypted(&first.client(), "after", vec![2; 100]).await;
     assert!(load.end().await > 0);
 
-    for (folder, token) in [("with-older", older), ("with-copied", copied)] {
+    for (folder, token) in [("with-older", older), ("with-removed", removed)] {
         let ended = refused(&place, folder, &token);
         assert_ne!(ended.code, 0, "{folder}: {ended:?}");
     }
