@@ -76,7 +76,7 @@ fn rules_of_reconfiguration_are_missed() {
 fn rules_about_leases_in_reconfigurations_are_missed() {
     let rules = [
         (Mutant::ReconfigInNoZone, 20_046),
-        (Mutant::LeasedReadAfterSeal, 20_027),
+        (Mutant::LeasedReadAfterSeal, 20_309),
         (Mutant::LeaseOutlivesEpoch, 20_012),
     ];
     for (mutant, seed) in rules {
