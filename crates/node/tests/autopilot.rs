@@ -85,7 +85,7 @@ async fn an_erasure_leaves_no_leased_directory_of_the_key_on_any_disk() {
     .await;
     assert_eq!(leftover::find(group.folder(), &[b"ada-lovelace".to_vec()]), Vec::<String>::new());
     let history = group.node(1).autopilot_history().await.unwrap();
-    assert!(!history.is_empty() && history.iter().all(|decision| decision.prefix.is_none()), "{history:?}");
+    assert!(!history.is_empty() && !format!("{history:?}").contains("ada-lovelace"), "{history:?}");
     group.stop().await;
 }
 

@@ -40,6 +40,8 @@ const EVERY: Duration = Duration::from_millis(500);
 const AGAIN: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(60)];
 /// How long something may take that is to come by itself, before it is asked for again.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for every holder to execute an erasure, and for the grants of the leases that it drops to expire.
+const LEASE_DRAIN: Duration = Duration::from_secs(4);
 /// Side records that are replaced at a time: the sealer waits meanwhile.
 const SIDES_AT_A_TIME: usize = 128;
 /// The file that says how far this member is.
@@ -104,6 +106,10 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
     }
     if begun.renewed.is_none() {
         // A lease of the autopilot on one of the key's directories would put that name into the new segments.
+        // A member that missed the plan does not know of such a lease, so all wait while there is a pilot.
+        if group.autopilot.pilot_id().is_some() {
+            tokio::time::sleep(LEASE_DRAIN).await;
+        }
         soon(|| !group.autopilot.follower.lock().is_draining(), EraseError::JournalsNotTrimmed).await?;
         begun.renewed = Some(renew_journals(group).await?);
     }
