@@ -77,7 +77,7 @@ fn rules_about_leases_in_reconfigurations_are_missed() {
     let rules = [
         (Mutant::ReconfigInNoZone, 20_046),
         (Mutant::LeasedReadAfterSeal, 20_309),
-        (Mutant::LeaseOutlivesEpoch, 20_012),
+        (Mutant::LeaseOutlivesEpoch, 20_017),
     ];
     for (mutant, seed) in rules {
         let Some((options, violation)) = catch(mutant, &[(3, 1)], seed..seed + 400) else {
