@@ -39,6 +39,7 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         | Op::PutNode(_)
         | Op::Operate(_)
         | Op::AdmitNode(_)
+        | Op::ConfigureStorage(_)
         | Op::Barrier
         | Op::BeginEpoch(_)
         | Op::PutZone(_)

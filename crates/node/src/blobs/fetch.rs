@@ -258,7 +258,7 @@ impl Blobs {
             let source = |piece: &Piece| self.source(chunk, piece.clone(), Some(blocks.clone()), failures);
             let sources: Vec<_> = pieces.iter().filter(holds).map(source).collect();
             // A slow data shard is hedged by decoding the chunk from the other shards.
-            let limit = sources.first().filter(|_| data > 1).map_or(PEER_TIMEOUT, |(hedge, _)| *hedge * 4);
+            let limit = sources.first().filter(|_| data > 1).map_or(PEER_TIMEOUT, |(hedge, _)| *hedge * 8);
             let (_, read) = tokio::time::timeout(limit, hedged(sources, 1, |_, _| false)).await.ok()??.pop()?;
             bytes.extend_from_slice(read.get(wanted.start - blocks.start..wanted.end - blocks.start)?);
         }

@@ -57,8 +57,8 @@ impl<'a> Mender<'a> {
         };
         let (absent, after) = (group.blobs.health.absent.lock().clone(), group.host.config.storage.repair_after);
         let is_awaited = |member: &&ReplicaId| {
-            !inventory.listed_members.contains(member)
-                && absent.get(member).is_some_and(|since| since.elapsed() < after)
+            !inventory.listed_members.contains(*member)
+                && absent.get(*member).is_some_and(|since| since.elapsed() < after)
         };
         let awaited = if pacer.is_some() { members.iter().filter(is_awaited).count() } else { 0 };
         let stored =
@@ -286,7 +286,7 @@ impl<'a> Mender<'a> {
     fn spreads(&self, body: &Tracked, found: &Found) -> bool {
         let Inventory { membership, listed_members, taken_at, .. } = self.inventory;
         let grace = u64::try_from(self.group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
-        let began = membership.entry.map(|entry| entry.timestamp);
+        let began = membership.entry.map(|entry| entry.at);
         let is_older = began.is_some_and(|began| body.placement.placed_at < began && began.plus_ns(grace) < *taken_at);
         matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_))
             && membership.logic >= catalog::LOGIC_WITH_VAULTS

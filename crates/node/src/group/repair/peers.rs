@@ -39,7 +39,7 @@ pub(crate) enum ServeError {
     Unexpected,
 }
 
-pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()>>(
+pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()> + Send + 'a>(
     group: &'a Group,
     member: ReplicaId,
     request: &'a Request,
