@@ -93,7 +93,7 @@ pub(super) async fn serve(
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
         Request::Promote => {
-            Box::pin(reconfig::change(group, Change::Add(peer))).await?;
+            Box::pin(reconfig::change(group, Change::Add(peer), false)).await?;
             Bytes::new()
         }
         Request::Nodes => directory::answer(&group.members)?,

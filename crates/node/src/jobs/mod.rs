@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::config::Engine;
 use crate::group::handle::Group;
+use background::Background;
 use erase::Progress;
 
 /// Starts all jobs of a group; they end with the node. Returns this member's erasure progress, which the jobs keep current.
