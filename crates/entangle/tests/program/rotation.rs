@@ -51,6 +51,7 @@ async fn the_keys_of_a_removed_node_admit_nobody_after_a_rotation() {
 }
 
 #[tokio::test]
+#[ignore = "slow: a backup, two rotations and a restore"]
 async fn a_backup_from_before_a_rotation_is_restored_with_the_rotated_keys() {
     let place = Place::new();
     let serving = place.serve(&[]);

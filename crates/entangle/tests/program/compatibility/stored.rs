@@ -24,7 +24,7 @@ async fn a_single_node_opens_with_every_object() {
     release.check_writes(&node).await;
     release.check_evidence(&node).await;
     // The release's key is still an administrator.
-    release.run(&["keys", "add", "another", "--endpoint", node.endpoint(), "--keys", "data-keys"]);
+    release.client(&node).add_access_key(client::AccessKeyRequest::default()).await.unwrap();
     node.stop();
     release.run(&["ledger", "verify", "--data", "data"]);
 }
