@@ -1,7 +1,11 @@
 #!/usr/bin/env bash
 # Counts the share of authorisation in the instructions of a 1 KiB GET, signed with one of 10,000 limited access keys, and fails at 3 %.
 # Authorisation is the lookup of the key and the decision. The check of the signature is not part of it.
-# Needs valgrind and curl 7.75. First: cargo build --release. NODE_BINARY names another binary; KEYS and GETS change the counts.
+# Needs valgrind and curl 7.75. NODE_BINARY names the binary; KEYS and GETS change the counts. First:
+#
+#   cargo build --release -p entangle -p node --features rustix/use-libc-auxv
+#
+# Without that feature, rustix reads the clock through the vDSO, which valgrind has unmapped, and the node crashes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source tests/clients/nodes.sh
