@@ -3,7 +3,7 @@
 # Authorisation is the lookup of the key and the decision. The check of the signature is not part of it.
 # Needs valgrind and curl 7.75. NODE_BINARY names the binary; KEYS and GETS change the counts. First:
 #
-#   cargo build --release -p entangle -p node --features rustix/use-libc-auxv
+#   cargo build --release -p entangle --features rustix/use-libc-auxv
 #
 # Without that feature, rustix reads the clock through the vDSO, which valgrind has unmapped, and the node crashes.
 set -euo pipefail
