@@ -182,6 +182,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         | Op::AdmitNode(_)
         | Op::Barrier
         | Op::BeginEpoch(_)
+        | Op::ConfigureStorage(_)
         | Op::PutZone(_) => true,
         Op::ConfigureBucket(op) => check::is_bucket_name(&op.bucket),
         Op::ChangeObject(op) => check::is_bucket_name(&op.bucket),

@@ -6,6 +6,7 @@ use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
 use types::object::Checksum;
 use types::outcome::{Aborted, Part};
+use types::storage::ConfigureStorage;
 use types::transaction::{Compare, Operation};
 use types::{OrderKey, Refusal};
 
@@ -141,7 +142,7 @@ fn kind(op: &Op) -> FactKind {
         Op::Genesis(_) => FactKind::Genesis,
         Op::CreateBucket(_) => FactKind::BucketCreate,
         Op::DeleteBucket(_) => FactKind::BucketDelete,
-        Op::SetVersioning(_) | Op::ConfigureBucket(_) => FactKind::BucketConfigure,
+        Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) => FactKind::BucketConfigure,
         Op::ChangeObject(_) => FactKind::ObjectChange,
         Op::PutObject(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
@@ -220,6 +221,16 @@ fn describe(fact: &mut Fact, command: &Command) {
         Op::PutNode(op) => {
             *key = op.member.replica.to_string();
             detail.configuration = configuration(command);
+        }
+        Op::ConfigureStorage(op) => {
+            let mut told = command.clone();
+            if let Op::ConfigureStorage(ConfigureStorage::AddVault { sealed_key, .. }) = &mut told.op {
+                sealed_key.clear();
+            }
+            if let ConfigureStorage::SetRule { bucket: Some(name), .. } = op {
+                *bucket = clip(name, BUCKET_NAME_LEN_MAX);
+            }
+            detail.configuration = configuration(&told);
         }
         Op::Barrier => {}
         // Execution finds the number of a node.

@@ -18,6 +18,8 @@ use types::transaction::Operation;
 pub const LOGIC_VERSION: u32 = 5;
 /// The version that knows storage classes, customer-provided keys and the extended policy language.
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
+/// The version that knows external vaults, and whose members push chunks and remove surplus copies.
+pub const LOGIC_WITH_VAULTS: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version that orders listings.
@@ -53,6 +55,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     let is_old = match op {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
+        Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {
             !create.lock && create.acl == CannedAcl::Private && create.ownership == Ownership::Unsaid

@@ -8,6 +8,7 @@ mod configure;
 mod copy;
 mod erase;
 mod object;
+pub(crate) mod storage;
 mod transaction;
 mod upload;
 
@@ -47,6 +48,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::BeginEpoch(op) => cluster::begin_epoch(run, op),
         Op::Barrier => Ok(Outcome::Done),
         Op::PutZone(op) => cluster::put_zone(run, op),
+        Op::ConfigureStorage(op) => storage::configure(run, op),
         Op::ConfigureBucket(op) => configure::bucket(run, op),
         Op::ChangeObject(op) => configure::object(run, op, fact),
         Op::Transact(op) => transaction::transact(run, op, fact),

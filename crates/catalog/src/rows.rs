@@ -14,6 +14,7 @@ use types::object::{
     Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placement, PlacementId, Salt, SealedKey, cbor_bytes,
 };
 use types::state::ReadError;
+use types::storage::{Rule, VaultSpec, VaultState};
 use types::{OrderKey, ReplicaId};
 
 pub use key::{BODY_KEY_LEN, body_key};
@@ -66,6 +67,8 @@ row!(AccessKeyRow, "access key");
 row!(NodeRow, "node");
 row!(EpochRow, "epoch");
 row!(ZoneRow, "zone");
+row!(StorageRow, "storage");
+row!(RuleRow, "placement rule");
 row!(TokenRow, "join token");
 row!(DocumentRow, "bucket document");
 row!(LifecycleRow, "lifecycle");
@@ -139,6 +142,56 @@ pub struct ZoneRow {
     /// What it says.
     #[n(1)]
     pub zone: PutZone,
+}
+
+/// The external vaults and the default placement rule (`V`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct StorageRow {
+    /// Rises with every change of a vault or of any rule.
+    #[n(0)]
+    pub generation: u64,
+    /// 0, or the timestamp at which a restored or rescued cluster left the folders of its source.
+    #[n(1)]
+    pub lineage: u64,
+    /// The key that encrypts all pieces, sealed under the cluster key; empty before the first vault.
+    #[cbor(n(2), with = "cbor_bytes")]
+    pub sealed_key: Bytes,
+    /// The vaults, oldest first.
+    #[n(3)]
+    pub vaults: Vec<VaultRow>,
+    /// The rule of buckets without one of their own. `None`: the disks of the members.
+    #[n(4)]
+    pub default: Option<Rule>,
+}
+
+impl StorageRow {
+    /// The vault of this name.
+    #[must_use]
+    pub fn vault(&self, name: &str) -> Option<&VaultRow> {
+        self.vaults.iter().find(|vault| vault.spec.name == name)
+    }
+}
+
+/// An external vault.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct VaultRow {
+    /// Its name and location.
+    #[n(0)]
+    pub spec: VaultSpec,
+    /// What the cluster may do with it.
+    #[n(1)]
+    pub state: VaultState,
+    /// The path below its URL that holds the pieces.
+    #[n(2)]
+    pub folder: String,
+}
+
+/// The placement rule of a bucket (`P`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RuleRow {
+    /// The rule.
+    #[n(0)]
+    pub rule: Rule,
 }
 
 /// A bucket (`b`).

@@ -37,6 +37,7 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         | Op::DeleteAccessKey(_)
         | Op::PutNode(_)
         | Op::AdmitNode(_)
+        | Op::ConfigureStorage(_)
         | Op::Barrier
         | Op::BeginEpoch(_)
         | Op::PutZone(_)

@@ -144,6 +144,33 @@ impl Client {
         self.json(Request::new(Method::GET, format!("{ROOT}/members"))).await
     }
 
+    /// Starts a scrub of a bucket and key prefix, or of everything. Returns what [`Client::scrub`] does.
+    pub async fn start_scrub(&self, scope: Option<(&str, &str)>) -> Result<Value, Error> {
+        let scope = scope.map_or(Value::Null, |(bucket, prefix)| json!({ "bucket": bucket, "prefix": prefix }));
+        let request = Request::new(Method::POST, format!("{ROOT}/scrub"))
+            .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
+            .body(scope.to_string());
+        self.json(request).await
+    }
+
+    /// The progress and findings of the node's newest scrub.
+    pub async fn scrub(&self) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/scrub"))).await
+    }
+
+    /// The placement rules, the external vaults and the health of large objects.
+    pub async fn storage(&self) -> Result<Value, Error> {
+        self.json(Request::new(Method::GET, format!("{ROOT}/storage"))).await
+    }
+
+    /// Changes a vault or a placement rule (`docs/storage.md`). Returns what [`Client::storage`] does.
+    pub async fn change_storage(&self, change: &Value) -> Result<Value, Error> {
+        let request = Request::new(Method::POST, format!("{ROOT}/storage"))
+            .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
+            .body(change.to_string());
+        self.json(request).await
+    }
+
     /// What is said of zones.
     pub async fn zones(&self) -> Result<Value, Error> {
         self.json(Request::new(Method::GET, format!("{ROOT}/zones"))).await

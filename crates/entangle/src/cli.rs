@@ -7,6 +7,7 @@ mod evidence;
 mod mesh;
 #[cfg(test)]
 mod reference;
+mod storage;
 mod witness;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ pub(crate) use cluster::{
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshStatusArgs};
+pub(crate) use storage::{BucketCommand, PlacementArgs, ScrubArgs, VaultCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
 use crate::settings::Layer;
@@ -55,6 +57,14 @@ pub(crate) enum Command {
     Cluster(ClusterCommand),
     /// Show node status and peer link health
     Status(StatusArgs),
+    /// Read every copy of large objects now, repair what can be repaired, and name lost objects
+    Scrub(ScrubArgs),
+    /// Manage external vaults: cloud buckets and shared directories
+    #[command(subcommand)]
+    Vault(VaultCommand),
+    /// Configure a bucket
+    #[command(subcommand)]
+    Bucket(BucketCommand),
     /// Inspect the links between the nodes of a cluster
     #[command(subcommand)]
     Mesh(MeshCommand),
@@ -209,6 +219,24 @@ pub(crate) struct ServeArgs {
     /// Size of the object cache [default: 64MiB]
     #[arg(long, value_name = "SIZE")]
     memory_objects: Option<String>,
+    /// Time in which every copy of a large object is read once [default: 30d]
+    #[arg(long, value_name = "TIME")]
+    scrub_period: Option<String>,
+    /// Pause between repair passes, which find missing copies [default: 5m]
+    #[arg(long, value_name = "TIME")]
+    repair_interval: Option<String>,
+    /// Time after which the copies of an unreachable member or vault are rebuilt [default: 10m]
+    #[arg(long, value_name = "TIME")]
+    repair_after: Option<String>,
+    /// Time after a change of members or placement before old copies are deleted; use the same on all members [default: 10m]
+    #[arg(long, value_name = "TIME")]
+    repair_grace: Option<String>,
+    /// Bytes per second for the background scrub, and for repair [default: 32MiB]
+    #[arg(long, value_name = "SIZE")]
+    repair_rate: Option<String>,
+    /// Disk cache of chunks from other members and vaults; 0 turns it off [default: 1GiB]
+    #[arg(long, value_name = "SIZE")]
+    disk_cache: Option<String>,
     /// Log level, or a filter such as `info,gateway=debug` [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -259,6 +287,12 @@ impl ServeArgs {
             ("disk.journal", &self.disk_journal),
             ("memory.state", &self.memory_state),
             ("memory.objects", &self.memory_objects),
+            ("scrub.period", &self.scrub_period),
+            ("repair.interval", &self.repair_interval),
+            ("repair.after", &self.repair_after),
+            ("repair.grace", &self.repair_grace),
+            ("repair.rate", &self.repair_rate),
+            ("disk.cache", &self.disk_cache),
             ("log.filter", &self.log),
             ("log.format", &self.log_format),
         ];

@@ -102,7 +102,7 @@ pub(crate) fn write(error: &WriteError) -> S3Error {
     let mut answer = match error {
         WriteError::SlowDown(_) => s3_error!(SlowDown, "Please reduce your request rate."),
         // A full disk is not 507: the SDKs try 503 again, and there may be room by then.
-        WriteError::DiskFull { .. } | WriteError::NotReady(_) | WriteError::NoQuorum { .. } => {
+        WriteError::DiskFull { .. } | WriteError::NotReady(_) | WriteError::NoQuorum { .. } | WriteError::Vaults(_) => {
             S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string()))
         }
         WriteError::Outdated { .. } | WriteError::NoWitnesses | WriteError::NoErasure => {
@@ -147,6 +147,9 @@ pub(crate) fn read(error: &ReadError) -> S3Error {
 /// The answer when a stored body cannot be given.
 pub(crate) fn stored_body(error: &BodyError) -> S3Error {
     tracing::error!(%error, "a stored body could not be read");
+    if let BodyError::Unavailable(_) = error {
+        return s3_error!(ServiceUnavailable, "No copy of the object can be reached. Please try again.");
+    }
     s3_error!(InternalError, "We encountered an internal error. Please try again.")
 }
 

@@ -19,6 +19,7 @@ mod error;
 mod form;
 pub mod fuzz;
 mod health;
+mod health_metrics;
 mod host;
 mod keep_alive;
 pub mod limits;

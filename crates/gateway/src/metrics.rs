@@ -152,6 +152,7 @@ impl fmt::Debug for NodeCollector {
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let status = self.0.status();
+        crate::health_metrics::encode(&status.health, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
             let metric = ConstCounter::new(value);
             metric.encode(encoder.encode_descriptor(name, help, unit, metric.metric_type())?)

@@ -60,6 +60,36 @@ impl WitnessConfig {
     }
 }
 
+/// Settings of scrub, repair and the cache of remote chunks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StorageConfig {
+    /// Every copy is read once in this time.
+    pub scrub_period: Duration,
+    /// The pause between two repair passes, which compare listings.
+    pub repair_every: Duration,
+    /// How long a member or a vault may be unreachable before its copies are rebuilt elsewhere.
+    pub repair_after: Duration,
+    /// How long members and placement rules must be unchanged before bodies are rebalanced and old copies deleted.
+    pub grace: Duration,
+    /// Bytes per second of the background scrub, and of background repair.
+    pub rate: u64,
+    /// Bytes of the disk cache of remote chunks.
+    pub cache_len: u64,
+}
+
+impl Default for StorageConfig {
+    fn default() -> Self {
+        Self {
+            scrub_period: Duration::from_secs(30 * 24 * 3600),
+            repair_every: Duration::from_secs(300),
+            repair_after: Duration::from_secs(600),
+            grace: Duration::from_secs(600),
+            rate: 32 << 20,
+            cache_len: 1 << 30,
+        }
+    }
+}
+
 /// Settings of one node. [`NodeConfig::new`] gives the defaults.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -101,6 +131,8 @@ pub struct NodeConfig {
     pub group: Option<GroupConfig>,
     /// What orders the commands.
     pub engine: Engine,
+    /// Scrub, repair and the cache of remote chunks.
+    pub storage: StorageConfig,
 }
 
 impl NodeConfig {
@@ -127,6 +159,7 @@ impl NodeConfig {
             witness_quorum: 0,
             group: None,
             engine: Engine::Dace,
+            storage: StorageConfig::default(),
         }
     }
 }

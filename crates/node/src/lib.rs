@@ -55,18 +55,22 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
-pub use api::{Node, NodeStatus, ZoneState};
+pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
+pub use blobs::health::StorageCounters;
+pub use blobs::vaults::VaultTraffic;
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
-pub use config::{Engine, GroupConfig, NodeConfig, WitnessConfig, keys_beside};
+pub use config::{Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, ProofError, StartError, StopReason, WriteError};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
 pub use group::reconfig::Change;
+pub use group::repair::{Affected, Condition, Findings};
 pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;
 pub use host::keys::Secret;
 pub use host::{clock, keys};
 pub use jobs::erase::{Erasure, Standing};
+pub use net::repair::Report as RepairReport;
 pub use offline::{backup, progress, rescue, verify};

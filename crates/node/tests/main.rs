@@ -28,6 +28,7 @@ mod raft;
 mod rescue;
 mod retries;
 mod rollback;
+mod storage;
 mod tamper;
 mod transactions;
 mod verify;

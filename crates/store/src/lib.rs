@@ -4,11 +4,13 @@
 //! - [`journal`]: the segment log, the only authority on durability;
 //! - [`state`]: the rows of the replicated state, which the journal can rebuild;
 //! - [`vault`]: bodies too large to travel inside commands;
+//! - [`external`]: the same in cloud buckets and shared directories;
 //! - [`log`]: the flat files of the ledger.
 //!
 //! Every byte written here is described in `docs/formats/`.
 
 pub mod disk;
+pub mod external;
 #[cfg(feature = "faults")]
 pub mod faults;
 pub mod journal;

@@ -17,6 +17,7 @@ pub mod outcome;
 pub mod sign;
 pub mod slot;
 pub mod state;
+pub mod storage;
 pub mod time;
 pub mod transaction;
 

@@ -222,8 +222,10 @@ pub const MESH_JOURNAL_FRAME_LEN_MAX: usize = BATCH_LEN_MAX + 1024 * 1024;
 pub const MESH_JOURNAL_QUEUE_LEN_MAX: usize = 4 * 1024 * 1024;
 /// Journal frames to one replica that wait to be sent.
 pub const MESH_JOURNAL_QUEUE_MAX: usize = 256;
-/// Bytes of a request to another replica.
+/// Bytes of a request that replicas of every cluster version accept.
 pub const MESH_REQUEST_LEN_MAX: usize = 64 * 1024;
+/// Bytes of a request from cluster version 5 on, where it may carry a chunk.
+pub const MESH_PUSH_LEN_MAX: usize = CHUNK_LEN + MESH_REQUEST_LEN_MAX;
 /// Bytes of one frame of an answer; an answer has as many as it wants.
 pub const MESH_ANSWER_FRAME_LEN_MAX: usize = 256 * 1024;
 /// Requests that one replica has open at another; one more waits.

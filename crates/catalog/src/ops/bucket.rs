@@ -58,6 +58,9 @@ pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket) -> Result<Outcome, St
         }
     }
     super::configure::forget(run, &op.bucket);
+    if crate::query::rule(&run.draft, &op.bucket)?.is_some() {
+        run.draft.delete(Table::Catalog, key::rule(&op.bucket));
+    }
     run.draft.delete(Table::Catalog, key::bucket(&op.bucket));
     Ok(Outcome::Done)
 }

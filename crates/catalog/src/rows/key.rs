@@ -12,6 +12,8 @@ const GENESIS: u8 = b'g';
 const NODE: u8 = b'n';
 const EPOCH: u8 = b'e';
 const ZONE: u8 = b'z';
+const STORAGE: u8 = b'V';
+const RULE: u8 = b'P';
 const TOKEN: u8 = b't';
 const ERASING: u8 = b'q';
 const ERASURE: u8 = b'x';
@@ -97,6 +99,23 @@ pub(crate) fn zone(zone: &str) -> Vec<u8> {
 
 pub(crate) fn all_zones() -> Vec<u8> {
     vec![ZONE]
+}
+
+pub(crate) fn storage() -> Vec<u8> {
+    vec![STORAGE]
+}
+
+/// The placement rule of a bucket.
+pub(crate) fn rule(bucket: &str) -> Vec<u8> {
+    named(RULE, bucket)
+}
+
+pub(crate) const fn all_rules() -> [u8; 1] {
+    [RULE]
+}
+
+pub(crate) const fn all_uploads() -> [u8; 1] {
+    [UPLOAD]
 }
 
 pub(crate) fn token(name: &[u8; 32]) -> Vec<u8> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos::cluster::{Gaps, Options, Unfounded, Watching, has_hooks, measure, run, watch};
+use chaos::cluster::{Gaps, Options, Unfounded, Watching, beside, has_hooks, measure, run, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -68,6 +68,9 @@ struct Arguments {
     /// With --watch: how many watch.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..=1000))]
     watchers: u16,
+    /// Instead of faults: run this program beside the clients, as `tests/vaults/run.sh` does.
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
     /// The binary of the nodes; the default is `entangle` beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -130,7 +133,10 @@ fn main() -> anyhow::Result<ExitCode> {
         return catch(&runtime, &options, arguments.within, &folder);
     }
     println!("cluster: {} nodes, {} s, seed {seed}", options.nodes, arguments.seconds);
-    let ended = runtime.block_on(run(&options, &mut |line| println!("{line}")));
+    let ended = match arguments.beside {
+        Some(program) => runtime.block_on(beside(&options, program, &mut |line| println!("{line}"))),
+        None => runtime.block_on(run(&options, &mut |line| println!("{line}"))),
+    };
     let violations = match ended {
         Ok(summary) => {
             println!("\n{summary}");

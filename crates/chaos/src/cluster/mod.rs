@@ -112,6 +112,22 @@ pub async fn run(options: &Options, say: &mut (dyn FnMut(&str) + Send)) -> anyho
     crew.end(outcome, &mut world, &suffered, say).await
 }
 
+/// Like [`run`], but another program causes the faults. Its environment describes the cluster, and it must succeed.
+pub async fn beside(
+    options: &Options,
+    program: PathBuf,
+    say: &mut (dyn FnMut(&str) + Send),
+) -> anyhow::Result<Summary> {
+    let mut world = World::found(options).await.context(Unfounded)?;
+    let crew = Crew::start(options, Shared::new(world.clients()?))?;
+    let mut command = std::process::Command::new(program);
+    command.envs(world.environment()).env("CLUSTER_FOLDER", &options.folder);
+    let ended = tokio::task::spawn_blocking(move || command.status()).await??;
+    let outcome =
+        if ended.success() { Ok(()) } else { Err(anyhow::anyhow!("the program beside the clients failed: {ended}")) };
+    crew.end(outcome, &mut world, &[], say).await
+}
+
 /// The clients of all nodes at work, and whoever compares the ledgers meanwhile.
 struct Crew {
     shared: Arc<Shared>,

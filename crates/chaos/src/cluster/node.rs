@@ -101,6 +101,11 @@ impl Node {
         Ok(client::Credentials::new(access_key, value("aws_secret_access_key").context("no secret")?))
     }
 
+    /// The ID of its process, if it runs.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
     /// Starts the process.
     pub(super) fn start(&mut self, token: Option<&str>) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.name());

@@ -81,6 +81,17 @@ impl World {
         self.nodes.iter().map(|node| client(&node.endpoint(), &self.credentials)).collect()
     }
 
+    /// Variables that let another program use the cluster.
+    pub(super) fn environment(&self) -> [(&'static str, String); 4] {
+        let pids = self.nodes.iter().filter_map(Node::pid).map(|pid| pid.to_string());
+        [
+            ("CLUSTER_ENDPOINTS", self.nodes.iter().map(Node::endpoint).collect::<Vec<_>>().join(" ")),
+            ("CLUSTER_PIDS", pids.collect::<Vec<_>>().join(" ")),
+            ("ENTANGLE_ACCESS_KEY", self.credentials.access_key().to_owned()),
+            ("ENTANGLE_SECRET_KEY", self.credentials.secret_key().to_owned()),
+        ]
+    }
+
     /// The names of the nodes by place.
     pub(super) fn names(&self) -> Vec<String> {
         self.nodes.iter().map(Node::name).collect()

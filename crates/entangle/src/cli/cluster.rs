@@ -93,6 +93,9 @@ pub(crate) struct ClusterNodesArgs {
 pub(crate) struct ClusterChangeArgs {
     /// Name or replica number of the node
     pub(crate) node: String,
+    /// Continue even if some large objects cannot be given enough copies
+    #[arg(long)]
+    pub(crate) force: bool,
     /// A member that stays
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
@@ -105,6 +108,9 @@ pub(crate) struct ClusterReplaceArgs {
     pub(crate) old: String,
     /// Name or replica number of the node that replaces it
     pub(crate) new: String,
+    /// Continue even if some large objects cannot be given enough copies
+    #[arg(long)]
+    pub(crate) force: bool,
     /// A member that stays
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,

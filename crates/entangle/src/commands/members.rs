@@ -27,7 +27,7 @@ pub(super) async fn run_add(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &json!({ "add": args.node }), console, environment).await
+    change(&args.remote, &forced(json!({ "add": args.node }), args.force), console, environment).await
 }
 
 pub(super) async fn run_remove(
@@ -35,7 +35,7 @@ pub(super) async fn run_remove(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &json!({ "remove": args.node }), console, environment).await
+    change(&args.remote, &forced(json!({ "remove": args.node }), args.force), console, environment).await
 }
 
 pub(super) async fn run_replace(
@@ -43,7 +43,7 @@ pub(super) async fn run_replace(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &json!({ "replace": [args.old, args.new] }), console, environment).await
+    change(&args.remote, &forced(json!({ "replace": [args.old, args.new] }), args.force), console, environment).await
 }
 
 pub(super) async fn run_upgrade(
@@ -60,6 +60,14 @@ pub(super) async fn run_faults(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     change(&args.remote, &json!({ "faults": args.number }), console, environment).await
+}
+
+/// A node of an older build refuses the field, so it is only sent when it is set.
+fn forced(mut change: Value, force: bool) -> Value {
+    if force {
+        change["force"] = true.into();
+    }
+    change
 }
 
 async fn change(
@@ -81,7 +89,15 @@ fn describe(members: &Value, console: Console) -> String {
     let lines: Vec<(String, String)> = nodes
         .iter()
         .map(|node| {
-            let state = if node["member"] == true { style.good("member") } else { style.dim("no member") };
+            let is_absent =
+                members["health"]["unreachable"].as_array().is_some_and(|all| all.contains(&node["replica"]));
+            let state = if is_absent {
+                style.bad("member, unreachable")
+            } else if node["member"] == true {
+                style.good("member")
+            } else {
+                style.dim("no member")
+            };
             let mesh = text(&node["mesh"]);
             let mesh = if mesh.is_empty() { "dials the others".to_owned() } else { mesh };
             let name = format!("{} (r{})", text(&node["name"]), node["replica"]);
@@ -94,5 +110,10 @@ fn describe(members: &Value, console: Console) -> String {
         Some(faults) => format!("{faults} of them may fail"),
     };
     let head = format!("Epoch {}: {} members, {survives}.", members["epoch"], numbers.len());
-    format!("{}\n\n{}", style.bold(&head), columns(style, &rows))
+    format!(
+        "{}\n\n{}{}",
+        style.bold(&head),
+        columns(style, &rows),
+        super::storage::describe_health(&members["health"], style)
+    )
 }

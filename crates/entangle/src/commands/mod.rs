@@ -19,12 +19,13 @@ mod receipt;
 mod rescue;
 mod serve;
 mod status;
+mod storage;
 mod upgrade;
 mod watch;
 mod witness;
 mod zones;
 
-use crate::cli::{ClusterCommand, Command, KeysCommand, LedgerCommand, MeshCommand, ReceiptCommand};
+use crate::cli::{BucketCommand, ClusterCommand, Command, KeysCommand, LedgerCommand, MeshCommand, ReceiptCommand};
 use crate::console::{Console, Report};
 use crate::settings::Environment;
 
@@ -45,6 +46,9 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,
         Command::Status(args) => status::run(&args, console, environment).await,
+        Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
+        Command::Vault(command) => storage::run_vault(&command, console, environment).await,
+        Command::Bucket(BucketCommand::Placement(args)) => storage::run_placement(&args, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
         Command::Mesh(MeshCommand::Explain(args)) => mesh::run_explain(&args, console, environment).await,
         Command::Kme(args) => Box::pin(kme::run(&args, console, environment)).await,

@@ -59,7 +59,10 @@ fn describe(status: &Value, endpoint: &str, ready: bool, console: Console) -> St
             ),
         ),
     ];
-    head + &columns(style, &rows) + &witnesses(status, style) + &links(&status["mesh"], &status["peers"], console)
+    head + &columns(style, &rows)
+        + &super::storage::describe_health(&status["health"], style)
+        + &witnesses(status, style)
+        + &links(&status["mesh"], &status["peers"], console)
 }
 
 /// What witnesses outside the cluster have cosigned; nothing where none are asked.

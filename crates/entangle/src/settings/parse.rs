@@ -86,7 +86,7 @@ pub(crate) fn size_of(text: &str) -> Option<u64> {
 
 /// `30s`, `500ms`, `2m`.
 pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
-    const UNITS: [(&str, u64); 3] = [("ms", 1), ("s", 1000), ("m", 60_000)];
+    const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     UNITS
         .iter()
         .find_map(|(name, unit_ms)| found.text.trim().strip_suffix(name).map(|digits| (digits.trim_end(), *unit_ms)))

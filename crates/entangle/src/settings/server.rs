@@ -34,6 +34,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.flush_delay = settings.bench.flush_delay;
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
+    config.storage = settings.storage;
     config
 }
 

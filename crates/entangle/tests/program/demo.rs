@@ -24,6 +24,7 @@ fn it_tells_its_story_and_cleans_up() {
         "asia-northeast1 reads what was written meanwhile",
         "us-east4 and europe-west2: nothing passes between them",
         "through asia-northeast1",
+        "cloud-a is gone: us-east4 still writes",
         "-----BEGIN ENTANGLE RECEIPT-----",
         "verified offline",
         "one byte flipped, refused",

@@ -102,6 +102,15 @@ impl Sink {
         Ok(Self::Customer(Box::new(Encrypting { hasher: Hasher::new(wanted), keystream, offset: 0, inner })))
     }
 
+    /// Stores a large body as the placement of this bucket says.
+    pub(crate) fn set_bucket(&mut self, bucket: &str) {
+        match self {
+            Self::Inline { .. } => {}
+            Self::Placed(placing) => placing.writer.set_bucket(bucket),
+            Self::Customer(sink) => sink.inner.set_bucket(bucket),
+        }
+    }
+
     /// Adds bytes.
     pub(crate) async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
         match self {

@@ -29,6 +29,7 @@ struct Members {
     logic: u32,
     members: Vec<u32>,
     nodes: Vec<ListedNode>,
+    health: node::HealthStatus,
 }
 
 /// A node of the cluster's directory.
@@ -58,11 +59,15 @@ impl NativeRoutes {
             .collect();
         let members = membership.members.iter().map(|member| member.0).collect();
         let (epoch, faults, logic) = (membership.epoch.0, membership.f, membership.logic);
-        json(StatusCode::OK, &Members { epoch, faults, logic, members, nodes })
+        json(StatusCode::OK, &Members { epoch, faults, logic, members, nodes, health: node.health() })
     }
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let wanted: Wanted = document(context, ("change of members", NOTE_LEN_MAX))?;
+        let mut fields: serde_json::Map<String, serde_json::Value> =
+            document(context, ("change of members", NOTE_LEN_MAX))?;
+        let force = fields.remove("force").is_some_and(|force| force == true);
+        let wanted: Wanted = serde_json::from_value(fields.into())
+            .map_err(|error| s3_error!(InvalidArgument, "The body is no change of members: {error}"))?;
         let change = match wanted {
             Wanted::Add(node) => Change::Add(self.node_named(&node)?),
             Wanted::Remove(node) => Change::Remove(self.node_named(&node)?),
@@ -71,7 +76,9 @@ impl NativeRoutes {
             Wanted::Upgrade(true) => Change::Upgrade,
             Wanted::Upgrade(false) => return self.list_members(),
         };
-        self.frontend.node.change(change).await.map_err(|error| refused(&error))?;
+        let node = &self.frontend.node;
+        let changed = if force { node.force_change(change).await } else { node.change(change).await };
+        changed.map_err(|error| refused(&error))?;
         self.list_members()
     }
 
@@ -100,6 +107,9 @@ pub(super) fn refused(reason: &ChangeError) -> s3s::S3Error {
     match reason {
         ChangeError::Refused(reason) => error::write(reason),
         ChangeError::Read(reason) => error::read(reason),
+        ChangeError::Unsecured(_) => {
+            error::custom("CopiesMissing", StatusCode::CONFLICT, error::sentence(&reason.to_string()))
+        }
         other => {
             error::custom("MembersNotChanged", StatusCode::CONFLICT, format!("The members were not changed: {other}."))
         }

@@ -7,6 +7,7 @@ mod members;
 mod objects;
 mod outcome;
 mod receipt;
+mod storage;
 mod transaction;
 mod watch;
 mod zones;
@@ -61,6 +62,8 @@ enum Route<'a> {
     Keys,
     Key(&'a str),
     Members,
+    Scrub,
+    Storage,
     Zones,
     Watch,
     Object(&'a str),
@@ -77,6 +80,8 @@ impl<'a> Route<'a> {
             "policy" => Self::Policy,
             "keys" => Self::Keys,
             "members" => Self::Members,
+            "scrub" => Self::Scrub,
+            "storage" => Self::Storage,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "watch" => Self::Watch,
@@ -108,6 +113,8 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::Erasure(_) => "NativeErasure",
             Self::Keys | Self::Key(_) => "NativeKeys",
             Self::Members => "NativeMembers",
+            Self::Scrub => "NativeScrub",
+            Self::Storage => "NativeStorage",
             Self::Zones => "NativeZones",
             Self::Watch => "NativeWatch",
             // Until it goes to the operation that it is.
@@ -181,6 +188,10 @@ impl NativeRoutes {
             (Method::POST, Route::Keys) => Box::pin(self.add_key(&context, request)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
+            (Method::GET, Route::Scrub) => self.scrub_status(),
+            (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
+            (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
+            (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

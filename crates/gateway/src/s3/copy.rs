@@ -89,7 +89,8 @@ impl Frontend {
                 Encryption { by_node: is_encrypted || customer_key.is_none(), customer_key: customer_key.as_ref() };
             Box::pin(self.reencrypt(&mut call, copy, asked, source_key, encryption)).await?
         } else {
-            let Derived { checksum, expect, anew } = self.derive(&copy.source, asked, is_encrypted).await?;
+            let Derived { checksum, expect, anew } =
+                self.derive(&copy.source, &copy.bucket, asked, is_encrypted).await?;
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = self.write(&call, op).await?;
             let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };
@@ -137,7 +138,7 @@ impl Frontend {
             row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
         let algorithm = asked.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let pieces = self.plain_body(&object, 0..row.len, source_key);
-        let stored = self.take_stored(pieces, row.len, Some(algorithm), encryption).await?;
+        let stored = self.take_stored(&bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
             attributes.tags.clone_from(&row.attributes.tags);
         }
@@ -165,6 +166,7 @@ impl Frontend {
     pub(super) async fn derive(
         &self,
         source: &Source,
+        bucket: &str,
         asked: Option<ChecksumAlgorithm>,
         is_encrypted: bool,
     ) -> S3Result<Derived> {
@@ -176,7 +178,7 @@ impl Frontend {
         CustomerKey::verify(None, &object.row.attributes)?;
         expect_copyable(object.row.len)?;
         if is_encrypted && !object.row.encrypted {
-            self.encrypt_stored(&object, asked).await
+            self.encrypt_stored(bucket, &object, asked).await
         } else {
             self.checksum_stored(&object, asked).await
         }
@@ -195,12 +197,17 @@ impl Frontend {
 
     /// The source's bytes, encrypted, in one piece: so the copy has the MD5 of the whole for its ETag, and a checksum of the
     /// whole, as AWS gives it to any copy.
-    async fn encrypt_stored(&self, object: &Arc<CachedObject>, asked: Option<ChecksumAlgorithm>) -> S3Result<Derived> {
+    async fn encrypt_stored(
+        &self,
+        bucket: &str,
+        object: &Arc<CachedObject>,
+        asked: Option<ChecksumAlgorithm>,
+    ) -> S3Result<Derived> {
         let present = object.row.checksum.as_ref().map(|checksum| checksum.algorithm);
         let algorithm = asked.or(present).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let (pieces, encryption) =
             (self.node.body(object, 0..object.row.len), Encryption { by_node: true, customer_key: None });
-        let stored = self.take_stored(pieces, object.row.len, Some(algorithm), encryption).await?;
+        let stored = self.take_stored(bucket, pieces, object.row.len, Some(algorithm), encryption).await?;
         let checksum = checksum_of(&stored);
         let Stored { body, digest, md5, sealed_key, .. } = stored;
         let anew = sealed_key.map(|sealed_key| Box::new(EncryptedBody { body, digest, md5, sealed_key }));
@@ -210,6 +217,7 @@ impl Frontend {
     /// Takes stored bytes in once more, as a body of their own.
     pub(super) async fn take_stored(
         &self,
+        bucket: &str,
         mut pieces: BodyStream,
         len: u64,
         checksum: Option<ChecksumAlgorithm>,
@@ -219,6 +227,7 @@ impl Frontend {
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::with_customer_key(&self.node, len, wanted, encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
+        sink.set_bucket(bucket);
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| error::stored_body(&error))?;
             sink.push(piece).await.map_err(|error| error::write(&error))?;

@@ -249,7 +249,10 @@ impl Frontend {
         let len = object.row.len;
         let share = if has_key { None } else { Some(room_to_send(&self.sending_to_strangers, len).await?) };
         let room = (share, room_to_send(&self.sending, len).await?);
-        let pieces = self.plain_body(object, bytes, customer_key).map(move |piece| {
+        let mut pieces = self.plain_body(object, bytes, customer_key);
+        // The status goes out with the first bytes, so that an unreadable object is an error and not a broken 200.
+        let first = pieces.next().await.transpose().map_err(|error| error::stored_body(&error))?;
+        let pieces = futures::stream::iter(first.map(Ok)).chain(pieces).map(move |piece| {
             let _held = &room;
             piece.map(http_body::Frame::data)
         });

@@ -45,7 +45,8 @@ impl Frontend {
         }
         let encryption = Encryption { by_node: bucket.encrypted || asked, customer_key: customer_key.as_ref() };
         let named = input.checksum_algorithm.and_then(|name| algorithm_of(name.as_str()));
-        let (stored, _) = self.take_body(&call, named.or(Some(ChecksumAlgorithm::Crc64Nvme)), encryption).await?;
+        let (stored, _) =
+            self.take_body(&call, &input.bucket, named.or(Some(ChecksumAlgorithm::Crc64Nvme)), encryption).await?;
         let condition = conditions::destination(input.if_match.as_ref(), input.if_none_match.as_ref());
         let put =
             PutObject { bucket: input.bucket, key: input.key, metadata, condition, attributes, ..PutObject::default() };
@@ -92,6 +93,7 @@ impl Frontend {
     pub(super) async fn take_body(
         &self,
         call: &Call,
+        bucket: &str,
         default: Option<ChecksumAlgorithm>,
         encryption: Encryption<'_>,
     ) -> S3Result<(Stored, bool)> {
@@ -111,7 +113,8 @@ impl Frontend {
         let _place = place.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::with_customer_key(&self.node, len, expected.wanted(), encryption.by_node, keystream);
-        let sink = sink.map_err(|error| error::write(&error))?;
+        let mut sink = sink.map_err(|error| error::write(&error))?;
+        sink.set_bucket(bucket);
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;
         Ok((stored, expected.is_claimed()))
     }

@@ -62,6 +62,7 @@ impl Frontend {
         let is_encrypted = bucket.is_some_and(|bucket| bucket.encrypted);
         let failed = |error| error::write(&error);
         let mut sink = Sink::new(&self.node, bytes.len() as u64, wanted, is_encrypted).map_err(failed)?;
+        sink.set_bucket(&put.bucket);
         sink.push(bytes).await.map_err(failed)?;
         let stored = sink.finish().await.map_err(failed)?;
         put.checksum = checksum_of(&stored);
@@ -80,7 +81,7 @@ impl Frontend {
         let is_changed_before = operations[..index].iter().any(|before| before.key() == source);
         // Who names a version means one that there is already.
         if !is_changed_before || copy.source.version.is_some() {
-            return self.derive(&copy.source, None, true).await;
+            return self.derive(&copy.source, &copy.bucket, None, true).await;
         }
         // What the transaction writes there is encrypted.
         if self.demands_encryption(source.0)? {

@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use types::limits::{
-    MESH_ANSWER_FRAME_LEN_MAX, MESH_CERTIFICATE_LEN_MAX, MESH_JOURNAL_FRAME_LEN_MAX, MESH_REASON_LEN_MAX,
-    MESH_REQUEST_LEN_MAX, MESH_URGENT_LEN_MAX, MESH_WELCOME_LEN_MAX,
+    MESH_ANSWER_FRAME_LEN_MAX, MESH_CERTIFICATE_LEN_MAX, MESH_JOURNAL_FRAME_LEN_MAX, MESH_PUSH_LEN_MAX,
+    MESH_REASON_LEN_MAX, MESH_URGENT_LEN_MAX, MESH_WELCOME_LEN_MAX,
 };
 
 use super::keying::SEAL_LEN;
@@ -87,7 +87,7 @@ impl Kind {
             Self::Announcement => Announcement::LEN_MAX,
             Self::Keying => 1024,
             Self::Journal => MESH_JOURNAL_FRAME_LEN_MAX,
-            Self::Request => MESH_REQUEST_LEN_MAX,
+            Self::Request => MESH_PUSH_LEN_MAX,
             Self::Answer => MESH_ANSWER_FRAME_LEN_MAX,
             Self::AnswerEnd | Self::Renew => 0,
             Self::AnswerFailed => MESH_REASON_LEN_MAX,

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use types::ReplicaId;
 use types::limits::{
     MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX,
-    MESH_REQUEST_LEN_MAX, MESH_REQUESTS_MAX, MESH_URGENT_LEN_MAX,
+    MESH_PUSH_LEN_MAX, MESH_REQUEST_LEN_MAX, MESH_REQUESTS_MAX, MESH_URGENT_LEN_MAX,
 };
 
 use super::config::{Clock, Config};
@@ -203,9 +203,9 @@ impl Link {
     /// Asks the peer for something. Waits while [`types::limits::MESH_REQUESTS_MAX`] requests are open.
     ///
     /// # Errors
-    /// When the link is down or goes down, or the request is longer than [`types::limits::MESH_REQUEST_LEN_MAX`].
+    /// When the link is down or goes down, or the request is longer than [`types::limits::MESH_PUSH_LEN_MAX`].
     pub async fn request(&self, bytes: Bytes) -> Result<Response, RequestError> {
-        check_len(bytes.len(), MESH_REQUEST_LEN_MAX)?;
+        check_len(bytes.len(), MESH_PUSH_LEN_MAX)?;
         let connection = self.inner.connection()?;
         let waited = async {
             let slot = self.inner.requests.clone().acquire_owned().await.map_err(|_| StreamError::GivenUp)?;

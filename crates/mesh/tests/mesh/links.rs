@@ -5,7 +5,7 @@ use bytes::Bytes;
 use mesh::links::emulate::{Path, Sea};
 use mesh::links::{Config, DownReason, Event, RefusalKind, RequestError, SendError, Versions};
 use types::ReplicaId;
-use types::limits::{MESH_JOURNAL_FRAME_LEN_MAX, MESH_REQUEST_LEN_MAX, MESH_URGENT_LEN_MAX};
+use types::limits::{MESH_JOURNAL_FRAME_LEN_MAX, MESH_PUSH_LEN_MAX, MESH_URGENT_LEN_MAX};
 
 /// Waits until an address can be bound.
 async fn free(address: std::net::SocketAddr) {
@@ -84,7 +84,7 @@ async fn what_is_too_long_is_refused_at_the_door() {
     assert_eq!(to_two.send_urgent(bytes), Err(error));
     let (bytes, error) = too_long(MESH_JOURNAL_FRAME_LEN_MAX);
     assert_eq!(to_two.send_journal(bytes).await, Err(error));
-    let (bytes, error) = too_long(MESH_REQUEST_LEN_MAX);
+    let (bytes, error) = too_long(MESH_PUSH_LEN_MAX);
     assert_eq!(to_two.request(bytes).await.err(), Some(error.into()));
 }
 

@@ -7,6 +7,7 @@ mod membership;
 mod peers;
 mod requests;
 mod status;
+mod storage;
 
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ use peers::RaftEngine;
 pub use membership::ZoneState;
 pub use peers::Peers;
 pub use status::NodeStatus;
+pub use storage::{HealthStatus, ScrubStatus, StorageError, VaultStatus};
 
 /// A running node. Cheap to clone; the node lives until [`Node::shutdown`] or the end of the process.
 #[derive(Clone)]
@@ -52,6 +54,8 @@ struct Running {
     peers: Peers,
     /// This member's progress with erasures.
     erasure: Arc<Mutex<Progress>>,
+    /// The newest scrub that a client started here.
+    scrub: Mutex<Option<Arc<storage::Scrub>>>,
 }
 
 impl Node {
@@ -74,7 +78,7 @@ impl Node {
     fn serve(group: Arc<Group>, raft: RaftEngine) -> Self {
         let erasure = jobs::spawn(&group);
         let peers = Peers::new(&group, erasure.clone(), raft);
-        Self(Arc::new(Running { group, peers, erasure }))
+        Self(Arc::new(Running { group, peers, erasure, scrub: Mutex::default() }))
     }
 
     pub(crate) fn group(&self) -> &Arc<Group> {

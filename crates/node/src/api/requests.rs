@@ -10,6 +10,8 @@ use crate::blobs::ChunkError;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
+use crate::group::reconfig::secure;
+use crate::group::repair::peers;
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
@@ -30,6 +32,8 @@ pub(super) enum RequestError {
     #[error(transparent)]
     Hold(#[from] HoldError),
     #[error(transparent)]
+    Repair(#[from] peers::ServeError),
+    #[error(transparent)]
     Read(#[from] ReadError),
 }
 
@@ -48,6 +52,24 @@ pub(super) async fn serve(
             group.blobs.keep_chunk(link.as_ref(), chunk).await?;
             Bytes::new()
         }
+        Request::Push(chunk, bytes) => group.blobs.take_chunk(chunk, bytes).await.map(|()| Bytes::new())?,
+        Request::GiveRange(chunk, start, end) => group.blobs.give_range(chunk, start, end).await?,
+        Request::Secure(epoch) => {
+            peers::serve(group, Request::Settle(epoch, 0)).await?;
+            let secured = Box::pin(secure::after(group, &group.members.current())).await;
+            encode(&secured.err().map(|error| error.to_string()))
+        }
+        request @ (Request::ListChunks(..)
+        | Request::Confirm(..)
+        | Request::Fetch(_)
+        | Request::ReleaseChunk(_)
+        | Request::Discard(..)
+        | Request::Fence(_)
+        | Request::Settle(..)
+        | Request::Clear(_)
+        | Request::Publish(_)
+        | Request::Scrubbed(_)
+        | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
         Request::Hold => encode(&hold_all(group).await?),
         Request::Snapshot => snapshots.offer().await?,
         Request::Rows(number, table, after, until) => {

@@ -52,6 +52,8 @@ pub struct NodeStatus {
     pub witnesses: Vec<WitnessAccount>,
     /// Clients that watch for changes of objects.
     pub watchers: u64,
+    /// Reachable members, the redundancy of large objects, and external vaults.
+    pub health: super::HealthStatus,
     /// Counters since the start.
     pub counters: MetricsSnapshot,
 }
@@ -150,6 +152,7 @@ impl Node {
             peers: group.links.accounts(),
             witnesses: group.ledger.witnesses.accounts(),
             watchers: group.watchers.count() as u64,
+            health: self.health(),
             counters: group.host.metrics.snapshot(),
         }
     }

@@ -1,15 +1,13 @@
-//! Replication of chunks. A body is in the vaults of `f + 1` members before a command refers to it. A member that
-//! lacks a chunk fetches it from the others.
-
-use std::sync::Arc;
+//! Chunks in the local vault, as other members send and ask for them.
 
 use bytes::Bytes;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use store::vault::VaultError;
 use types::limits::CHUNK_LEN;
+use types::state::ReadError;
 
-use super::Blobs;
+use super::{Blobs, range};
 use crate::error::WriteError;
+use crate::host::lifetime::{Stopping, blocking};
 use crate::net::requests::{Request, WireChunk};
 use crate::net::{Link, RequestFailed};
 
@@ -22,20 +20,42 @@ pub(crate) enum ChunkError {
     Vault(#[from] VaultError),
     #[error(transparent)]
     Request(#[from] RequestFailed),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Stopping(#[from] Stopping),
+    #[error("the bytes do not match the chunk")]
+    Mismatch,
 }
 
 impl Blobs {
-    /// Writes a chunk that came from another member to the local vault.
+    /// Writes a verified chunk to the local vault.
     pub(crate) async fn put_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
         self.host.metrics.placed(bytes.len());
-        self.vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
-        Ok(())
+        let stored = self.vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
+        if stored == chunk.chunk { Ok(()) } else { Err(ChunkError::Mismatch) }
+    }
+
+    /// Stores a chunk that another member pushed.
+    pub(crate) async fn take_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
+        self.host.has_space()?;
+        self.put_chunk(chunk, bytes).await
     }
 
     /// The bytes of a chunk, for another member.
     pub(crate) async fn give_chunk(&self, chunk: WireChunk) -> Result<Bytes, ChunkError> {
         let found = self.vault.get_named(chunk.name(), chunk.chunk.len).await;
+        if matches!(found, Err(VaultError::Damaged(_))) {
+            self.health.suspect(chunk);
+        }
         found.map_err(ChunkError::from)
+    }
+
+    /// Whole blocks of a chunk with their proof, for another member.
+    pub(crate) async fn give_range(&self, chunk: WireChunk, start: u64, end: u64) -> Result<Bytes, ChunkError> {
+        let bytes = self.give_chunk(chunk).await?;
+        let blocks = usize::try_from(start).ok().zip(usize::try_from(end).ok()).ok_or(ChunkError::Mismatch)?;
+        blocking(move || range::prove(&bytes, blocks.0..blocks.1)).await?.ok_or(ChunkError::Mismatch)
     }
 
     /// Fetches a chunk from the asker and places it, durably.
@@ -45,48 +65,19 @@ impl Blobs {
         self.put_chunk(chunk, bytes).await
     }
 
-    /// A chunk that is not in the own vault, from whichever member has it.
-    pub(crate) async fn fetch_from_any(&self, chunk: WireChunk) -> Option<Bytes> {
-        for link in self.links.nearest_first() {
-            match fetch(link.as_ref(), chunk).await {
-                Ok(bytes) => return Some(bytes),
-                Err(error) => tracing::debug!(%error, "a member could not give a chunk"),
-            }
+    /// Makes sure that the local vault has a good copy. Returns `false` if no source has one.
+    pub(crate) async fn acquire(&self, chunk: WireChunk) -> Result<bool, ChunkError> {
+        if self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() {
+            return Ok(true);
         }
-        None
-    }
-
-    /// Has a chunk of the own vault placed by `f` others, at least by one, too: by the nearest, and by those behind them where one fails.
-    pub(crate) async fn replicate(&self, chunk: WireChunk) -> Result<(), WriteError> {
-        let membership = self.membership();
-        // One copy alone would be gone with a member that is removed.
-        let needed = usize::try_from(membership.f.max(1)).unwrap_or(usize::MAX).min(membership.members.len() - 1);
-        if needed == 0 {
-            return Ok(());
-        }
-        let mut others = self.links.links_to(&membership.members).into_iter();
-        let ask = |link: Arc<dyn Link>| async move { link.request(Request::Keep(chunk).to_bytes(), 0).await };
-        let mut asked: FuturesUnordered<_> = others.by_ref().take(needed).map(ask).collect();
-        let mut kept = 0;
-        let mut reason = "no other member can be reached".to_owned();
-        while let Some(answer) = asked.next().await {
-            match answer {
-                Ok(_) => kept += 1,
-                Err(error) => {
-                    reason = error.to_string();
-                    asked.extend(others.next().map(ask));
-                }
-            }
-            if kept == needed {
-                return Ok(());
-            }
-        }
-        Err(WriteError::Body(format!("{kept} other members have placed it, and {needed} must: {reason}")))
+        self.host.has_space()?;
+        let Some(bytes) = self.fetch_from_any(chunk).await else { return Ok(false) };
+        self.put_chunk(chunk, bytes).await.map(|()| true)
     }
 }
 
 /// A chunk as one other member has it, compared with its digest.
-async fn fetch(link: &dyn Link, chunk: WireChunk) -> Result<Bytes, RequestFailed> {
+pub(super) async fn fetch(link: &dyn Link, chunk: WireChunk) -> Result<Bytes, RequestFailed> {
     let bytes = link.request(Request::Give(chunk).to_bytes(), CHUNK_LEN).await?;
     let (len, expected) = (bytes.len(), chunk.chunk);
     let hashed = bytes.clone();

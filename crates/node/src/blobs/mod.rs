@@ -1,23 +1,42 @@
-//! Large bodies. A body is split into chunks, and each chunk is stored in the vaults of several members before a
-//! command refers to it.
+//! Large bodies. A body is split into chunks, and each chunk is stored on several members, or in the external vaults of
+//! its bucket, before a command refers to it.
 
+mod cache;
 mod chunks;
+pub(crate) mod fetch;
+pub(crate) mod health;
+mod range;
 pub(crate) mod renew;
+pub(crate) mod store;
 mod successor;
+mod surplus;
+pub(crate) mod topology;
+pub(crate) mod vaults;
 pub(crate) mod writer;
 
 use std::sync::Arc;
 
+use ::store::vault::Vault;
 use dace::Membership;
-use store::vault::Vault;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
+use types::ReplicaId;
 use types::limits::{BODIES_MAX, CHUNKS_AHEAD_MAX};
+use types::state::{ReadError, StateRead};
 
 use crate::host::Host;
 use crate::net::Links;
+use cache::ChunkCache;
+use health::Health;
 use renew::Placed;
+use surplus::Fence;
+use topology::Stripe;
+use vaults::Vaults;
 
 pub(crate) use chunks::ChunkError;
+
+/// Calls its argument with the newest rows of the catalog, which lies in a higher layer.
+pub(crate) type Catalog = Box<dyn Fn(&mut dyn FnMut(&dyn StateRead)) + Send + Sync>;
 
 /// The local vault, and what is needed to replicate its chunks to other members.
 pub(crate) struct Blobs {
@@ -31,6 +50,13 @@ pub(crate) struct Blobs {
     /// Permits for chunks on their way to the disk, beyond the first of each body.
     chunks_ahead: Arc<Semaphore>,
     placed: Placed,
+    replica: ReplicaId,
+    catalog: Catalog,
+    /// The external vaults of the newest generation that was read.
+    vaults: Mutex<Option<Arc<Vaults>>>,
+    pub(crate) cache: ChunkCache,
+    pub(crate) health: Health,
+    fence: Fence,
 }
 
 impl Blobs {
@@ -39,8 +65,15 @@ impl Blobs {
         vault: Vault,
         links: Arc<Links>,
         membership: watch::Receiver<Arc<Membership>>,
+        (replica, catalog): (ReplicaId, Catalog),
     ) -> Self {
         Self {
+            replica,
+            catalog,
+            vaults: Mutex::default(),
+            cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
+            health: Health::default(),
+            fence: Fence::new(host.config.storage.grace),
             host,
             vault,
             links,
@@ -49,6 +82,51 @@ impl Blobs {
             chunks_ahead: Arc::new(Semaphore::new(CHUNKS_AHEAD_MAX)),
             placed: Placed::default(),
         }
+    }
+
+    /// The external vaults now.
+    pub(crate) fn vaults(&self) -> Result<Arc<Vaults>, ReadError> {
+        self.with_rows(|rows| self.vaults_in(rows))
+    }
+
+    /// The external vaults in a view of the catalog.
+    pub(crate) fn vaults_in(&self, rows: &dyn StateRead) -> Result<Arc<Vaults>, ReadError> {
+        let (row, mut known) = (catalog::query::storage(rows)?, self.vaults.lock());
+        if let Some(same) = known.as_ref().filter(|known| known.row.generation == row.generation) {
+            return Ok(same.clone());
+        }
+        let before = known.clone().unwrap_or_default();
+        let vaults = Arc::new(Vaults::new(&self.host, row, &before)?);
+        if vaults.row.generation >= before.row.generation {
+            self.health.age_of(vaults.row.generation);
+            *known = Some(vaults.clone());
+        }
+        Ok(vaults)
+    }
+
+    /// Makes the next call of `vaults` look at the data directory again.
+    pub(crate) fn forget_vaults(&self) {
+        *self.vaults.lock() = None;
+    }
+
+    /// The vaults for a bucket's bodies; `None`: the disks of the members.
+    pub(crate) fn stripe(&self, bucket: &str) -> Result<Option<Arc<Stripe>>, ReadError> {
+        self.with_rows(|rows| {
+            // The rows are not a snapshot: a rule may name a vault that was added between the two reads.
+            loop {
+                let vaults = self.vaults_in(rows)?;
+                let stripe = vaults.stripe_of(rows, bucket)?;
+                if vaults.handles.is_empty() || catalog::query::storage(rows)?.generation == vaults.row.generation {
+                    return Ok(stripe);
+                }
+            }
+        })
+    }
+
+    fn with_rows<T>(&self, read: impl Fn(&dyn StateRead) -> Result<T, ReadError>) -> Result<T, ReadError> {
+        let mut result = None;
+        (self.catalog)(&mut |rows| result = Some(read(rows)));
+        result.unwrap_or_else(|| Err(ReadError("the node is stopping".to_owned())))
     }
 
     fn membership(&self) -> Arc<Membership> {

@@ -1,20 +1,25 @@
-//! Replicates a body again if the members change between its upload and its command.
+//! Stores a body again if the members change, or one of its vaults is drained, between its upload and its command.
 //!
 //! Members that leave take their copies with them. So if a newer epoch has begun, the body is replicated to its
 //! members before the command is proposed, and again before the write is acknowledged. A membership change waits for
-//! such writes (`group/reconfig/bodies.rs`).
+//! such writes (`group/reconfig/secure.rs`), and so does the removal of a vault.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, PLACEMENT_AGE_NS_MAX};
-use types::object::{Body, Chunk, Placement, PlacementId};
+use types::object::{Body, Placement, PlacementId};
+use types::storage::VaultState;
 use types::transaction::Operation;
 use types::{Epoch, Op};
 
 use super::Blobs;
+use super::fetch::Whereabouts;
+use super::topology::Stripe;
+use super::vaults::Vaults;
 use crate::error::WriteError;
 use crate::net::requests::WireChunk;
 
@@ -27,24 +32,36 @@ const LOOK: Duration = Duration::from_millis(10);
 #[derive(Default)]
 pub(crate) struct Placed(Mutex<HashMap<PlacementId, At>>);
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct At {
     /// The epoch whose members have it, or a later one.
     epoch: Epoch,
+    /// Its external vaults, if it is not on the members.
+    stripe: Option<Arc<Stripe>>,
+    /// The generation of the rules against which it was last checked.
+    generation: u64,
     since: Instant,
     /// Whether a write is under way that names it.
     is_named: bool,
 }
 
+impl At {
+    fn is_current(&self, epoch: Epoch, vaults: &Vaults) -> bool {
+        let Some(stripe) = &self.stripe else { return self.epoch >= epoch };
+        let is_active = |name: &str| vaults.named(name).is_some_and(|now| now.row.state == VaultState::Active);
+        stripe.vaults.iter().all(|vault| is_active(vault.name()) && vaults.row.vaults.contains(&vault.row))
+    }
+}
+
 impl Placed {
     /// Members of this epoch begin to place a body.
-    pub(crate) fn begin(&self, id: PlacementId, epoch: Epoch) {
+    pub(crate) fn begin(&self, id: PlacementId, epoch: Epoch, stripe: Option<Arc<Stripe>>) {
         let mut bodies = self.0.lock();
         // Those that were given up after their last byte are forgotten now and then.
         if bodies.len().is_power_of_two() {
             bodies.retain(|_, at| at.is_named || at.since.elapsed() < NAMED_WITHIN);
         }
-        bodies.insert(id, At { epoch, since: Instant::now(), is_named: false });
+        bodies.insert(id, At { epoch, stripe, generation: 0, since: Instant::now(), is_named: false });
     }
 
     pub(crate) fn forget(&self, id: PlacementId) {
@@ -58,12 +75,34 @@ impl Placed {
 pub(crate) struct WritesInFlight;
 
 impl Blobs {
+    /// Reads a chunk of a body that this node has just stored.
+    pub(super) async fn read_back(
+        &self,
+        body: &Placement,
+        index: u32,
+        stripe: Option<&Stripe>,
+    ) -> Result<bytes::Bytes, WriteError> {
+        let chunk =
+            body.chunks.get(index as usize).ok_or_else(|| WriteError::Body("it has no such chunk".to_owned()))?;
+        let chunk = WireChunk::new(body.id, body.placed_at, index, *chunk);
+        self.read_whole(chunk, &Whereabouts::of(stripe, body.id))
+            .await
+            .map_err(|error| WriteError::Body(error.to_string()))
+    }
+
     /// Waits for the writes that name bodies which members of an epoch before the present one have placed.
     pub(crate) async fn settle(&self) -> Result<(), WritesInFlight> {
         let began = Instant::now();
         loop {
             let present = self.membership().epoch;
-            if !self.placed.0.lock().values().any(|at| at.is_named && at.epoch < present) {
+            let generation = self.vaults().map_or(0, |vaults| vaults.row.generation);
+            if !self
+                .placed
+                .0
+                .lock()
+                .values()
+                .any(|at| at.is_named && (at.epoch < present || at.generation < generation))
+            {
                 return Ok(());
             }
             if began.elapsed() > self.host.config.write_timeout {
@@ -77,57 +116,72 @@ impl Blobs {
 /// The bodies that a write names, until it is answered.
 pub(crate) struct Named<'a> {
     blobs: &'a Blobs,
-    bodies: Vec<Placement>,
+    /// With their buckets.
+    bodies: Vec<(String, Placement)>,
 }
 
 impl<'a> Named<'a> {
     pub(crate) fn of(blobs: &'a Blobs, op: &Op) -> Self {
-        let placed = |body: &Body| match body {
-            Body::Placed(placement) => Some(placement.clone()),
-            _ => None,
+        let placed = |bucket: &str, body: &Body| match body {
+            Body::Placed(placement) => Some((bucket.to_owned(), placement.clone())),
+            Body::Inline(_) => None,
         };
-        let bodies: Vec<Placement> = match op {
-            Op::PutObject(put) => placed(&put.body).into_iter().collect(),
-            Op::UploadPart(part) => placed(&part.body).into_iter().collect(),
-            Op::Transact(transact) => {
-                let put = |part: &Operation| if let Operation::Put(put) = part { placed(&put.body) } else { None };
-                transact.operations.iter().filter_map(put).collect()
-            }
+        let copied = |copy: &types::command::CopyObject| placed(&copy.bucket, &copy.anew.as_ref()?.body);
+        let of_operation = |operation: &Operation| match operation {
+            Operation::Put(put) => placed(&put.bucket, &put.body),
+            Operation::Copy(copy) => copied(copy),
+            Operation::Delete { .. } => None,
+        };
+        let bodies: Vec<(String, Placement)> = match op {
+            Op::PutObject(put) => placed(&put.bucket, &put.body).into_iter().collect(),
+            Op::UploadPart(part) => placed(&part.bucket, &part.body).into_iter().collect(),
+            Op::CopyObject(copy) => copied(copy).into_iter().collect(),
+            Op::Transact(transact) => transact.operations.iter().filter_map(of_operation).collect(),
             _ => Vec::new(),
         };
         if !bodies.is_empty() {
             let mut known = blobs.placed.0.lock();
-            for body in &bodies {
+            for (_, body) in &bodies {
                 // What is not known was named before: by whom it was placed is not known any more.
-                let at = At { epoch: Epoch(0), since: Instant::now(), is_named: true };
+                let at = At { epoch: Epoch(0), stripe: None, generation: 0, since: Instant::now(), is_named: true };
                 known.entry(body.id).or_insert(at).is_named = true;
             }
         }
         Self { blobs, bodies }
     }
 
-    /// Has the members of the present epoch place what only those of an earlier one have.
+    /// Stores again each body that is only with former members, or in a vault that is no longer active.
     pub(crate) async fn renew(&self) -> Result<(), WriteError> {
-        let blobs = self.blobs;
-        for body in &self.bodies {
-            loop {
-                let present = blobs.membership().epoch;
-                if blobs.placed.0.lock().get(&body.id).is_none_or(|at| at.epoch >= present) {
-                    break;
-                }
-                let again = |(at, chunk): (u32, Chunk)| {
-                    let chunk = WireChunk::new(body.id, body.placed_at, at, chunk);
-                    async move { blobs.replicate(chunk).await }
-                };
-                let chunks: Vec<(u32, Chunk)> = (0..).zip(body.chunks.iter().copied()).collect();
-                let again = stream::iter(chunks.into_iter().map(again));
-                again.buffer_unordered(BODY_CHUNKS_IN_FLIGHT_MAX).try_collect::<Vec<()>>().await?;
-                if let Some(at) = blobs.placed.0.lock().get_mut(&body.id) {
-                    at.epoch = present;
-                }
-            }
+        for (bucket, body) in &self.bodies {
+            Box::pin(self.renew_body(bucket, body)).await?;
         }
         Ok(())
+    }
+
+    async fn renew_body(&self, bucket: &str, body: &Placement) -> Result<(), WriteError> {
+        let (blobs, failed) = (self.blobs, |error: types::state::ReadError| WriteError::Body(error.to_string()));
+        loop {
+            let (epoch, vaults) = (blobs.membership().epoch, blobs.vaults().map_err(failed)?);
+            let old = match blobs.placed.0.lock().get_mut(&body.id) {
+                None => return Ok(()),
+                Some(at) if at.is_current(epoch, &vaults) => {
+                    (at.epoch, at.generation) = (epoch, vaults.row.generation);
+                    return Ok(());
+                }
+                Some(at) => at.stripe.clone(),
+            };
+            let new = blobs.stripe(bucket).map_err(failed)?;
+            let (from, to) = (old.as_deref(), new.as_deref());
+            let again = |index: u32| async move {
+                let bytes = blobs.read_back(body, index, from).await?;
+                blobs.store(to, (body.id, body.placed_at, index), bytes).await.map(drop)
+            };
+            let again = stream::iter((0..).take(body.chunks.len())).map(again);
+            again.buffer_unordered(BODY_CHUNKS_IN_FLIGHT_MAX).try_collect::<()>().await?;
+            if let Some(at) = blobs.placed.0.lock().get_mut(&body.id) {
+                (at.epoch, at.stripe) = (epoch, new);
+            }
+        }
     }
 }
 
@@ -135,7 +189,7 @@ impl Drop for Named<'_> {
     fn drop(&mut self) {
         if !self.bodies.is_empty() {
             let mut known = self.blobs.placed.0.lock();
-            for body in &self.bodies {
+            for (_, body) in &self.bodies {
                 known.remove(&body.id);
             }
         }

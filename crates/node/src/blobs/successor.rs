@@ -11,7 +11,7 @@ use types::Timestamp;
 use types::object::{Placement, PlacementId};
 
 use super::Blobs;
-use super::writer::store_chunk;
+use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::keys::random;
@@ -19,6 +19,7 @@ use crate::host::keys::random;
 /// The new placement. If it is dropped, copying stops, and the collector removes the copies.
 pub(super) struct Successor {
     blobs: Arc<Blobs>,
+    stripe: Option<Arc<Stripe>>,
     pub(super) id: PlacementId,
     pub(super) placed_at: Timestamp,
     /// Chunks that are copied, or that `task` is copying.
@@ -28,10 +29,10 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    pub(super) fn new(blobs: Arc<Blobs>) -> Self {
+    pub(super) fn new(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>) -> Self {
         let (id, placed_at) = (PlacementId(random()), Timestamp(clock::now().wall_ns));
-        blobs.placed.begin(id, blobs.membership().epoch);
-        Self { blobs, id, placed_at, taken: 0, task: None, is_dropped: Arc::default() }
+        blobs.placed.begin(id, blobs.membership().epoch, stripe.clone());
+        Self { blobs, stripe, id, placed_at, taken: 0, task: None, is_dropped: Arc::default() }
     }
 
     pub(super) fn is_copying(&self) -> bool {
@@ -47,16 +48,15 @@ impl Successor {
     pub(super) async fn copy(&mut self, old: Placement) -> Result<(), WriteError> {
         self.wait().await?;
         let (blobs, id, placed_at, is_dropped) = (self.blobs.clone(), self.id, self.placed_at, self.is_dropped.clone());
-        let (start, end) = (self.taken, old.chunks.len());
+        let (start, end, stripe) = (self.taken, old.chunks.len(), self.stripe.clone());
         self.taken = end;
         self.task = Some(tokio::spawn(async move {
             for index in (0..).take(end).skip(start) {
                 if is_dropped.load(Ordering::Relaxed) {
                     break;
                 }
-                let bytes = blobs.vault.get_chunk(&old, index).await;
-                let bytes = bytes.map_err(|error| WriteError::Body(error.to_string()))?;
-                store_chunk(&blobs, id, placed_at, index, bytes).await?;
+                let bytes = blobs.read_back(&old, index, stripe.as_deref()).await?;
+                blobs.store(stripe.as_deref(), (id, placed_at, index), bytes).await?;
             }
             Ok(())
         }));

@@ -1,5 +1,5 @@
-//! Receives a body. A small body stays in memory. A large one is written durably, chunk by chunk, to the local vault
-//! and the vaults of `f` other members.
+//! Receives a body. A small body stays in memory. A large one is written durably, chunk by chunk, to the disks of
+//! `f + 1` members or to the external vaults of its bucket.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, FutureExt as _};
-use store::vault::VaultError;
 use tokio::sync::OwnedSemaphorePermit;
 use types::Timestamp;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
@@ -15,10 +14,10 @@ use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
 
 use super::Blobs;
 use super::successor::Successor;
+use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::keys::{BodyKey, ClusterKey, random};
-use crate::net::requests::WireChunk;
 
 /// What a finished body is: where its bytes are, and what they are.
 #[derive(Clone, Debug)]
@@ -56,6 +55,9 @@ pub struct BodyWriter {
     finished: bool,
     /// The placement that takes over before this one is too old.
     successor: Option<Box<Successor>>,
+    /// The bucket whose placement rule applies, and its vaults as of the first chunk.
+    bucket: String,
+    stripe: Option<Arc<Stripe>>,
 }
 
 impl BodyWriter {
@@ -79,7 +81,14 @@ impl BodyWriter {
             launched: 0,
             finished: false,
             successor: None,
+            bucket: String::new(),
+            stripe: None,
         })
+    }
+
+    /// Stores the body as the placement rule of this bucket says, instead of the default. Call it before the first byte.
+    pub fn set_bucket(&mut self, bucket: &str) {
+        bucket.clone_into(&mut self.bucket);
     }
 
     /// Takes the next bytes. Waits while the disk is behind.
@@ -145,7 +154,8 @@ impl BodyWriter {
             return Ok(());
         }
         let old = self.placement();
-        let successor = self.successor.get_or_insert_with(|| Box::new(Successor::new(self.blobs.clone())));
+        let successor =
+            self.successor.get_or_insert_with(|| Box::new(Successor::new(self.blobs.clone(), self.stripe.clone())));
         if successor.lag(old.chunks.len()) > 1 { successor.copy(old).await } else { self.switch().await }
     }
 
@@ -155,7 +165,8 @@ impl BodyWriter {
             self.land().await?;
         }
         let old = self.placement();
-        let mut successor = self.successor.take().unwrap_or_else(|| Box::new(Successor::new(self.blobs.clone())));
+        let mut successor =
+            self.successor.take().unwrap_or_else(|| Box::new(Successor::new(self.blobs.clone(), self.stripe.clone())));
         successor.copy(old.clone()).await?;
         successor.wait().await?;
         (self.id, self.placed_at) = (successor.id, successor.placed_at);
@@ -174,18 +185,19 @@ impl BodyWriter {
         let index = self.launched;
         if index == 0 {
             self.placed_at = Timestamp(clock::now().wall_ns);
-            self.blobs.placed.begin(self.id, self.blobs.membership().epoch);
+            self.stripe = self.blobs.stripe(&self.bucket).map_err(|error| WriteError::Body(error.to_string()))?;
+            self.blobs.placed.begin(self.id, self.blobs.membership().epoch, self.stripe.clone());
         }
         self.launched = index.checked_add(1).ok_or_else(|| WriteError::Body("it has too many chunks".to_owned()))?;
         let (blobs, id, placed_at) = (self.blobs.clone(), self.id, self.placed_at);
-        let key = self.key.clone();
+        let (key, stripe) = (self.key.clone(), self.stripe.clone());
         let task = tokio::spawn(async move {
             let bytes = match key {
                 None => bytes.freeze(),
                 Some(key) => encrypt_chunk(key, index, bytes).await?,
             };
             blobs.host.metrics.placed(bytes.len());
-            let put = store_chunk(&blobs, id, placed_at, index, bytes).await;
+            let put = blobs.store(stripe.as_deref(), (id, placed_at, index), bytes).await;
             drop(ahead);
             put
         });
@@ -242,21 +254,6 @@ impl Drop for BodyWriter {
                 }
             });
         }
-    }
-}
-
-/// Writes a chunk durably to the local vault and to the vaults of other members.
-pub(super) async fn store_chunk(
-    blobs: &Blobs,
-    id: PlacementId,
-    placed_at: Timestamp,
-    index: u32,
-    bytes: Bytes,
-) -> Result<Chunk, WriteError> {
-    match blobs.vault.put_chunk(id, placed_at, index, bytes).await {
-        Ok(chunk) => blobs.replicate(WireChunk::new(id, placed_at, index, chunk)).await.map(|()| chunk),
-        Err(VaultError::Full(_)) => Err(blobs.host.disk_full()),
-        Err(error) => Err(WriteError::Body(error.to_string())),
     }
 }
 

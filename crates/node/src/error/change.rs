@@ -81,6 +81,16 @@ pub enum ChangeError {
         /// Why one of the others has not.
         reason: String,
     },
+    /// These objects would lack copies.
+    #[error(
+        "large objects cannot be given enough copies on the remaining members: {0}; repair or delete them, or go on without them with --force"
+    )]
+    Objects(String),
+    /// The change took place, and some objects lack copies.
+    #[error(
+        "the new epoch has begun, but large objects lack copies on its members: {0}; check the members' free space, and run `entangle scrub`"
+    )]
+    Unsecured(String),
     /// It could not fetch the state that it needs as a member.
     #[error(
         "node {node} must have the state before it becomes a member, and nothing more of it came there for a while, after {fetched} bytes: {reason}; see that it has room and reaches the members (its log says more), and try again: it goes on where it was"

@@ -176,6 +176,9 @@ pub enum WriteError {
     /// The body could not be stored. Nothing was proposed.
     #[error("the body could not be stored: {0}")]
     Body(String),
+    /// Too few external vaults took the body. Nothing was proposed.
+    #[error("too few vaults can store the body safely: {0}")]
+    Vaults(String),
 }
 
 impl WriteError {
@@ -190,6 +193,7 @@ impl WriteError {
                 | Self::NoQuorum { .. }
                 | Self::Stopping
                 | Self::Body(_)
+                | Self::Vaults(_)
         )
     }
 
@@ -219,6 +223,9 @@ pub enum BodyError {
     /// A chunk is missing, cannot be read, or is not what the catalog says.
     #[error("{0}")]
     Damaged(String),
+    /// No good copy is on the members and vaults that respond.
+    #[error("no copy of the object can be reached: {0}")]
+    Unavailable(String),
 }
 
 /// Why something of the ledger could not be given.

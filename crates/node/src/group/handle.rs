@@ -12,7 +12,7 @@ use types::limits::SUBMIT_QUEUE_MAX;
 use types::state::ReadError;
 use types::{Incarnation, ReplicaId};
 
-use crate::blobs::Blobs;
+use crate::blobs::{Blobs, Catalog};
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
 use crate::group::identity::{GROUP, Identity};
@@ -91,7 +91,14 @@ impl Group {
         let identity = Arc::new(Identity { group: GROUP, replica, genesis, first });
         let readiness = Arc::new(PublishedReadiness::new(host.clone(), inputs.readiness(replica, &membership)));
         let members = Arc::new(Members::new(identity.clone(), state.clone(), membership));
-        let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe()));
+        // Weak, so that a download that outlives the node does not keep its state open.
+        let rows = Arc::downgrade(&state);
+        let catalog: Catalog = Box::new(move |read| {
+            if let Some(state) = rows.upgrade() {
+                state.read(|rows| read(rows));
+            }
+        });
+        let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe(), (replica, catalog)));
         let transfer = Transfer::new(&host, &state, &log, &links);
         let ledger = Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log)?);
         let reads =

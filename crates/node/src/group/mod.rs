@@ -28,6 +28,7 @@ pub(crate) mod raft;
 pub(crate) mod read;
 pub(crate) mod readiness;
 pub(crate) mod reconfig;
+pub(crate) mod repair;
 pub(crate) mod runtime;
 pub(crate) mod state;
 pub(crate) mod transfer;

@@ -10,6 +10,9 @@ use rustix::fs::{FlockOperation, flock};
 use super::keys::NODE_KEY;
 use crate::error::StartError;
 
+/// Marks a restored or rescued data directory until it has left the vault folders of its source, which may still be in use.
+pub(crate) const RESTORED: &str = "restored";
+
 /// What the `format` file of this version holds.
 pub(crate) const FORMAT: &str = "entangle-data-v1\n";
 
@@ -83,6 +86,7 @@ impl DataFolder {
         }
         let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
         folder.make_folders()?;
+        write_durably(&root.join(RESTORED), b"").map_err(|source| io(root, source))?;
         Ok(Some(folder))
     }
 
@@ -116,6 +120,7 @@ impl DataFolder {
         for part in [self.journal(), self.state(), self.ledger(), self.vault(), self.shadow(), epochs] {
             let _ = fs::remove_dir_all(part);
         }
+        let _ = fs::remove_file(self.root.join(RESTORED));
         let _ = fs::remove_file(self.root.join("cluster"));
         let _ = fs::remove_file(self.root.join("lock"));
         if !keep_root {

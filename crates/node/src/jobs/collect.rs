@@ -14,6 +14,7 @@ use types::{Op, Timestamp};
 
 use super::erase::Progress;
 use crate::group::handle::Group;
+use crate::group::repair::while_running;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock;
 
@@ -33,13 +34,25 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
             sweeping.state.read(|rows| query::body_referenced(rows, placement)).map_err(|error| error.to_string())
         })
         .await;
+    let external = async {
+        if group.members.is_first_alive() { super::collect_vaults::sweep(group, watermark).await } else { Ok(None) }
+    };
+    let external = match while_running(&group.host, Box::pin(external)).await {
+        Ok(Ok(oldest)) => oldest,
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "an external vault was not swept; it will be tried again");
+            return false;
+        }
+        Err(_) => return false,
+    };
     match &swept {
         Ok(swept) => {
             group.host.metrics.collected(swept.removed);
             if swept.removed > 0 {
                 tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
             }
-            erasure.lock().unused_since = swept.oldest_waiting.unwrap_or(Timestamp(u64::MAX));
+            erasure.lock().unused_since =
+                swept.oldest_waiting.into_iter().chain(external).min().unwrap_or(Timestamp(u64::MAX));
         }
         Err(_) if group.host.running().is_err() => {}
         Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),

@@ -1,12 +1,14 @@
 //! Background work of a running node.
 
-mod background;
+pub(crate) mod background;
 mod collect;
+mod collect_vaults;
 pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
 mod lifecycle;
 mod repair;
+mod scrub;
 
 use std::sync::Arc;
 
@@ -14,14 +16,14 @@ use parking_lot::Mutex;
 
 use crate::config::Engine;
 use crate::group::handle::Group;
-use background::Background;
 use erase::Progress;
 
 /// Starts all jobs of a group; they end with the node. Returns this member's erasure progress, which the jobs keep current.
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
     housekeeping::spawn(group, &erasure);
-    tokio::spawn(repair::hold_after_changes(Background::of(group)));
+    repair::spawn(group);
+    scrub::spawn(group);
     handovers::spawn(group);
     lifecycle::spawn(group);
     if group.host.config.engine == Engine::Dace {

@@ -1,48 +1,170 @@
-//! Fetches the bodies that this member lacks after a membership change.
+//! Background repair. Every member watches its peers and the vaults; the first live member runs the passes.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use types::storage::ConfigureStorage;
+use types::{Epoch, Op, Outcome, ReplicaId};
 
 use super::background::Background;
-use crate::group::reconfig::bodies::hold_all;
-use crate::host::epochs::FIRST;
+use crate::group::handle::Group;
+use crate::group::repair::{self, Findings, Purpose, while_running};
+use crate::host::folder::RESTORED;
+use crate::host::lifetime::blocking;
 
-/// Between two tries to fetch what is missing.
+const TICK: Duration = Duration::from_millis(200);
+/// Between two probes of a vault that is down.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+/// After a pass that could not run, and between two reports of progress.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Objects that one pass names in the log.
+const LOGGED_MAX: usize = 10;
 
-/// After each change of the members, and after a start where they have ever changed, fetches the bodies that are missing here, without being
-/// asked to.
-///
-/// A write that nobody waits for any more, because it took too long or its node died, may still be executed in the new epoch, and its body be
-/// where the members before have placed it. So this begins when every write of the epoch before has been given up.
-pub(crate) async fn hold_after_changes(background: Background) {
-    let begun = background.begin().map(|group| (group.members.subscribe(), group.host.config.write_timeout));
-    let Some((mut memberships, given_up_after)) = begun else { return };
-    let mut may_miss = memberships.borrow_and_update().epoch > FIRST;
-    while may_miss || memberships.changed().await.is_ok() {
-        may_miss = false;
-        let mut wait = given_up_after;
-        loop {
-            match tokio::time::timeout(wait, memberships.changed()).await {
-                Ok(Ok(())) => {
-                    wait = given_up_after;
-                    continue;
-                }
-                Ok(Err(_)) => return,
-                Err(_) => {}
-            }
-            let Some(group) = background.begin() else { return };
-            if !group.members.current().has(group.identity.replica) {
-                break;
-            }
-            match hold_all(&group).await {
-                Ok(0) => break,
-                Ok(chunks) => {
-                    tracing::info!(chunks, "fetched bodies that were missing here after a change of the members");
-                    break;
-                }
-                Err(error) => tracing::warn!(%error, "bodies may be missing here; it will be tried again"),
-            }
-            wait = RETRY_AFTER;
+pub(super) fn spawn(group: &Arc<Group>) {
+    tokio::spawn(watch_members(Background::of(group)));
+    tokio::spawn(probe_vaults(Background::of(group)));
+    tokio::spawn(run_passes(Background::of(group)));
+}
+
+async fn watch_members(background: Background) -> Option<()> {
+    loop {
+        tokio::time::sleep(TICK).await;
+        let group = background.begin()?;
+        let members = group.members.current().members.clone();
+        let is_absent = |member: &ReplicaId| *member != group.identity.replica && !group.links.is_up(*member);
+        {
+            let mut absent = group.blobs.health.absent.lock();
+            let since = |member: ReplicaId| (member, absent.get(&member).copied().unwrap_or_else(Instant::now));
+            *absent = members.into_iter().filter(is_absent).map(since).collect();
+        }
+        if group.blobs.cache.len() > 0 && !group.blobs.has_room_to_cache() {
+            let blobs = group.blobs.clone();
+            let _ = blocking(move || blobs.cache.clear()).await;
         }
     }
+}
+
+async fn probe_vaults(background: Background) -> Option<()> {
+    loop {
+        {
+            let group = background.begin()?;
+            if let Ok(vaults) = group.blobs.vaults() {
+                if vaults.is_restored && group.readiness.check().is_ok() {
+                    while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;
+                }
+                let down = vaults.handles.iter().filter(|vault| vault.trouble().is_some());
+                let probes: Vec<_> = down.map(|vault| vault.probe(None)).collect();
+                while_running(&group.host, futures::future::join_all(probes)).await.ok()?;
+            }
+        }
+        tokio::time::sleep(PROBE_EVERY).await;
+    }
+}
+
+/// Leaves the folders of the cluster from which this one was restored or rescued.
+async fn detach(group: &Group, has_vaults: bool) {
+    if has_vaults {
+        if !matches!(group.writes.execute("", Op::ConfigureStorage(ConfigureStorage::Detach)).await, Ok(Outcome::Done))
+        {
+            return;
+        }
+        tracing::info!(
+            "this cluster was restored or rescued: it copies its bodies out of the old vault folders, and only reads those"
+        );
+    }
+    match std::fs::remove_file(group.host.config.data.join(RESTORED)) {
+        Ok(()) => group.blobs.forget_vaults(),
+        Err(error) => tracing::warn!(%error, "the file `{RESTORED}` in the data directory could not be removed"),
+    }
+}
+
+/// A pass begins at once when any of this changes.
+#[derive(PartialEq, Eq)]
+struct Situation {
+    epoch: Epoch,
+    generation: u64,
+    /// Unreachable members and vaults, and whether each has been so for `repair_after`.
+    down: Vec<(String, bool)>,
+}
+
+impl Situation {
+    fn of(group: &Group) -> Option<Self> {
+        let (vaults, after) = (group.blobs.vaults().ok()?, group.host.config.storage.repair_after);
+        let absent = group.blobs.health.absent.lock().clone();
+        let members = absent.into_iter().map(|(member, since)| (member.to_string(), since.elapsed()));
+        let failing = vaults.handles.iter().filter_map(|vault| Some((vault.name().to_owned(), vault.trouble()?.0)));
+        let down = members.chain(failing).map(|(name, lasted)| (name, lasted >= after)).collect();
+        Some(Self { epoch: group.members.current().epoch, generation: vaults.row.generation, down })
+    }
+}
+
+async fn run_passes(background: Background) -> Option<()> {
+    let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
+    loop {
+        tokio::time::sleep(TICK).await;
+        let group = background.begin()?;
+        let situation = Situation::of(&group);
+        if !group.members.is_first_alive() || group.readiness.check().is_err() {
+            known = None;
+            continue;
+        }
+        let began = Instant::now();
+        if began < earliest || (situation == known && began < due) {
+            continue;
+        }
+        let has_new_epoch =
+            known.as_ref().zip(situation.as_ref()).is_some_and(|(old, new): (&Situation, _)| old.epoch != new.epoch);
+        let config = &group.host.config;
+        let pause = match pass(&group).await {
+            // A write that timed out may still execute, with its body on members of the old epoch.
+            true if has_new_epoch => config.storage.repair_every.min(config.write_timeout),
+            true => config.storage.repair_every,
+            false => config.storage.repair_every.min(RETRY_AFTER),
+        };
+        // A flapping link must not keep the cluster listing without a pause.
+        earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
+        (known, due) = (situation, Instant::now() + pause);
+    }
+}
+
+async fn pass(group: &Group) -> bool {
+    let findings = Mutex::new(Findings::default());
+    let mut running = repair::run(group, &Purpose::Repair, &findings);
+    let progress = async {
+        loop {
+            tokio::time::sleep(RETRY_AFTER).await;
+            let mut report = group.blobs.health.report.lock().clone().unwrap_or_default();
+            report.running_percent = findings.lock().report.running_percent;
+            repair::publish(group, report).await;
+        }
+    };
+    let ended = tokio::select! {
+        ended = &mut running => ended,
+        () = progress => return false,
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "a repair pass did not end; it will run again");
+        return false;
+    }
+    let Findings { report, objects, .. } = findings.lock().clone();
+    if report.repaired > 0 || report.under_replicated > 0 {
+        tracing::info!(
+            repaired = report.repaired,
+            damaged = report.damaged,
+            under_replicated = report.under_replicated,
+            "repair pass"
+        );
+    }
+    for object in objects.iter().take(LOGGED_MAX) {
+        let (bucket, key, version, condition) = (&object.bucket, &object.key, &object.version, object.condition);
+        tracing::error!(
+            bucket,
+            ?key,
+            version,
+            ?condition,
+            "an object has no good copy; `entangle scrub` lists all such objects"
+        );
+    }
+    while_running(&group.host, repair::publish(group, report)).await.is_ok()
 }

@@ -46,6 +46,11 @@ impl Links {
         self.links.lock().get(&node).cloned()
     }
 
+    /// Whether a peer has a link and is not suspected.
+    pub(crate) fn is_up(&self, peer: ReplicaId) -> bool {
+        self.link_to(peer).is_some() && !self.is_suspected(peer)
+    }
+
     /// The links that are up, those to the nearest nodes first, those to suspects last.
     pub(crate) fn nearest_first(&self) -> Vec<Arc<dyn Link>> {
         self.links_where(|_| true)

@@ -7,11 +7,13 @@
 //! | --- | --- |
 //! | `links.rs` | the table of open links |
 //! | `requests.rs` | the format of requests and responses |
+//! | `repair.rs` | listings and reports of repair passes |
 //! | `feed.rs` | streams the local journal to one peer |
 //! | `seals.rs` | signed batches of the peers' journals, for receipts |
 
 pub(crate) mod feed;
 mod links;
+pub(crate) mod repair;
 pub(crate) mod requests;
 pub(crate) mod seals;
 

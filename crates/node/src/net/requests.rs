@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
+use store::external::{PieceName, Shape};
 use store::vault::ChunkName;
 use types::Timestamp;
 use types::object::{Chunk, PlacementId};
@@ -60,6 +61,48 @@ pub(crate) enum Request {
     /// The text of the handover to this epoch; empty if the peer has none.
     #[n(14)]
     Handover(#[n(0)] types::Epoch),
+    /// Store this chunk durably. The response is empty. From cluster version 5 on.
+    #[n(20)]
+    Push(#[n(0)] WireChunk, #[cbor(n(1), with = "types::object::cbor_bytes")] Bytes),
+    /// Whole blocks of a chunk, from this offset to that one, with their proof.
+    #[n(21)]
+    GiveRange(#[n(0)] WireChunk, #[n(1)] u64, #[n(2)] u64),
+    /// The chunks whose placement IDs begin with a byte in this inclusive range (`ChunkPage`).
+    #[n(22)]
+    ListChunks(#[n(0)] u8, #[n(1)] u8),
+    /// Whether the peer's copy is good; with an epoch, also whether others may rely on it to remove theirs.
+    #[n(23)]
+    Confirm(#[n(0)] WireChunk, #[n(1)] Option<types::Epoch>),
+    /// Get a good copy from any source: whether that worked.
+    #[n(24)]
+    Fetch(#[n(0)] WireChunk),
+    /// Remove the copy if enough higher-ranked members confirm theirs: whether it was removed.
+    #[n(25)]
+    ReleaseChunk(#[n(0)] WireChunk),
+    /// Remove these copies if the rules are of this generation and the deadline has not passed: whether they were removed.
+    #[n(26)]
+    Discard(#[n(0)] Vec<WireChunk>, #[n(1)] u64, #[n(2)] Timestamp),
+    /// Remove no copy while this epoch lasts.
+    #[n(27)]
+    Fence(#[n(0)] types::Epoch),
+    /// Respond once this epoch and this generation of the rules are known, and no earlier write is in flight.
+    #[n(28)]
+    Settle(#[n(0)] types::Epoch, #[n(1)] u64),
+    /// These chunks are no longer suspect.
+    #[n(29)]
+    Clear(#[n(0)] Vec<(PlacementId, u32)>),
+    /// The newest repair report.
+    #[n(30)]
+    Publish(#[n(0)] Box<super::repair::Report>),
+    /// A scrub that began at this time, in Unix milliseconds, has read every copy.
+    #[n(31)]
+    Scrubbed(#[n(0)] u64),
+    /// Test a vault, and read the test object with this token: what is wrong, or null.
+    #[n(32)]
+    TestVault(#[n(0)] types::storage::VaultSpec, #[n(1)] PlacementId),
+    /// Give the members of this epoch their copies: what is wrong, or null.
+    #[n(33)]
+    Secure(#[n(0)] types::Epoch),
 }
 
 impl Request {
@@ -88,6 +131,10 @@ pub(crate) struct WireChunk {
 impl WireChunk {
     pub(crate) fn new(placement: PlacementId, placed_at: Timestamp, index: u32, chunk: Chunk) -> Self {
         Self { placement, placed_at, index, chunk }
+    }
+
+    pub(crate) fn piece(&self, shape: Shape) -> PieceName {
+        PieceName { placement: self.placement, placed_at: self.placed_at, index: self.index, shape }
     }
 
     pub(crate) fn name(&self) -> ChunkName {
@@ -138,6 +185,8 @@ pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, Frame
 pub(crate) enum AskError {
     #[error("it does not answer")]
     TimedOut,
+    #[error("it is unreachable")]
+    Unreachable,
     #[error(transparent)]
     Failed(#[from] RequestFailed),
     #[error(transparent)]

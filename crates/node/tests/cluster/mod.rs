@@ -14,7 +14,7 @@ use node::peer::{Link, LinkClosed, Peers, RequestFailed};
 use node::{GroupConfig, Node, NodeConfig, StartError};
 use tokio::sync::mpsc;
 use types::command::Member;
-use types::limits::MESH_REQUEST_LEN_MAX;
+use types::limits::MESH_PUSH_LEN_MAX;
 use types::sign::Signer as _;
 use types::{ClusterId, ReplicaId};
 
@@ -54,7 +54,7 @@ impl Link for TestLink {
 
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
         async move {
-            if request.len() > MESH_REQUEST_LEN_MAX {
+            if request.len() > MESH_PUSH_LEN_MAX {
                 return Err(RequestFailed("too long for a request".to_owned()));
             }
             tokio::time::sleep(self.delay).await;
@@ -163,6 +163,7 @@ pub struct Group {
     pub write_timeout: Duration,
     pub placement_renewal: Option<Duration>,
     pub engine: node::Engine,
+    pub storage: node::StorageConfig,
     pub nodes: Vec<Option<Node>>,
 }
 
@@ -229,6 +230,7 @@ impl Group {
             write_timeout: Duration::from_secs(20),
             placement_renewal: None,
             engine: node::Engine::Dace,
+            storage: node::StorageConfig::default(),
             nodes: empty,
         }
     }
@@ -276,6 +278,7 @@ impl Group {
         config.placement_renewal = self.placement_renewal.unwrap_or(config.placement_renewal);
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
+        config.storage = self.storage;
         config.group = Some(GroupConfig {
             cluster: cluster(),
             replica: ReplicaId(replica),

@@ -49,7 +49,9 @@ pub async fn create_bucket_order(node: &Node, bucket: &str) -> OrderKey {
 
 /// The command that puts bytes; long ones go through the vault.
 pub async fn put_op(node: &Node, bucket: &str, key: &str, bytes: &[u8], condition: Condition) -> Op {
-    let placed = place(node.place().unwrap(), bytes).await;
+    let mut writer = node.place().unwrap();
+    writer.set_bucket(bucket);
+    let placed = place(writer, bytes).await;
     Op::PutObject(PutObject { condition, ..put_object(bucket, key, bytes, placed) })
 }
 

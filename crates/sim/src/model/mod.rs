@@ -168,6 +168,7 @@ impl Model {
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
+            Op::ConfigureStorage(_) => unreachable!("the workload has no external vaults"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
         done.unwrap_or_else(Outcome::Refused)
@@ -256,6 +257,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::DeleteAccessKey(op) => (12, access_key(&op.access_key)),
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Barrier => (17, "barrier".to_owned()),
+        Op::ConfigureStorage(_) => (22, "storage".to_owned()),
         Op::AdmitNode(op) => (16, format!("node {}", op.label)),
         Op::BeginEpoch(_) => (14, "epoch".to_owned()),
         Op::PutZone(op) => (15, format!("zone {}", op.zone)),

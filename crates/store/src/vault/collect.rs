@@ -33,25 +33,38 @@ pub struct Swept {
 impl Vault {
     /// Removes these bodies, however young: nothing refers to them, and nothing will. What is not there is no error.
     pub async fn remove_bodies(&self, placements: &BTreeSet<PlacementId>) -> Result<(), VaultError> {
-        if placements.is_empty() {
-            return Ok(());
+        for prefix in placements.iter().map(|placement| placement.0[0]).collect::<BTreeSet<u8>>() {
+            let names = self.list_prefix(prefix).await?.into_iter().map(|(name, _)| name);
+            self.remove(names.filter(|name| placements.contains(&name.placement)).collect()).await?;
         }
-        let names = self.list().await?;
-        self.remove(names.into_iter().filter(|name| placements.contains(&name.placement)).collect()).await
+        Ok(())
     }
 
     /// Removes every body that is [`collectable`]. `is_referenced` is asked once per body that is old enough,
-    /// after the listing; what it cannot answer ends the sweep.
+    /// after the listing; what it cannot answer ends the sweep. One 256th of the names is in memory at a time.
     pub async fn sweep(
         &self,
         watermark: Timestamp,
         mut is_referenced: impl FnMut(PlacementId) -> Result<bool, String> + Send,
     ) -> Result<Swept, VaultError> {
+        let mut swept = Swept::default();
+        for prefix in 0..=u8::MAX {
+            self.sweep_prefix(prefix, watermark, &mut is_referenced, &mut swept).await?;
+        }
+        Ok(swept)
+    }
+
+    async fn sweep_prefix(
+        &self,
+        prefix: u8,
+        watermark: Timestamp,
+        is_referenced: &mut (impl FnMut(PlacementId) -> Result<bool, String> + Send),
+        swept: &mut Swept,
+    ) -> Result<(), VaultError> {
         let mut bodies: BTreeMap<(PlacementId, Timestamp), Vec<ChunkName>> = BTreeMap::new();
-        for name in self.list().await? {
+        for (name, _) in self.list_prefix(prefix).await? {
             bodies.entry((name.placement, name.placed_at)).or_default().push(name);
         }
-        let mut swept = Swept::default();
         for ((placement, placed_at), chunks) in bodies {
             let is_referenced = is_referenced(placement).map_err(VaultError::Reference)?;
             if collectable(placed_at, watermark, is_referenced) {
@@ -65,6 +78,6 @@ impl Vault {
                 swept.oldest_waiting = Some(swept.oldest_waiting.map_or(placed_at, |oldest| oldest.min(placed_at)));
             }
         }
-        Ok(swept)
+        Ok(())
     }
 }

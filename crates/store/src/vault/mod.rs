@@ -1,7 +1,6 @@
 //! Bodies too large to travel inside commands: write-once chunks, durable before they are reported.
 //!
-//! No type of the `object_store` crate shows here: what is a local folder today may be a cloud bucket
-//! tomorrow. Layout: `docs/formats/vault.md`.
+//! This is a member's own vault; `external` has the others. Layout: `docs/formats/vault.md`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -177,6 +176,30 @@ impl Vault {
         Ok(names)
     }
 
+    /// Names and lengths of the chunks whose placement ID begins with this byte, sorted: one 256th of the vault.
+    pub async fn list_prefix(&self, prefix: u8) -> Result<Vec<(ChunkName, u64)>, VaultError> {
+        let folder = self.folder.clone();
+        blocking(&self.folder, move || {
+            let directory = folder.join(format!("{prefix:02x}"));
+            let entries = match std::fs::read_dir(&directory) {
+                // The next write creates the directory again.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && folder.exists() => return Ok(Vec::new()),
+                entries => entries.map_err(|error| io_failed(&directory, &error))?,
+            };
+            let mut chunks = Vec::new();
+            for entry in entries {
+                let entry = entry.map_err(|error| io_failed(&directory, &error))?;
+                let path = format!("{prefix:02x}/{}", entry.file_name().to_string_lossy());
+                // A file that was removed meanwhile has no metadata.
+                let len = entry.metadata().ok().map(|metadata| metadata.len());
+                chunks.extend(ChunkName::from_path(&path.as_str().into()).zip(len));
+            }
+            chunks.sort_unstable();
+            Ok(chunks)
+        })
+        .await
+    }
+
     /// The same vault, with another reserve than [`RESERVE_LEN`] left free on the disk, in bytes.
     #[must_use]
     pub fn with_reserve(self, len: u64) -> Self {
@@ -195,7 +218,8 @@ impl Vault {
         Ok(())
     }
 
-    async fn remove(&self, names: Vec<ChunkName>) -> Result<(), VaultError> {
+    /// Removes chunks. What is not there is no error.
+    pub async fn remove(&self, names: Vec<ChunkName>) -> Result<(), VaultError> {
         let paths = names.into_iter().map(|name| (self.file(&name), name.path()));
         let removals = paths.map(|(file, path)| async move {
             match self.store.delete(&path).await {

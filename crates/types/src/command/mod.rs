@@ -16,6 +16,7 @@ pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, Uplo
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
 use crate::limits::COMMAND_LEN_MAX;
+use crate::storage::ConfigureStorage;
 use crate::transaction::{Operation, Transact};
 use crate::{OrderKey, Slot, SlotSet};
 
@@ -139,6 +140,9 @@ pub enum Op {
     /// Erases an object, and what is readable of it in the ledger. From version 4 of the logic on.
     #[n(21)]
     Erase(#[n(0)] Erase),
+    /// `*` Changes the external vaults or a placement rule. From version 5 of the logic on.
+    #[n(22)]
+    ConfigureStorage(#[n(0)] ConfigureStorage),
 }
 
 /// Why bytes are not a command.
@@ -183,6 +187,7 @@ impl Op {
             | Self::Barrier
             | Self::BeginEpoch(_)
             | Self::PutZone(_)
+            | Self::ConfigureStorage(_)
             | Self::ConfigureBucket(_) => None,
         }
     }
@@ -229,6 +234,7 @@ impl Command {
             | Op::Barrier
             | Op::BeginEpoch(_)
             | Op::PutZone(_)
+            | Op::ConfigureStorage(_)
             | Op::ConfigureBucket(_) => SlotSet::All,
             Op::PutObject(put) => one(&put.bucket, &put.key),
             Op::DeleteObjects(delete) if delete.items.is_empty() => one(&delete.bucket, ""),

@@ -10,13 +10,14 @@ use super::{Finding, Tree};
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 25] = [
+const LAYERS: [&str; 26] = [
     "api",
     "offline",
     "jobs",
     "group::raft",
     "group::runtime",
     "group::reconfig",
+    "group::repair",
     "group::handle",
     "group::watch",
     "group::write",

@@ -46,6 +46,7 @@ pub(super) async fn tell(story: &mut Story, world: &mut World) -> anyhow::Result
     new_member(story, world).await?;
     leases(story, world).await?;
     detour(story, world).await?;
+    lost_cloud(story, world).await?;
     receipts(story, world).await?;
     one_ledger(story, world).await
 }
@@ -293,6 +294,41 @@ async fn detour(story: &mut Story, world: &World) -> anyhow::Result<()> {
     let (took, from, to) = (ms(took), one.name, other.name);
     story.step("detour", format!("through {relay} after {took}; {from} writes in {written}, and {to} reads it"));
     world.cut_link(0, 1, false);
+    Ok(())
+}
+
+/// Three directories stand for three clouds. An object is coded over them, and one cloud disappears.
+async fn lost_cloud(story: &mut Story, world: &World) -> anyhow::Result<()> {
+    const CLOUDS: [&str; 3] = ["cloud-a", "cloud-b", "cloud-c"];
+    const COLD: &str = "archive";
+    const LEN: usize = 1 << 20;
+    let (writer, reader) = (&world.regions[0], &world.regions[1]);
+    patiently(|| writer.client.create_bucket(COLD)).await?;
+    for cloud in CLOUDS {
+        let directory = world.path(cloud);
+        std::fs::create_dir(&directory)?;
+        let vault = serde_json::json!({ "add": { "name": cloud, "url": directory, "region": cloud } });
+        patiently(|| writer.client.change_storage(&vault)).await?;
+    }
+    let placement = serde_json::json!({ "placement": { "bucket": COLD, "vaults": CLOUDS, "data": 2, "parity": 1 } });
+    patiently(|| writer.client.change_storage(&placement)).await?;
+    let body: Vec<u8> = (0..LEN).map(|index| (index % 241) as u8).collect();
+    writer.put(COLD, "before", body.clone()).await?;
+    let stored: u64 = writer.node.health().vaults.iter().map(|vault| vault.traffic.written_bytes).sum();
+    let (len, stored) = (bytes(LEN as u64), bytes(stored));
+    story.step("three clouds", format!("{len} encrypted and coded 2+1 over three directories: {stored} stored"));
+    std::fs::rename(world.path(CLOUDS[0]), world.path("lost-cloud"))?;
+    writer.put(COLD, "after", body.clone()).await?;
+    for key in ["before", "after"] {
+        if reader.read(COLD, key, LEN).await? != body {
+            return Err(failed(format!("{} reads other bytes without {}", reader.name, CLOUDS[0])));
+        }
+    }
+    story.step(
+        "cloud lost",
+        format!("{} is gone: {} still writes, and {} reads old and new objects", CLOUDS[0], writer.name, reader.name),
+    );
+    std::fs::rename(world.path("lost-cloud"), world.path(CLOUDS[0]))?;
     Ok(())
 }
 

@@ -173,6 +173,11 @@ impl World {
         Ok(())
     }
 
+    /// A path in the temporary directory.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
     /// Cuts every link of a region, or mends them.
     pub(super) fn cut(&self, region: usize, cut: bool) {
         for other in (0..self.regions.len()).filter(|other| *other != region) {

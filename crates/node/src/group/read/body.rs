@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, Stream, StreamExt as _};
-use store::vault::VaultError;
 use types::limits::CHUNK_LEN;
 use types::object::{Placement, SealedKey};
 
 use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
+use crate::blobs::fetch::Whereabouts;
+use crate::blobs::topology::Stripe;
 use crate::blobs::writer::content_digest;
 use crate::error::BodyError;
 use crate::host::keys::{BodyKey, BodyKeyError, ClusterKey};
@@ -35,35 +36,26 @@ struct Placed {
     sealed_key: Option<SealedKey>,
     /// Opened when the first chunk is there.
     key: OnceLock<Result<BodyKey, BodyKeyError>>,
+    whereabouts: OnceLock<Whereabouts>,
 }
 
 pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
     let fetches = plan(&object.pieces, &range);
-    Box::pin(stream::iter(fetches).map(move |fetch| run(blobs.clone(), fetch)).buffered(READ_AHEAD))
+    // The rule only says where to look first, so a read does without it if the catalog fails.
+    let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
+    let stripe = if is_large { blobs.stripe(&object.bucket).ok().flatten() } else { None };
+    Box::pin(stream::iter(fetches).map(move |fetch| run(blobs.clone(), stripe.clone(), fetch)).buffered(READ_AHEAD))
 }
 
-async fn run(blobs: Arc<Blobs>, fetch: Fetch) -> Result<Bytes, BodyError> {
+async fn run(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>, fetch: Fetch) -> Result<Bytes, BodyError> {
     match fetch {
         Fetch::Inline(bytes) => Ok(bytes),
         Fetch::Chunk { body, index, wanted } => {
-            let mut bytes = match blobs.vault.get_chunk(&body.placement, index).await {
-                Ok(bytes) => bytes,
-                Err(error) => {
-                    let chunk = wire_chunk(&body.placement, index);
-                    let fetched = match chunk {
-                        Some(chunk) => blobs.fetch_from_any(chunk).await,
-                        None => None,
-                    };
-                    let bytes = fetched.ok_or_else(|| BodyError::Damaged(error.to_string()))?;
-                    let is_damaged = matches!(error, VaultError::Damaged(_));
-                    if let Some(chunk) = chunk.filter(|_| is_damaged) {
-                        tokio::spawn(replace(blobs.clone(), chunk, bytes.clone(), error));
-                    }
-                    bytes
-                }
-            };
+            let Placement { id, placed_at, chunks } = &body.placement;
+            let chunk = WireChunk::new(*id, *placed_at, index, chunks[index as usize]);
             let offset = u64::from(index) * CHUNK_LEN as u64 + wanted.start as u64;
-            bytes = bytes.slice(wanted);
+            let whereabouts = body.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), *id));
+            let bytes = blobs.read(chunk, wanted, whereabouts).await?;
             if body.sealed_key.is_some() { decrypt(blobs, body, offset, bytes).await } else { Ok(bytes) }
         }
     }
@@ -92,22 +84,6 @@ impl Placed {
     }
 }
 
-/// What others are asked for where the own vault does not have a chunk whole: `f + 1` members have placed it.
-fn wire_chunk(placement: &Placement, index: u32) -> Option<WireChunk> {
-    let chunk = placement.chunks.get(index as usize)?;
-    Some(WireChunk::new(placement.id, placement.placed_at, index, *chunk))
-}
-
-/// Puts what another member has in the place of a chunk that is damaged: there are to be as many copies as were promised.
-async fn replace(blobs: Arc<Blobs>, chunk: WireChunk, bytes: Bytes, found: VaultError) {
-    match blobs.put_chunk(chunk, bytes).await {
-        Ok(()) => tracing::warn!(
-            "{found}: it was replaced by the copy of another member; check the disk, and the whole folder with `entangle ledger verify`"
-        ),
-        Err(error) => tracing::error!(%error, "{found}, and the copy of another member cannot be put in its place"),
-    }
-}
-
 fn plan(pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
     let mut fetches = Vec::new();
     let mut offset = 0;
@@ -122,7 +98,8 @@ fn plan(pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
             Piece::Placed(placement, sealed_key) => {
                 let mut at = offset;
                 let (placement, sealed_key) = (placement.clone(), sealed_key.clone());
-                let body = Arc::new(Placed { placement, sealed_key, key: OnceLock::new() });
+                let body =
+                    Arc::new(Placed { placement, sealed_key, key: OnceLock::new(), whereabouts: OnceLock::new() });
                 for (index, chunk) in (0..).zip(&body.placement.chunks) {
                     if let Some(wanted) = within(at, chunk.len as usize, range) {
                         fetches.push(Fetch::Chunk { body: body.clone(), index, wanted });

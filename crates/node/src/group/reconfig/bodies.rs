@@ -1,5 +1,5 @@
-//! Keeps large bodies replicated across a membership change. A body is written to `f + 1` members, and `f + 1`
-//! members of the next epoch must have it before an old member may be switched off.
+//! Membership changes while a member runs a build below cluster version 5, which knows no repair passes: `f + 1` members of
+//! the next epoch fetch every body. `secure` replaces this from version 5 on.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bodies;
 mod learner;
+pub(crate) mod secure;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,12 +111,13 @@ async fn confirm_key(group: &Group, node: ReplicaId) -> Result<(), ChangeError> 
 
 /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
 /// large objects. Whoever leaves has to run until then, unless it is lost.
-pub(crate) async fn change(group: &Group, change: Change) -> Result<Arc<Membership>, ChangeError> {
+/// With `force`, objects that cannot be copied do not stop the change.
+pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
     group.readiness.check_soon().await?;
     let present = group.members.current();
     if is_done(&present, change) {
         // Whoever asks again may have been told that members lacked bodies.
-        have_bodies(group, &present.members, needed(present.f, present.members.len())).await?;
+        waive(force, secure_epoch(group, &present).await)?;
         if let Change::Replace(..) = change {
             return Ok(present);
         }
@@ -152,7 +154,17 @@ pub(crate) async fn change(group: &Group, change: Change) -> Result<Arc<Membersh
     let stay: Vec<ReplicaId> =
         group.members.current().members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < group.members.current().members.len() {
-        have_bodies(group, &stay, needed(next.f, stay.len())).await?;
+        let secured = if next.logic >= catalog::LOGIC_WITH_VAULTS {
+            Box::pin(secure::before(group, &next.members, next.f)).await
+        } else {
+            have_bodies(group, &stay, needed(next.f, stay.len())).await
+        };
+        waive(force, secured)?;
+        // The copies were made for the members of that epoch, and its fences end with it.
+        let now = group.members.current().epoch;
+        if now != present.epoch {
+            return Err(ChangeError::Overtaken(now.0));
+        }
     }
     let mut memberships = group.members.subscribe();
     let proposed = propose(group, next);
@@ -163,10 +175,28 @@ pub(crate) async fn change(group: &Group, change: Change) -> Result<Arc<Membersh
     match membership.entry {
         Some(entry) if entry.reconfig == id => {
             // Those that were written meanwhile, and by more members than before where more may fail.
-            have_bodies(group, &membership.members, needed(membership.f, membership.members.len())).await?;
+            waive(force, secure_epoch(group, &membership).await)?;
             Ok(membership)
         }
         _ => Err(ChangeError::Overtaken(membership.epoch.0)),
+    }
+}
+
+/// Gives the members of the present epoch the copies that they need.
+async fn secure_epoch(group: &Group, membership: &Membership) -> Result<(), ChangeError> {
+    if membership.logic >= catalog::LOGIC_WITH_VAULTS {
+        return Box::pin(secure::after(group, membership)).await;
+    }
+    have_bodies(group, &membership.members, needed(membership.f, membership.members.len())).await
+}
+
+fn waive(force: bool, secured: Result<(), ChangeError>) -> Result<(), ChangeError> {
+    match secured {
+        Err(error @ (ChangeError::Objects(_) | ChangeError::Unsecured(_) | ChangeError::Bodies { .. })) => {
+            tracing::warn!(%error, force, "objects stand in the way of a membership change");
+            if force { Ok(()) } else { Err(error) }
+        }
+        other => other,
     }
 }
 

@@ -2,6 +2,7 @@
 //! data directory, so that a copy of the data alone can neither sign nor decrypt secrets.
 
 mod body;
+pub(crate) mod pieces;
 mod seal;
 mod witness;
 

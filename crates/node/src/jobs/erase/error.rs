@@ -26,6 +26,8 @@ pub(super) enum EraseError {
     JournalsNotTrimmed,
     #[error("the vault could not be swept")]
     NotSwept,
+    #[error("{0}")]
+    External(String),
     #[error("somebody still reads an older state")]
     OldStateInUse,
     #[error("the state was not exchanged for its copy")]

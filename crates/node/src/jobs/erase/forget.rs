@@ -31,7 +31,7 @@ use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::epochs::EpochFolders;
 use crate::host::folder::write_durably;
 use crate::jobs::background::Background;
-use crate::jobs::collect;
+use crate::jobs::{collect, collect_vaults};
 use crate::net::requests::Request;
 
 /// How often it is looked whether something is to be forgotten.
@@ -294,5 +294,11 @@ async fn remove_bodies(
         }
     }
     group.blobs.vault.remove_bodies(&unused).await?;
+    let removed =
+        crate::group::repair::while_running(&group.host, Box::pin(collect_vaults::remove(group, &unused))).await?;
+    removed.map_err(|error| EraseError::External(error.to_string()))?;
+    // Earlier bodies of the object are not known by name, so the whole cache goes.
+    let blobs = group.blobs.clone();
+    tokio::task::spawn_blocking(move || blobs.cache.clear()).await.map_err(|_| EraseError::Stopping)??;
     if collect::sweep(group, erasure).await { Ok(()) } else { Err(EraseError::NotSwept) }
 }

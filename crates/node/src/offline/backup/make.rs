@@ -293,6 +293,9 @@ impl Out<'_> {
                 return;
             }
             written = match read {
+                Err(error @ store::vault::VaultError::Missing(_)) => Err(BackupError::Unsound(format!(
+                    "{error}; a backup of a stopped node cannot read bodies that are in external vaults"
+                ))),
                 Err(error) => Err(BackupError::Unsound(error.to_string())),
                 Ok(bytes) => {
                     phase.add(bytes.len() as u64);

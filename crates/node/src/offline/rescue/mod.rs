@@ -133,7 +133,8 @@ pub enum RescueError {
     /// Bodies of large objects are missing.
     #[error(
         "the bytes of {count} objects are in none of these vaults, the first is {first}: name the data folders of more of the old \
-         members with --also, whatever is left of them; or go on without these bytes with --without-bodies"
+         members with --also, whatever is left of them; or go on without these bytes with --without-bodies (external vaults \
+         were not searched, and bodies in them stay readable)"
     )]
     Bodies {
         /// How many.

@@ -28,6 +28,7 @@ pub(super) fn check(
     progress: Report<'_>,
 ) {
     let phase = Phase::new(progress, "bodies", 0, Unit::Bytes);
+    let is_shared = is_shared || query::storage(state).is_ok_and(|storage| !storage.vaults.is_empty());
     let mut bodies = Bodies {
         state,
         cluster,
@@ -49,8 +50,8 @@ pub(super) fn check(
     let elsewhere = bodies.found.report.bodies_elsewhere;
     if elsewhere > 0 {
         let what = format!(
-            "{elsewhere} bodies of large objects are not here, or not wholly: each is in the vaults of enough other members; \
-             verify their folders, too"
+            "{elsewhere} bodies of large objects are not here, or not wholly, and were not checked: they may be on other \
+             members or in external vaults; `entangle scrub` checks them on the running cluster"
         );
         bodies.found.note("vault", what);
     }

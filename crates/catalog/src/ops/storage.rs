@@ -1,0 +1,169 @@
+//! `*` External vaults and placement rules.
+
+use types::limits::{SEALED_LEN_MAX, TEXT_LEN_MAX};
+use types::state::Table;
+use types::storage::{
+    ConfigureStorage, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState, is_vault_name,
+};
+use types::{Outcome, Refusal};
+
+use crate::check::{ensure, is_bucket_name};
+use crate::execute::{Run, Stop};
+use crate::query;
+use crate::rows::{RuleRow, StorageRow, VaultRow, key};
+
+/// Checks what needs no state.
+pub(crate) fn check(op: &ConfigureStorage) -> Result<(), Refusal> {
+    let name =
+        |name: &str| ensure(is_vault_name(name), "a vault name has 1 to 32 lower-case letters, digits and hyphens");
+    match op {
+        ConfigureStorage::AddVault { vault, sealed_key } => {
+            name(&vault.name)?;
+            let mut urls = vault.endpoint.iter().chain([&vault.url]);
+            ensure(urls.all(|url| (1..=VAULT_URL_LEN_MAX).contains(&url.len())), "a URL has 1 to 1024 bytes")?;
+            ensure((1..=TEXT_LEN_MAX).contains(&vault.region.len()), "the region is empty or too long")?;
+            ensure((1..=SEALED_LEN_MAX).contains(&sealed_key.len()), "the sealed key is empty or too long")
+        }
+        ConfigureStorage::DrainVault { name: vault, .. } => name(vault),
+        // Inherited vaults have longer names.
+        ConfigureStorage::RemoveVault { name } => ensure(name.len() <= TEXT_LEN_MAX, "the name is too long"),
+        ConfigureStorage::SetRule { bucket, rule, .. } => {
+            if bucket.as_deref().is_some_and(|bucket| !is_bucket_name(bucket)) {
+                return Err(Refusal::NoSuchBucket);
+            }
+            let Some(rule) = rule.as_ref().filter(|rule| **rule != Rule::MEMBERS) else { return Ok(()) };
+            ensure(rule.vaults.len() <= VAULTS_MAX, "a placement names at most 64 vaults")?;
+            rule.vaults.iter().try_for_each(|vault| name(vault))?;
+            let is_repeated = |(at, vault)| rule.vaults[..at].contains(vault);
+            ensure(!rule.vaults.iter().enumerate().any(is_repeated), "a vault is named twice")?;
+            ensure(rule.data >= 1 && rule.width() <= PIECES_MAX, "a chunk has 1 to 16 copies or shards")?;
+            ensure(rule.data == 1 || rule.parity >= 1, "a code needs at least one parity shard")?;
+            ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
+        }
+        ConfigureStorage::Detach => Ok(()),
+    }
+}
+
+pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
+    let mut storage = query::storage(&run.draft)?;
+    match op {
+        ConfigureStorage::AddVault { vault, sealed_key } => {
+            add(&mut storage, vault, run)?;
+            if storage.sealed_key.is_empty() {
+                storage.sealed_key = sealed_key.clone();
+            }
+        }
+        ConfigureStorage::DrainVault { name, force } => drain(&mut storage, name, *force, run)?,
+        ConfigureStorage::RemoveVault { name } => {
+            let state = storage.vault(name).ok_or_else(|| no_such_vault(name))?.state;
+            ensure(state != VaultState::Active, "the vault must be drained first")?;
+            storage.vaults.retain(|vault| vault.spec.name != *name);
+        }
+        ConfigureStorage::SetRule { bucket, rule, force } => {
+            if let Some(rule) = rule {
+                check_rule(&storage, rule, *force, "the placement")?;
+            }
+            match (bucket, rule) {
+                (None, rule) => storage.default = rule.clone(),
+                (Some(bucket), rule) => {
+                    super::bucket_row(&run.draft, bucket)?;
+                    match rule {
+                        Some(rule) => run.draft.put_row(key::rule(bucket), &RuleRow { rule: rule.clone() }),
+                        None => run.draft.delete(Table::Catalog, key::rule(bucket)),
+                    }
+                }
+            }
+        }
+        ConfigureStorage::Detach => detach(&mut storage, run)?,
+    }
+    storage.generation += 1;
+    run.draft.put_row(key::storage(), &storage);
+    Ok(Outcome::Done)
+}
+
+fn add(storage: &mut StorageRow, spec: &VaultSpec, run: &Run<'_>) -> Result<(), Stop> {
+    if let Some(known) = storage.vaults.iter_mut().find(|vault| vault.spec.name == spec.name) {
+        ensure(known.spec == *spec, "a vault of this name exists with other settings")?;
+        known.state = VaultState::Active;
+        return Ok(());
+    }
+    let own = || storage.vaults.iter().filter(|vault| vault.state != VaultState::Inherited);
+    if let Some(same) = own().find(|vault| (&vault.spec.url, &vault.spec.endpoint) == (&spec.url, &spec.endpoint)) {
+        return Err(Refusal::Invalid(format!("the vault {} has this location", same.spec.name)).into());
+    }
+    ensure(storage.vaults.len() < VAULTS_MAX, "a cluster has at most 64 vaults")?;
+    let folder = folder(storage.lineage, &spec.name, run)?;
+    storage.vaults.push(VaultRow { spec: spec.clone(), state: VaultState::Active, folder });
+    Ok(())
+}
+
+/// The vault's name is part of the path, so that two names for one bucket never delete each other's pieces.
+fn folder(lineage: u64, name: &str, run: &Run<'_>) -> Result<String, Stop> {
+    let genesis = query::genesis(&run.draft)?.map(|row| row.genesis);
+    let genesis = genesis.ok_or_else(|| Refusal::Invalid("the group has no first configuration".to_owned()))?;
+    let group = genesis.origin.rsplit('/').next().and_then(|group| group.parse::<u32>().ok()).unwrap_or(1);
+    Ok(format!("{}-{group}-{lineage:x}/{name}", genesis.cluster))
+}
+
+fn drain(storage: &mut StorageRow, name: &str, force: bool, run: &mut Run<'_>) -> Result<(), Stop> {
+    storage.vault(name).ok_or_else(|| no_such_vault(name))?;
+    let without = |storage: &StorageRow, rule: &Rule, what: &str| {
+        let vaults: Vec<String> = rule.vaults.iter().filter(|vault| *vault != name).cloned().collect();
+        if vaults.len() == rule.vaults.len() {
+            return Ok(None);
+        }
+        if vaults.len() < rule.width() {
+            return Err(Refusal::Invalid(format!("{what} needs {name}; change that placement first")));
+        }
+        let rule = Rule { vaults, ..*rule };
+        check_rule(storage, &rule, force, &format!("without {name}, {what}")).map(|()| Some(rule))
+    };
+    for (bucket, rule) in query::rules(&run.draft)? {
+        if let Some(rule) = without(storage, &rule, &format!("the placement of {bucket}"))? {
+            run.draft.put_row(key::rule(&bucket), &RuleRow { rule });
+        }
+    }
+    if let Some(default) = &storage.default
+        && let Some(rule) = without(storage, default, "the default placement")?
+    {
+        storage.default = Some(rule);
+    }
+    for vault in storage.vaults.iter_mut().filter(|vault| vault.spec.name == name) {
+        vault.state = VaultState::Draining;
+    }
+    Ok(())
+}
+
+fn check_rule(storage: &StorageRow, rule: &Rule, force: bool, what: &str) -> Result<(), Refusal> {
+    let mut regions = Vec::new();
+    for name in &rule.vaults {
+        let vault = storage.vault(name).ok_or_else(|| no_such_vault(name))?;
+        if vault.state != VaultState::Active {
+            return Err(Refusal::Invalid(format!("the vault {name} is draining; add it again to use it")));
+        }
+        regions.push(vault.spec.region.as_str());
+    }
+    if force || rule.vaults.is_empty() || rule.survives_region(&regions) {
+        return Ok(());
+    }
+    Err(Refusal::Invalid(format!("{what} would not survive the loss of one region; use more regions, or force it")))
+}
+
+/// Keeps each folder as an inherited vault `NAME.GENERATION`, and gives the active vaults new folders.
+fn detach(storage: &mut StorageRow, run: &Run<'_>) -> Result<(), Stop> {
+    storage.lineage = run.timestamp.0;
+    let mut fresh = Vec::new();
+    for vault in storage.vaults.iter_mut().filter(|vault| vault.state != VaultState::Inherited) {
+        if vault.state == VaultState::Active {
+            fresh.push(VaultRow { folder: folder(storage.lineage, &vault.spec.name, run)?, ..vault.clone() });
+        }
+        vault.spec.name = format!("{}.{}", vault.spec.name, storage.generation);
+        vault.state = VaultState::Inherited;
+    }
+    storage.vaults.extend(fresh);
+    Ok(())
+}
+
+fn no_such_vault(name: &str) -> Refusal {
+    Refusal::Invalid(format!("there is no vault {name}"))
+}

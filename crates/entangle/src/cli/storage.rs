@@ -1,0 +1,90 @@
+//! The flags of `entangle scrub`, `vault` and `bucket`.
+
+use clap::{Args, Subcommand};
+
+use super::{ClusterNodesArgs, RemoteArgs};
+
+/// `entangle scrub`
+#[derive(Args, Debug)]
+pub(crate) struct ScrubArgs {
+    /// What to check: s3://BUCKET or s3://BUCKET/PREFIX [default: everything]
+    pub(crate) objects: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle vault …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum VaultCommand {
+    /// Test a bucket or shared directory from every member, and add it as a vault
+    Add(VaultAddArgs),
+    /// List the vaults and placements
+    List(ClusterNodesArgs),
+    /// Take a vault out of all placements; its contents move in the background
+    Drain(VaultChangeArgs),
+    /// Drain a vault, wait until nothing depends on it, and forget it
+    Remove(VaultChangeArgs),
+}
+
+/// `entangle vault add`
+#[derive(Args, Debug)]
+pub(crate) struct VaultAddArgs {
+    /// Lower-case letters, digits and hyphens
+    pub(crate) name: String,
+    /// s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or an absolute directory
+    pub(crate) url: String,
+    /// Failure domain of the vault; not the signing region
+    #[arg(long)]
+    pub(crate) region: String,
+    /// Address of the service [default: the provider's]
+    #[arg(long, value_name = "URL")]
+    pub(crate) vault_endpoint: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle vault drain` and `remove`
+#[derive(Args, Debug)]
+pub(crate) struct VaultChangeArgs {
+    /// Name of the vault
+    pub(crate) name: String,
+    /// Continue even if redundancy or objects are lost
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle bucket …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum BucketCommand {
+    /// Show or set where a bucket's bodies over 128 KiB are stored
+    Placement(PlacementArgs),
+}
+
+/// `entangle bucket placement`
+#[derive(Args, Debug)]
+pub(crate) struct PlacementArgs {
+    /// s3://BUCKET, or s3:// for the cluster default
+    pub(crate) bucket: String,
+    /// Vaults to use
+    #[arg(long, value_name = "A,B,C", value_delimiter = ',', group = "target")]
+    pub(crate) vaults: Vec<String>,
+    /// Full copies of each chunk [default: one in each vault]
+    #[arg(long, value_name = "N", requires = "vaults", conflicts_with = "code", value_parser = clap::value_parser!(u8).range(1..=16))]
+    pub(crate) copies: Option<u8>,
+    /// Reed-Solomon code with K data and M parity shards
+    #[arg(long, value_name = "K+M", requires = "vaults")]
+    pub(crate) code: Option<String>,
+    /// Use the disks of the members
+    #[arg(long, group = "target")]
+    pub(crate) members: bool,
+    /// Follow the cluster default
+    #[arg(long, group = "target")]
+    pub(crate) reset: bool,
+    /// Accept a placement that does not survive the loss of one region
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}

@@ -1,0 +1,308 @@
+//! The storage methods of [`Node`]: health, scrubs, external vaults and placement rules.
+
+use std::sync::Arc;
+
+use catalog::query;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use serde::Serialize;
+use store::external::Location;
+use types::object::PlacementId;
+use types::state::ReadError;
+use types::storage::{ConfigureStorage, Rule, VaultSpec, VaultState, is_vault_name};
+use types::{Op, Outcome, Refusal, ReplicaId};
+
+use super::Node;
+use crate::blobs::health::StorageCounters;
+use crate::blobs::vaults::VaultTraffic;
+use crate::error::WriteError;
+use crate::group::repair::{self, Findings, PassError, Purpose, peers};
+use crate::host::clock;
+use crate::host::keys::pieces::StorageKey;
+use crate::host::keys::random;
+use crate::jobs::background::Background;
+use crate::net::repair::Report;
+use crate::net::requests::Request;
+
+/// Members, large bodies and vaults, as one node sees them.
+#[derive(Clone, Debug, Serialize)]
+pub struct HealthStatus {
+    /// Members that this node reaches, itself included.
+    pub reachable: usize,
+    /// The replicas of the others.
+    pub unreachable: Vec<u32>,
+    /// Further member failures that the cluster tolerates.
+    pub failures_tolerated: u32,
+    /// The last repair pass; absent until one has been reported to this node.
+    pub repair: Option<Report>,
+    /// Whether that pass applied the present placement rules.
+    pub repair_is_current: bool,
+    /// Every copy has been read since this time, in Unix milliseconds; absent before the first complete scrub.
+    pub scrubbed_ms: Option<u64>,
+    /// The external vaults.
+    pub vaults: Vec<VaultStatus>,
+    /// Bytes in the disk cache of remote chunks.
+    pub cache_bytes: u64,
+    /// Counters since the start.
+    pub counters: StorageCounters,
+}
+
+/// An external vault, as one node sees it.
+#[derive(Clone, Debug, Serialize)]
+pub struct VaultStatus {
+    /// Its name.
+    pub name: String,
+    /// Its URL.
+    pub url: String,
+    /// Its endpoint, unless it is the provider's default.
+    pub endpoint: Option<String>,
+    /// The path below the URL.
+    pub folder: String,
+    /// Its failure domain.
+    pub region: String,
+    /// `active`, `draining` or `inherited`.
+    pub state: &'static str,
+    /// Why requests fail, while they do.
+    pub trouble: Option<String>,
+    /// Referenced bytes at the last repair pass.
+    pub stored_bytes: Option<u64>,
+    /// What this node has asked of it.
+    #[serde(flatten)]
+    pub traffic: VaultTraffic,
+}
+
+/// The scrub that this node runs, or ran last.
+#[derive(Clone, Debug, Serialize)]
+pub struct ScrubStatus {
+    /// When it began, in Unix milliseconds.
+    pub began_ms: u64,
+    /// Its bucket and key prefix; absent for the whole cluster.
+    pub scope: Option<(String, String)>,
+    /// Whether it has ended.
+    pub done: bool,
+    /// Why it ended early, if it did.
+    pub error: Option<String>,
+    /// What it has found so far.
+    #[serde(flatten)]
+    pub findings: Findings,
+}
+
+pub(super) struct Scrub {
+    began_ms: u64,
+    scope: Option<(String, String)>,
+    findings: Mutex<Findings>,
+    ended: Mutex<Option<Result<(), String>>>,
+}
+
+/// Why a storage request was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    /// The request is wrong, or contradicts the present configuration.
+    #[error("{0}")]
+    Invalid(String),
+    /// The bucket does not exist.
+    #[error("there is no such bucket")]
+    NoSuchBucket,
+    /// The vault does not exist.
+    #[error("there is no vault {0}")]
+    NoSuchVault(String),
+    /// A member cannot use the vault.
+    #[error("the vault {0} was not added: {1}")]
+    Unusable(String, String),
+    /// Objects depend on the vault.
+    #[error("the vault {0} is draining and was not removed, because of {1}; try again, or use --force")]
+    InUse(String, String),
+    /// This node runs a scrub of another scope.
+    #[error("another scrub is running on this node; wait for it, or ask another member")]
+    Busy,
+    /// The node takes no work.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// The state could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl Node {
+    /// Health at a glance. Sends no message.
+    #[must_use]
+    pub fn health(&self) -> HealthStatus {
+        let (group, membership) = (self.group(), self.membership());
+        let is_absent = |member: &&ReplicaId| **member != self.replica() && !group.links.is_up(**member);
+        let unreachable: Vec<u32> = membership.members.iter().filter(is_absent).map(|member| member.0).collect();
+        let (health, vaults) = (&group.blobs.health, group.blobs.vaults().unwrap_or_default());
+        let repair = health.report.lock().clone();
+        let statuses = vaults.handles.iter().map(|vault| VaultStatus {
+            name: vault.name().to_owned(),
+            url: vault.row.spec.url.clone(),
+            endpoint: vault.row.spec.endpoint.clone(),
+            folder: vault.row.folder.clone(),
+            region: vault.region().to_owned(),
+            state: match vault.row.state {
+                VaultState::Active => "active",
+                VaultState::Draining => "draining",
+                VaultState::Inherited => "inherited",
+            },
+            trouble: vault.trouble().map(|(_, reason)| reason),
+            stored_bytes: repair.as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied()),
+            traffic: vault.traffic(),
+        });
+        HealthStatus {
+            reachable: membership.members.len() - unreachable.len(),
+            failures_tolerated: membership.f.saturating_sub(u32::try_from(unreachable.len()).unwrap_or(u32::MAX)),
+            unreachable,
+            vaults: statuses.collect(),
+            repair_is_current: repair
+                .as_ref()
+                .is_some_and(|report| report.checked_ms > 0 && report.generation == vaults.row.generation),
+            repair,
+            scrubbed_ms: health.scrubbed_ms.lock().iter().min().copied().filter(|at| *at > 0),
+            cache_bytes: group.blobs.cache.len(),
+            counters: health.counters(),
+        }
+    }
+
+    /// Begins to read and repair every copy under a bucket and key prefix, or everywhere. If this node already runs
+    /// the same scrub, that one continues.
+    pub async fn start_scrub(&self, scope: Option<(String, String)>) -> Result<(), StorageError> {
+        self.catch_up_shared().await?;
+        if let Some((bucket, _)) = &scope {
+            self.bucket(bucket)?.ok_or(StorageError::NoSuchBucket)?;
+        }
+        let group = Background::of(self.group()).begin().ok_or(WriteError::Stopping)?;
+        let mut current = self.0.scrub.lock();
+        if let Some(running) = current.as_ref().filter(|scrub| scrub.ended.lock().is_none()) {
+            return if running.scope == scope { Ok(()) } else { Err(StorageError::Busy) };
+        }
+        let began_ms = clock::now().wall_ns / 1_000_000;
+        let scrub = Arc::new(Scrub { began_ms, scope, findings: Mutex::default(), ended: Mutex::default() });
+        *current = Some(scrub.clone());
+        tokio::spawn(async move {
+            let ended = repair::run(&group, &Purpose::Scrub(scrub.scope.clone()), &scrub.findings).await;
+            if ended.is_ok() && scrub.scope.is_none() {
+                let (report, membership) = (scrub.findings.lock().report.clone(), group.members.current());
+                let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
+                if report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults {
+                    repair::tell(&group, &membership, &Request::Scrubbed(began_ms)).await;
+                }
+                repair::publish(&group, report).await;
+            }
+            *scrub.ended.lock() = Some(ended.map_err(|error| error.to_string()));
+        });
+        Ok(())
+    }
+
+    /// The newest scrub that was started on this node.
+    #[must_use]
+    pub fn scrub_status(&self) -> Option<ScrubStatus> {
+        let scrub = self.0.scrub.lock().clone()?;
+        let ended = scrub.ended.lock().clone();
+        let findings = scrub.findings.lock().clone();
+        let (done, error) = (ended.is_some(), ended.and_then(Result::err));
+        Some(ScrubStatus { began_ms: scrub.began_ms, scope: scrub.scope.clone(), done, error, findings })
+    }
+
+    /// Adds an external vault, once every reachable member has written, read, listed and deleted in it.
+    pub async fn add_vault(&self, principal: &str, spec: VaultSpec) -> Result<(), StorageError> {
+        if !is_vault_name(&spec.name) {
+            return Err(StorageError::Invalid(
+                "a vault name has 1 to 32 lower-case letters, digits and hyphens".to_owned(),
+            ));
+        }
+        Location::parse(&spec.url, spec.endpoint.as_deref())
+            .map_err(|error| StorageError::Invalid(error.to_string()))?;
+        let (group, membership, token) = (self.group(), self.membership(), random());
+        if membership.logic < catalog::LOGIC_WITH_VAULTS && membership.members != [self.replica()] {
+            return Err(WriteError::Outdated { has: membership.logic, needed: catalog::LOGIC_WITH_VAULTS }.into());
+        }
+        let unusable = |reason: String| StorageError::Unusable(spec.name.clone(), reason);
+        let vault = peers::candidate(group, spec.clone())
+            .ok_or_else(|| unusable("the cluster key does not work".to_owned()))?;
+        let written = vault.call(|client| async move { client.put_probe(&token).await }).await;
+        written.map_err(|failure| unusable(format!("{}: {}", self.label(self.replica()), failure.source)))?;
+        let request = Request::TestVault(spec.clone(), PlacementId(token));
+        let is_up = |member: &ReplicaId| *member == self.replica() || group.links.is_up(*member);
+        let members: Vec<ReplicaId> = membership.members.iter().copied().filter(is_up).collect();
+        let tests: Vec<_> =
+            members.iter().map(|member| peers::ask::<Option<String>>(group, *member, &request)).collect();
+        let mut problems = Vec::new();
+        for (member, tested) in members.iter().zip(join_all(tests).await) {
+            let problem = tested.unwrap_or_else(|error| Some(error.to_string()));
+            problems.extend(problem.map(|problem| format!("{}: {problem}", self.label(*member))));
+        }
+        let _ = vault.call(|client| async move { client.delete_probe(&token).await }).await;
+        if !problems.is_empty() {
+            return Err(unusable(problems.join("; ")));
+        }
+        let sealed_key = StorageKey::draw(&group.host.keys.cluster);
+        self.configure_storage(principal, ConfigureStorage::AddVault { vault: spec, sealed_key }).await
+    }
+
+    /// Takes a vault out of all placement rules. Its contents then move in the background.
+    pub async fn drain_vault(&self, principal: &str, name: &str, force: bool) -> Result<(), StorageError> {
+        self.catch_up_shared().await?;
+        match self.group().blobs.vaults()?.named(name).map(|vault| vault.row.state) {
+            None => Err(StorageError::NoSuchVault(name.to_owned())),
+            Some(VaultState::Active) => {
+                self.configure_storage(principal, ConfigureStorage::DrainVault { name: name.to_owned(), force }).await
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Drains a vault, moves what depends on it, and forgets it. Nothing in the vault is deleted.
+    pub async fn remove_vault(&self, principal: &str, name: &str, force: bool) -> Result<(), StorageError> {
+        self.drain_vault(principal, name, force).await?;
+        self.catch_up_shared().await?;
+        let (group, membership) = (self.group(), self.membership());
+        let in_use = |reason: String| StorageError::InUse(name.to_owned(), reason);
+        if !force {
+            let settle = Request::Settle(membership.epoch, group.blobs.vaults()?.row.generation);
+            for member in &membership.members {
+                let settled = peers::ask::<bool>(group, *member, &settle).await;
+                settled
+                    .map_err(|error| in_use(format!("{}, which may be writing to it: {error}", self.label(*member))))?;
+            }
+            let findings = Mutex::new(Findings::default());
+            match repair::run(group, &Purpose::Without(name.to_owned()), &findings).await {
+                Ok(()) if findings.lock().objects.is_empty() => {}
+                Ok(()) => return Err(in_use(findings.lock().summary())),
+                Err(PassError::Node(error)) => return Err(error.into()),
+                Err(error) => return Err(in_use(error.to_string())),
+            }
+        }
+        self.configure_storage(principal, ConfigureStorage::RemoveVault { name: name.to_owned() }).await
+    }
+
+    /// Sets the placement rule of a bucket, or the default. `None` resets it.
+    pub async fn set_placement(
+        &self,
+        principal: &str,
+        bucket: Option<String>,
+        rule: Option<Rule>,
+        force: bool,
+    ) -> Result<(), StorageError> {
+        self.configure_storage(principal, ConfigureStorage::SetRule { bucket, rule, force }).await
+    }
+
+    /// The default placement rule, and the buckets that have their own.
+    pub async fn placements(&self) -> Result<(Rule, Vec<(String, Rule)>), StorageError> {
+        self.catch_up_shared().await?;
+        let view = self.read();
+        Ok((query::storage(&view)?.default.unwrap_or(Rule::MEMBERS), query::rules(&view)?))
+    }
+
+    async fn configure_storage(&self, principal: &str, change: ConfigureStorage) -> Result<(), StorageError> {
+        match Box::pin(self.group().writes.execute(principal, Op::ConfigureStorage(change))).await? {
+            Outcome::Refused(Refusal::NoSuchBucket) => Err(StorageError::NoSuchBucket),
+            Outcome::Refused(Refusal::Invalid(reason)) => Err(StorageError::Invalid(reason)),
+            Outcome::Refused(other) => Err(StorageError::Invalid(format!("{other:?}"))),
+            _ => Ok(()),
+        }
+    }
+
+    fn label(&self, member: ReplicaId) -> String {
+        let row = self.nodes().unwrap_or_default().into_iter().find(|row| row.node.member.replica == member);
+        row.map_or_else(|| format!("member {member}"), |row| row.node.label)
+    }
+}

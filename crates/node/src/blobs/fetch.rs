@@ -1,0 +1,358 @@
+//! Reads a chunk from wherever it is: the local vault, the cache, the bucket's vaults, other members, or any vault that
+//! lists it. Every byte is verified, and a slow source is hedged with the next one.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt as _, join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
+use store::external::{ExternalError, Listing, Shape, code};
+use store::vault::VaultError;
+use types::limits::CHUNK_LEN;
+
+use super::topology::{Piece, Stripe};
+use super::vaults::{Handle, by_code};
+use super::{Blobs, chunks, range};
+use crate::error::BodyError;
+use crate::host::keys::pieces::whole_blocks;
+use crate::host::lifetime::blocking;
+use crate::net::requests::{Request, WireChunk};
+
+/// A source gets this long, and three times its usual latency, before the next one is asked too.
+const HEDGE_MIN: Duration = Duration::from_millis(250);
+/// The longest that a member may take to send a chunk.
+const PEER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Where one body is expected, and where its last chunk was found.
+#[derive(Default)]
+pub(crate) struct Whereabouts(Mutex<Vec<Piece>>);
+
+impl Whereabouts {
+    pub(crate) fn of(stripe: Option<&Stripe>, body: types::object::PlacementId) -> Self {
+        Self::at(stripe.map(|stripe| stripe.assign(body).0).unwrap_or_default())
+    }
+
+    pub(crate) fn at(pieces: Vec<Piece>) -> Self {
+        Self(Mutex::new(pieces))
+    }
+}
+
+/// Why the sources of one read failed.
+#[derive(Default)]
+struct Failures {
+    reasons: Mutex<Vec<String>>,
+    /// Sources that may hold the chunk, and did not respond.
+    outages: Mutex<Vec<String>>,
+}
+
+impl Blobs {
+    /// A range of a chunk, for a client. What comes from elsewhere is cached.
+    pub(crate) async fn read(
+        self: &Arc<Self>,
+        chunk: WireChunk,
+        wanted: Range<usize>,
+        whereabouts: &Whereabouts,
+    ) -> Result<Bytes, BodyError> {
+        let local = match self.vault.get_named(chunk.name(), chunk.chunk.len).await {
+            Ok(bytes) => return Ok(bytes.slice(wanted)),
+            Err(error) => error,
+        };
+        let (len, is_missing) = (chunk.chunk.len as usize, matches!(local, VaultError::Missing(_)));
+        let (blobs, range, round) = (self.clone(), wanted.clone(), self.cache.round());
+        if is_missing
+            && let Ok(Some(bytes)) = blocking(move || blobs.cache.get(chunk.placement, chunk.index, &range)).await
+        {
+            self.health.count(|counters| counters.cache_hits += 1);
+            return Ok(bytes);
+        }
+        let blocks = Some(whole_blocks(&wanted, len)).filter(|blocks| is_missing && blocks.len() <= len / 2);
+        let fetched = self.fetch(chunk, blocks.clone(), whereabouts).await.map_err(|error| {
+            self.health.suspect(chunk);
+            self.health.count(|counters| counters.read_failures += 1);
+            match error {
+                BodyError::Damaged(others) => BodyError::Damaged(format!("{local}{others}")),
+                other => other,
+            }
+        })?;
+        let (start, blobs, bytes) = (blocks.map_or(0, |blocks| blocks.start), self.clone(), fetched.clone());
+        if !is_missing {
+            self.replace_damaged(chunk, bytes, &local).await;
+        } else if let Some(round) = round.filter(|_| self.has_room_to_cache()) {
+            let _ = blocking(move || blobs.cache.insert(round, (chunk.placement, chunk.index, start), &bytes)).await;
+        }
+        Ok(fetched.slice(wanted.start - start..wanted.end - start))
+    }
+
+    /// The cache gives way long before writes are refused.
+    pub(crate) fn has_room_to_cache(&self) -> bool {
+        self.host.space.free() > self.host.space.reserve().saturating_mul(2).saturating_add(16 * CHUNK_LEN as u64)
+    }
+
+    /// A whole chunk, bypassing the cache.
+    pub(crate) async fn read_whole(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, BodyError> {
+        match self.vault.get_named(chunk.name(), chunk.chunk.len).await {
+            Ok(bytes) => Ok(bytes),
+            Err(local) => self.fetch(chunk, None, whereabouts).await.map_err(|error| match error {
+                BodyError::Damaged(others) => BodyError::Damaged(format!("{local}{others}")),
+                other => other,
+            }),
+        }
+    }
+
+    /// A chunk that is not in the local vault, from whichever member or external vault has it.
+    pub(crate) async fn fetch_from_any(&self, chunk: WireChunk) -> Option<Bytes> {
+        self.fetch(chunk, None, &Whereabouts::default()).await.ok()
+    }
+
+    pub(crate) async fn replace_damaged(&self, chunk: WireChunk, bytes: Bytes, found: &VaultError) {
+        self.health.count(|counters| counters.damaged_copies += 1);
+        match self.put_chunk(chunk, bytes).await {
+            Ok(()) => tracing::warn!("{found}: it was replaced by the copy of another member; check the disk"),
+            Err(error) => {
+                self.health.suspect(chunk);
+                tracing::error!(%error, "{found}, and a good copy cannot be put in its place");
+            }
+        }
+    }
+
+    fn fetch<'a>(
+        &'a self,
+        chunk: WireChunk,
+        blocks: Option<Range<usize>>,
+        whereabouts: &'a Whereabouts,
+    ) -> BoxFuture<'a, Result<Bytes, BodyError>> {
+        async move {
+            let mut reasons = Vec::new();
+            // A move may pass the first search: the new place is not written yet, and then the old one is gone.
+            for _ in 0..2 {
+                let failures = Failures::default();
+                if let Some(bytes) = self.search(chunk, &blocks, whereabouts, &failures).await? {
+                    self.health.count(|counters| {
+                        counters.fetches += 1;
+                        counters.fetched_bytes += bytes.len() as u64;
+                    });
+                    return Ok(bytes);
+                }
+                if !failures.outages.lock().is_empty() {
+                    let mut outages = failures.outages.into_inner();
+                    outages.sort();
+                    outages.dedup();
+                    return Err(BodyError::Unavailable(outages.join("; ")));
+                }
+                reasons = failures.reasons.into_inner();
+            }
+            Err(BodyError::Damaged(reasons.iter().map(|reason| format!("; {reason}")).collect()))
+        }
+        .boxed()
+    }
+
+    async fn search(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        whereabouts: &Whereabouts,
+        failures: &Failures,
+    ) -> Result<Option<Bytes>, BodyError> {
+        let expected = whereabouts.0.lock().clone();
+        if let Some(bytes) = self.read_pieces(chunk, blocks, &expected, failures).await {
+            return Ok(Some(bytes));
+        }
+        if let Some(bytes) = self.read_members(chunk, blocks, failures).await {
+            return Ok(Some(bytes));
+        }
+        let vaults = self.vaults()?;
+        // Vaults that are down would delay every read of a body that was written without them.
+        for is_down in [false, true] {
+            let asked = vaults.handles.iter().filter(|vault| is_down || vault.trouble().is_none());
+            let listings: Vec<_> = asked.map(|vault| listed(vault.clone(), chunk, failures)).collect();
+            let found: Vec<Piece> = join_all(listings).await.concat();
+            if let Some(bytes) = self.read_pieces(chunk, blocks, &found, failures).await {
+                *whereabouts.0.lock() = found;
+                return Ok(Some(bytes));
+            }
+            if vaults.handles.iter().all(|vault| vault.trouble().is_none()) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read_members(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        let membership = self.membership();
+        for member in membership.members.iter().filter(|member| **member != self.replica && !self.links.is_up(**member))
+        {
+            failures.outages.lock().push(format!("member {member} is unreachable"));
+        }
+        let has_ranges = membership.logic >= catalog::LOGIC_WITH_VAULTS;
+        let mut sources = Vec::new();
+        for link in self.links.nearest_first() {
+            let (hedge, blocks) = (HEDGE_MIN + link.round_trip().unwrap_or_default() * 3, blocks.clone());
+            let read = async move {
+                let Some(blocks) = blocks.clone().filter(|_| has_ranges) else {
+                    let whole = chunks::fetch(link.as_ref(), chunk).await.ok()?;
+                    return Some(whole.slice(blocks.unwrap_or(0..whole.len())));
+                };
+                let request = Request::GiveRange(chunk, blocks.start as u64, blocks.end as u64);
+                range::verify(chunk.chunk, &blocks, &link.request(request.to_bytes(), CHUNK_LEN).await.ok()?)
+            };
+            let timed = async move {
+                let read = tokio::time::timeout(PEER_TIMEOUT, read).await;
+                read.map_err(|_| failures.outages.lock().push("a member did not respond".to_owned())).ok()?
+            };
+            sources.push((hedge, timed.boxed()));
+        }
+        hedged(sources, 1, |_, _| false).await?.pop()
+    }
+
+    async fn read_pieces(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        pieces: &[Piece],
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        let len = chunk.chunk.len as usize;
+        for (code, mut pieces) in by_code(pieces) {
+            pieces.sort_by_cached_key(|(vault, _)| vault.distance());
+            if let Some(blocks) = blocks
+                && let Some(bytes) = self.read_slices(chunk, blocks, code.0, &pieces, failures).await
+            {
+                return Some(bytes);
+            }
+            let sources = pieces.into_iter().map(|piece| self.source(chunk, piece, None, failures)).collect();
+            let Some(shards) = hedged(sources, code.0.into(), |one, other| one.0 == other.0).await else { continue };
+            let decoded = blocking(move || {
+                code::decode(&shards, code, len).ok().filter(|bytes| blake3::hash(bytes) == chunk.chunk.digest)
+            });
+            if let Ok(Some(bytes)) = decoded.await {
+                return Some(bytes.slice(blocks.clone().unwrap_or(0..len)));
+            }
+        }
+        None
+    }
+
+    /// Reads a range from the copies, or from the data shards that hold it.
+    async fn read_slices(
+        &self,
+        chunk: WireChunk,
+        range: &Range<usize>,
+        data: u8,
+        pieces: &[Piece],
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        let shard_len = code::shard_len(chunk.chunk.len as usize, data);
+        let mut bytes = Vec::with_capacity(range.len());
+        for shard in range.start / shard_len..range.end.div_ceil(shard_len) {
+            let offset = shard * shard_len;
+            let wanted = range.start.saturating_sub(offset)..(range.end - offset).min(shard_len);
+            let blocks = whole_blocks(&wanted, shard_len);
+            let holds = |(vault, shape): &&Piece| usize::from(shape.shard) == shard && vault.trouble().is_none();
+            let source = |piece: &Piece| self.source(chunk, piece.clone(), Some(blocks.clone()), failures);
+            let sources: Vec<_> = pieces.iter().filter(holds).map(source).collect();
+            // A slow data shard is hedged by decoding the chunk from the other shards.
+            let limit = sources.first().filter(|_| data > 1).map_or(PEER_TIMEOUT, |(hedge, _)| *hedge * 8);
+            let (_, read) = tokio::time::timeout(limit, hedged(sources, 1, |_, _| false)).await.ok()??.pop()?;
+            bytes.extend_from_slice(read.get(wanted.start - blocks.start..wanted.end - blocks.start)?);
+        }
+        Some(bytes.into())
+    }
+
+    fn source<'a>(
+        &'a self,
+        chunk: WireChunk,
+        (vault, shape): Piece,
+        blocks: Option<Range<usize>>,
+        failures: &'a Failures,
+    ) -> Source<'a, (Shape, Bytes)> {
+        let hedge = HEDGE_MIN + vault.distance().2 * 3;
+        let read = async move {
+            let _timer = Timer(&vault, Instant::now());
+            let failure = match vault.get(chunk, shape, blocks).await {
+                Ok(bytes) => return Some((shape, bytes)),
+                Err(failure) => failure,
+            };
+            match failure.source {
+                ExternalError::Missing => {}
+                ExternalError::Damaged => {
+                    self.health.suspect(chunk);
+                    failures.reasons.lock().push(failure.to_string());
+                }
+                _ => failures.outages.lock().push(failure.to_string()),
+            }
+            None
+        };
+        (hedge, read.boxed())
+    }
+}
+
+/// The pieces of a chunk that a vault lists.
+async fn listed(vault: Arc<Handle>, chunk: WireChunk, failures: &Failures) -> Vec<Piece> {
+    let mut found = Vec::new();
+    let listing = vault.list(Listing::Body(chunk.placement), |name, _| {
+        if name.index == chunk.index {
+            found.push((vault.clone(), name.shape));
+        }
+    });
+    if let Err(failure) = listing.await {
+        failures.outages.lock().push(failure.to_string());
+    }
+    found
+}
+
+/// Records the latency of a read, also of one that lost against its hedge.
+struct Timer<'a>(&'a Handle, Instant);
+
+impl Drop for Timer<'_> {
+    fn drop(&mut self) {
+        self.0.note_latency(self.1.elapsed());
+    }
+}
+
+/// A read that has not begun, and how long it may take before another one begins.
+type Source<'a, T> = (Duration, BoxFuture<'a, Option<T>>);
+
+/// Reads `needed` distinct values. Sources begin in order: as many as are needed, and one more for each that fails or is slow.
+async fn hedged<T>(sources: Vec<Source<'_, T>>, needed: usize, is_same: fn(&T, &T) -> bool) -> Option<Vec<T>> {
+    let (mut waiting, mut running, mut values) = (sources.into_iter(), FuturesUnordered::new(), Vec::new());
+    let (mut more, mut hedge) = (needed, Duration::ZERO);
+    while values.len() < needed {
+        for (delay, read) in waiting.by_ref().take(more) {
+            hedge = delay;
+            running.push(read);
+        }
+        more = match tokio::time::timeout(hedge, running.next()).await {
+            Ok(None) => return None,
+            Ok(Some(Some(value))) if !values.iter().any(|known| is_same(known, &value)) => {
+                values.push(value);
+                0
+            }
+            Ok(Some(_)) | Err(_) => 1,
+        };
+    }
+    Some(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_source_is_hedged_and_a_spare_one_is_not_asked() {
+        let (soon, never) = (Duration::from_millis(1), Duration::from_secs(3600));
+        let sources: Vec<Source<'_, u8>> = vec![
+            (soon, std::future::pending().boxed()),
+            (never, async { None }.boxed()),
+            (never, async { Some(7) }.boxed()),
+            (never, async { panic!("one source too many was asked") }.boxed()),
+        ];
+        assert_eq!(hedged(sources, 1, |_, _| false).await, Some(vec![7]));
+    }
+}

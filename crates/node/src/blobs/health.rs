@@ -1,0 +1,90 @@
+//! What this node knows of the health of large bodies: the last repair report, suspect chunks, and counters.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use types::ReplicaId;
+use types::object::PlacementId;
+
+use crate::net::repair::Report;
+use crate::net::requests::WireChunk;
+
+/// Suspect chunks that are remembered; the next scrub finds any others again.
+const SUSPECTS_MAX: usize = 10_000;
+
+/// Counters of this node since it started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize)]
+pub struct StorageCounters {
+    /// Chunks or ranges read from other members or external vaults.
+    pub fetches: u64,
+    /// Their bytes.
+    pub fetched_bytes: u64,
+    /// Reads served by the disk cache.
+    pub cache_hits: u64,
+    /// Reads for clients that found no good copy.
+    pub read_failures: u64,
+    /// Bytes that the background scrub verified on this node's disk.
+    pub scrubbed_bytes: u64,
+    /// Damaged copies and shards that this node found.
+    pub damaged_copies: u64,
+    /// Copies and shards that repair passes of this node wrote.
+    pub repaired_copies: u64,
+    /// Surplus copies and shards that this node removed.
+    pub removed_copies: u64,
+}
+
+pub(crate) struct Health {
+    counters: Mutex<StorageCounters>,
+    /// Chunks whose listing cannot be trusted. Repair passes read all their copies.
+    pub(crate) suspects: Mutex<BTreeSet<(PlacementId, u32)>>,
+    pub(crate) report: Mutex<Option<Report>>,
+    /// When each 256th of the bodies was last scrubbed, in Unix milliseconds; 0: never.
+    pub(crate) scrubbed_ms: Mutex<Vec<u64>>,
+    /// Since when each unreachable member has been so.
+    pub(crate) absent: Mutex<BTreeMap<ReplicaId, Instant>>,
+    /// Unreferenced bodies in external vaults, and when a sweep first found each.
+    pub(crate) garbage: Mutex<HashMap<PlacementId, Instant>>,
+    /// The generation of the placement rules, and when this node first saw it.
+    generation: Mutex<(u64, Instant)>,
+}
+
+impl Default for Health {
+    fn default() -> Self {
+        Self {
+            counters: Mutex::default(),
+            suspects: Mutex::default(),
+            report: Mutex::default(),
+            scrubbed_ms: Mutex::new(vec![0; 256]),
+            absent: Mutex::default(),
+            garbage: Mutex::default(),
+            generation: Mutex::new((0, Instant::now())),
+        }
+    }
+}
+
+impl Health {
+    pub(crate) fn count(&self, change: impl FnOnce(&mut StorageCounters)) {
+        change(&mut self.counters.lock());
+    }
+
+    pub(crate) fn counters(&self) -> StorageCounters {
+        *self.counters.lock()
+    }
+
+    pub(crate) fn suspect(&self, chunk: WireChunk) {
+        let mut suspects = self.suspects.lock();
+        if suspects.len() < SUSPECTS_MAX {
+            suspects.insert((chunk.placement, chunk.index));
+        }
+    }
+
+    /// For how long this node has known a generation of the rules.
+    pub(crate) fn age_of(&self, generation: u64) -> Duration {
+        let mut known = self.generation.lock();
+        if known.0 < generation {
+            *known = (generation, Instant::now());
+        }
+        if known.0 == generation { known.1.elapsed() } else { Duration::ZERO }
+    }
+}

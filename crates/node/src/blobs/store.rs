@@ -1,0 +1,182 @@
+//! Stores a chunk durably: on the disks of `f + 1` members, or in the external vaults of its bucket.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use store::external::{Shape, code};
+use store::vault::VaultError;
+use types::Timestamp;
+use types::object::{Chunk, PlacementId};
+
+use super::Blobs;
+use super::topology::{Piece, Stripe, copies};
+use super::vaults::VaultFailure;
+use crate::error::WriteError;
+use crate::host::lifetime::blocking;
+use crate::net::requests::{Request, WireChunk};
+use crate::net::{Link, RequestFailed};
+
+/// After this time a silent member is passed over for the next one.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(120);
+
+impl Blobs {
+    /// Returns once the chunk survives one more failure.
+    pub(super) async fn store(
+        &self,
+        stripe: Option<&Stripe>,
+        (id, placed_at, index): (PlacementId, Timestamp, u32),
+        bytes: Bytes,
+    ) -> Result<Chunk, WriteError> {
+        let hashed = bytes.clone();
+        let digest = blocking(move || *blake3::hash(&hashed).as_bytes()).await.map_err(|_| WriteError::Stopping)?;
+        let len = u32::try_from(bytes.len()).map_err(|error| WriteError::Body(error.to_string()))?;
+        let chunk = WireChunk::new(id, placed_at, index, Chunk { len, digest });
+        match stripe {
+            Some(stripe) => store_in_vaults(stripe, chunk, bytes).await?,
+            None => self.store_on_members(chunk, bytes).await?,
+        }
+        Ok(chunk.chunk)
+    }
+
+    async fn store_on_members(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
+        let local = async {
+            match self.vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes.clone()).await {
+                Ok(_) => Ok(()),
+                Err(VaultError::Full(_)) => Err(self.host.disk_full()),
+                Err(error) => Err(WriteError::Body(error.to_string())),
+            }
+        };
+        if self.membership().logic < catalog::LOGIC_WITH_VAULTS {
+            // An older build cannot take a push, and fetches the chunk from this node's disk.
+            local.await?;
+            return self.replicate(|| Request::Keep(chunk)).await;
+        }
+        let (local, others) = tokio::join!(local, self.replicate(|| Request::Push(chunk, bytes.clone())));
+        local.and(others)
+    }
+
+    /// Sends a request to the nearest members that must hold a copy, and to the next ones where one fails.
+    async fn replicate(&self, request: impl FnOnce() -> Request) -> Result<(), WriteError> {
+        let membership = self.membership();
+        let needed = copies(membership.f, membership.members.len()) - 1;
+        if needed == 0 {
+            return Ok(());
+        }
+        let request = request().to_bytes();
+        let mut others = self.links.links_to(&membership.members).into_iter();
+        let ask = |link: Arc<dyn Link>| {
+            let request = request.clone();
+            async move {
+                let sent = tokio::time::timeout(PUSH_TIMEOUT, link.request(request, 0)).await;
+                sent.unwrap_or_else(|_| Err(RequestFailed("no response".to_owned())))
+            }
+        };
+        let mut asked: FuturesUnordered<_> = others.by_ref().take(needed).map(ask).collect();
+        let mut kept = 0;
+        let mut reason = "no other member can be reached".to_owned();
+        while let Some(answer) = asked.next().await {
+            match answer {
+                Ok(_) => kept += 1,
+                Err(error) => {
+                    reason = error.to_string();
+                    asked.extend(others.next().map(ask));
+                }
+            }
+            if kept == needed {
+                return Ok(());
+            }
+        }
+        Err(WriteError::Body(format!("{kept} other members have placed it, and {needed} must: {reason}")))
+    }
+}
+
+/// Writes the pieces of the rule. Where a vault fails, a spare takes its piece; if the result would still not survive
+/// another failure, the working vaults get full copies. Repair restores the rule later.
+async fn store_in_vaults(stripe: &Stripe, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
+    let (wanted, spares) = stripe.assign(chunk.placement);
+    let mut attempt = Attempt { chunk, stored: Vec::new(), failures: Vec::new() };
+    let working = || stripe.vaults.iter().filter(|vault| vault.trouble().is_none());
+    let copy = |vault: &Arc<_>| (Arc::clone(vault), Shape::COPY);
+    // Two rounds: the second one uses spares for the vaults that failed in the first.
+    for _ in 0..2 {
+        let is_unused = |vault: &&Arc<_>| !attempt.stored.iter().any(|(used, _)| Arc::ptr_eq(used, vault));
+        let mut spares = spares.iter().filter(is_unused).filter(|vault| vault.trouble().is_none());
+        let is_stored = |(vault, shape): &&Piece| {
+            attempt.stored.iter().any(|(used, done)| done == shape && (shape.data > 1 || Arc::ptr_eq(used, vault)))
+        };
+        let place = |(vault, shape): &Piece| {
+            Some((if vault.trouble().is_none() { vault } else { spares.next()? }.clone(), *shape))
+        };
+        let round: Vec<Piece> = wanted.iter().filter(|piece| !is_stored(piece)).filter_map(place).collect();
+        if !stripe.is_safe(&[&attempt.stored[..], &round].concat()) {
+            break;
+        }
+        attempt.write(round, &bytes).await?;
+        if attempt.stored.len() >= wanted.len() {
+            break;
+        }
+    }
+    if !stripe.is_safe(&attempt.stored) {
+        let mut round: Vec<Piece> = Vec::new();
+        for vault in working() {
+            if !stripe.is_safe(&round) {
+                round.push(copy(vault));
+            }
+        }
+        if !stripe.is_safe(&round) {
+            // A vault that is marked as down may be back, so all are tried before the write is refused.
+            round = stripe.vaults.iter().map(copy).collect();
+        }
+        attempt.write(round, &bytes).await?;
+    }
+    if stripe.is_safe(&attempt.stored) {
+        return Ok(());
+    }
+    let reasons: std::collections::BTreeSet<String> = attempt.failures.iter().map(ToString::to_string).collect();
+    Err(WriteError::Vaults(reasons.into_iter().collect::<Vec<_>>().join("; ")))
+}
+
+struct Attempt {
+    chunk: WireChunk,
+    stored: Vec<Piece>,
+    failures: Vec<VaultFailure>,
+}
+
+impl Attempt {
+    async fn write(&mut self, pieces: Vec<Piece>, bytes: &Bytes) -> Result<(), WriteError> {
+        let results = put_pieces(self.chunk, &pieces, bytes).await?;
+        for (piece, result) in pieces.into_iter().zip(results) {
+            match result {
+                Ok(()) => self.stored.push(piece),
+                Err(failure) => self.failures.push(failure),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a verified chunk and writes these pieces of it concurrently. Returns one result for each.
+pub(crate) async fn put_pieces(
+    chunk: WireChunk,
+    pieces: &[Piece],
+    bytes: &Bytes,
+) -> Result<Vec<Result<(), VaultFailure>>, WriteError> {
+    let (shapes, bytes): (Vec<Shape>, _) = (pieces.iter().map(|(_, shape)| *shape).collect(), bytes.clone());
+    let cut = blocking(move || {
+        let (mut coded, mut plain) = (std::collections::BTreeMap::new(), Vec::new());
+        for shape in shapes {
+            if let std::collections::btree_map::Entry::Vacant(entry) = coded.entry(shape.code()) {
+                entry.insert(code::encode(&bytes, shape.code())?);
+            }
+            plain.push(coded[&shape.code()][usize::from(shape.shard)].clone());
+        }
+        Ok::<_, code::CodeError>(plain)
+    });
+    let plain = cut.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))?;
+    let puts: Vec<_> =
+        pieces.iter().zip(plain).map(|((vault, shape), plain)| vault.put(chunk, *shape, plain)).collect();
+    Ok(join_all(puts).await)
+}

@@ -1,0 +1,86 @@
+//! Computes where the chunks of a body belong. Every member comes to the same result from the same catalog.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use store::external::Shape;
+use types::ReplicaId;
+use types::object::PlacementId;
+use types::storage::Rule;
+
+use super::vaults::Handle;
+
+/// A piece of a chunk in one vault.
+pub(crate) type Piece = (Arc<Handle>, Shape);
+
+/// Members in the order in which they should hold a body (rendezvous hashing).
+///
+/// The order of two members never depends on the others. Removal of surplus copies relies on that.
+pub(crate) fn ranked(members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
+    let mut members = members.to_vec();
+    members.sort_by_cached_key(|member| score(body, &member.0.to_be_bytes()));
+    members
+}
+
+/// Copies of a chunk on the disks of members. One alone would be gone with a member that is removed.
+pub(crate) fn copies(f: u32, members: usize) -> usize {
+    usize::try_from(f.max(1)).map_or(members, |f| members.min(f + 1))
+}
+
+fn score(body: PlacementId, holder: &[u8]) -> [u8; 32] {
+    *blake3::Hasher::new().update(&body.0).update(holder).finalize().as_bytes()
+}
+
+/// A placement rule with its vaults looked up.
+pub(crate) struct Stripe {
+    pub(crate) rule: Rule,
+    pub(crate) vaults: Vec<Arc<Handle>>,
+}
+
+impl Stripe {
+    /// The pieces that a body should have, and the vaults that can stand in for a failed one.
+    pub(crate) fn assign(&self, body: PlacementId) -> (Vec<Piece>, Vec<Arc<Handle>>) {
+        let mut order: Vec<usize> = (0..self.vaults.len()).collect();
+        order.sort_by_cached_key(|at| score(body, self.vaults[*at].name().as_bytes()));
+        let mut rounds: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut round =
+            |at: usize| *rounds.entry(self.vaults[at].region()).and_modify(|round| *round += 1).or_default();
+        let mut dealt: Vec<(usize, usize)> = order.into_iter().map(|at| (round(at), at)).collect();
+        dealt.sort_by_key(|(round, _)| *round);
+        let (chosen, spares) = dealt.split_at_mut(self.rule.width().min(self.vaults.len()));
+        // Shards follow the order of the rule, so that replacing one name moves only that vault's shards.
+        chosen.sort_by_key(|(_, at)| *at);
+        chosen.rotate_left(usize::from(body.0[1]) % chosen.len().max(1));
+        let Rule { data, parity, .. } = self.rule;
+        let shape = |shard| if data == 1 { Shape::COPY } else { Shape { data, parity, shard } };
+        let pieces = (0..).zip(&*chosen).map(|(shard, (_, at))| (self.vaults[*at].clone(), shape(shard))).collect();
+        (pieces, spares.iter().map(|(_, at)| self.vaults[*at].clone()).collect())
+    }
+
+    /// Whether these pieces survive one more failure: of a region, or of a vault if the rule was forced.
+    pub(crate) fn is_safe(&self, pieces: &[Piece]) -> bool {
+        let regions: Vec<&str> = self.vaults.iter().map(|vault| vault.region()).collect();
+        let by_region = self.rule.survives_region(&regions);
+        let survives = |lost: &Handle| {
+            let is_left =
+                |vault: &Handle| if by_region { vault.region() != lost.region() } else { vault.name() != lost.name() };
+            tolerance(pieces.iter().filter(|(vault, _)| is_left(vault))).is_some()
+        };
+        tolerance(pieces).is_some() && (self.rule.parity == 0 || pieces.iter().all(|(vault, _)| survives(vault)))
+    }
+}
+
+/// How many vaults may fail before these pieces no longer give the chunk; `None` if they do not give it now.
+pub(crate) fn tolerance<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> Option<usize> {
+    let mut codes: BTreeMap<(u8, u8), (BTreeSet<u8>, BTreeSet<&str>)> = BTreeMap::new();
+    for (vault, shape) in pieces {
+        let (shards, vaults) = codes.entry(shape.code()).or_default();
+        shards.insert(shape.shard);
+        vaults.insert(vault.name());
+    }
+    let of_code = |((data, _), (shards, vaults)): ((u8, u8), (BTreeSet<u8>, BTreeSet<&str>))| {
+        let spare_vaults = vaults.len().saturating_sub(data.into());
+        if data == 1 { Some(spare_vaults) } else { Some(shards.len().checked_sub(data.into())?.min(spare_vaults)) }
+    };
+    codes.into_iter().filter_map(of_code).max()
+}

@@ -1,0 +1,236 @@
+//! Joins the bodies in the catalog with the listings of members and vaults, for a range of placement IDs that fits in memory.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::query::{self, BodyOwner};
+use dace::Membership;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use store::external::Listing;
+use types::object::{Placement, PlacementId};
+use types::state::{ReadError, StateRead};
+use types::{ReplicaId, Timestamp};
+
+use super::{Findings, PassError, Purpose, peers};
+use crate::blobs::topology::{Piece, Stripe};
+use crate::blobs::vaults::{Handle, VaultFailure, Vaults, stored_len};
+use crate::group::handle::Group;
+use crate::host::lifetime::blocking;
+use crate::host::{Host, clock};
+use crate::net::repair::ChunkPage;
+use crate::net::requests::{AskError, Request, WireChunk};
+
+/// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
+const ENTRIES_MAX: usize = 200_000;
+
+/// A body, where it belongs, and where it is.
+pub(super) struct Tracked {
+    pub(super) placement: Placement,
+    pub(super) owners: Vec<BodyOwner>,
+    /// Copies in different buckets share a body, which then follows the rules of all of them.
+    pub(super) stripes: Vec<Arc<Stripe>>,
+    pub(super) is_for_members: bool,
+    /// One for each chunk.
+    pub(super) found: Vec<Found>,
+}
+
+/// The listed copies and pieces of a chunk.
+#[derive(Clone, Default)]
+pub(super) struct Found {
+    pub(super) members: Vec<ReplicaId>,
+    pub(super) pieces: Vec<Piece>,
+}
+
+impl Tracked {
+    pub(super) fn chunk(&self, index: u32) -> Option<WireChunk> {
+        let Placement { id, placed_at, chunks } = &self.placement;
+        Some(WireChunk::new(*id, *placed_at, index, *chunks.get(index as usize)?))
+    }
+}
+
+pub(super) struct Inventory {
+    pub(super) bodies: BTreeMap<PlacementId, Tracked>,
+    /// The last first byte of the IDs that it covers.
+    pub(super) last: u8,
+    pub(super) membership: Arc<Membership>,
+    pub(super) vaults: Arc<Vaults>,
+    /// The catalog was read after this instant, when its rules had been known for `rules_age`.
+    pub(super) taken_at: Timestamp,
+    pub(super) rules_age: Duration,
+    pub(super) listed_members: BTreeSet<ReplicaId>,
+    pub(super) listed_vaults: BTreeSet<String>,
+    pub(super) suspects: BTreeSet<(PlacementId, u32)>,
+}
+
+type Bodies = BTreeMap<PlacementId, Tracked>;
+
+impl Inventory {
+    pub(super) async fn take(
+        group: &Group,
+        purpose: &Purpose,
+        range: RangeInclusive<u8>,
+        findings: &Mutex<Findings>,
+    ) -> Result<Self, PassError> {
+        let taken_at = Timestamp(clock::now().wall_ns);
+        group.reads.catch_up_everywhere().await?;
+        let (membership, view) = (group.members.current(), group.state.view());
+        let vaults = group.blobs.vaults_in(&view)?;
+        let rules_age = group.blobs.health.age_of(vaults.row.generation);
+        let (host, known, first) = (group.host.clone(), vaults.clone(), *range.start());
+        let (mut bodies, last) = blocking(move || scan(&host, &view, &known, range)).await??;
+        if let Purpose::Scrub(Some((bucket, prefix))) = purpose {
+            bodies.retain(|_, body| {
+                body.owners.retain(|owner| owner.bucket == *bucket && owner.key.starts_with(prefix));
+                !body.owners.is_empty()
+            });
+        }
+        let mut members: BTreeSet<ReplicaId> = membership.members.iter().copied().collect();
+        if let Purpose::Members(next, _, ignored) = purpose {
+            members.extend(next);
+            members.retain(|member| !ignored.contains(member));
+        }
+        let shared = Mutex::new((bodies, BTreeSet::new()));
+        let of_members: Vec<_> =
+            members.iter().map(|member| list_member(group, *member, first..=last, &shared)).collect();
+        let of_vaults: Vec<_> = vaults.handles.iter().map(|vault| list_vault(vault, first..=last, &shared)).collect();
+        let (of_members, of_vaults) = tokio::join!(join_all(of_members), join_all(of_vaults));
+        let (mut listed_members, mut listed_vaults, mut findings) = (BTreeSet::new(), BTreeSet::new(), findings.lock());
+        findings.report.generation = vaults.row.generation;
+        for (member, listed) in members.into_iter().zip(of_members) {
+            match listed {
+                Ok(len) => {
+                    listed_members.insert(member);
+                    *findings.report.member_bytes.entry(member.0).or_default() += len;
+                }
+                // Its copies cannot be counted, and treating them as missing would copy everything.
+                Err(AskError::Failed(_))
+                    if membership.logic < catalog::LOGIC_WITH_VAULTS
+                        && group.links.is_up(member)
+                        && !matches!(purpose, Purpose::Members(..)) =>
+                {
+                    return Err(PassError::Outdated(member));
+                }
+                Err(error) => findings.problem(&format_args!("member {member}: {error}")),
+            }
+        }
+        for (vault, listed) in vaults.handles.iter().zip(of_vaults) {
+            match listed {
+                Ok(len) => {
+                    listed_vaults.insert(vault.name().to_owned());
+                    *findings.report.vault_bytes.entry(vault.name().to_owned()).or_default() += len;
+                }
+                Err(failure) => findings.problem(&failure),
+            }
+        }
+        let (bodies, suspects) = shared.into_inner();
+        Ok(Self { bodies, last, membership, vaults, taken_at, rules_age, listed_members, listed_vaults, suspects })
+    }
+}
+
+fn scan(
+    host: &Host,
+    view: &dyn StateRead,
+    vaults: &Vaults,
+    range: RangeInclusive<u8>,
+) -> Result<(Bodies, u8), PassError> {
+    let (first, mut last) = range.into_inner();
+    let (mut bodies, mut entries) = (Bodies::new(), 0);
+    let mut stripes: HashMap<String, Option<Arc<Stripe>>> = HashMap::new();
+    let mut failed: Option<ReadError> = None;
+    query::each_body(view, |owner, placement| {
+        if host.running().is_err() {
+            return ControlFlow::Break(());
+        }
+        if !(first..=last).contains(&placement.id.0[0]) {
+            return ControlFlow::Continue(());
+        }
+        if !stripes.contains_key(&owner.bucket) {
+            match vaults.stripe_of(view, &owner.bucket) {
+                Ok(stripe) => drop(stripes.insert(owner.bucket.clone(), stripe)),
+                Err(error) => {
+                    failed = Some(error);
+                    return ControlFlow::Break(());
+                }
+            }
+        }
+        let body = bodies.entry(placement.id).or_insert_with(|| {
+            entries += placement.chunks.len();
+            let found = vec![Found::default(); placement.chunks.len()];
+            Tracked { placement, owners: Vec::new(), stripes: Vec::new(), is_for_members: false, found }
+        });
+        body.owners.push(owner.clone());
+        entries += 1;
+        match &stripes[&owner.bucket] {
+            None => body.is_for_members = true,
+            Some(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
+                body.stripes.push(stripe.clone())
+            }
+            Some(_) => {}
+        }
+        while entries > ENTRIES_MAX && last > first {
+            let mut start = [0; 16];
+            start[0] = last;
+            entries -= bodies
+                .split_off(&PlacementId(start))
+                .values()
+                .map(|body| body.found.len() + body.owners.len())
+                .sum::<usize>();
+            last -= 1;
+        }
+        ControlFlow::Continue(())
+    })?;
+    host.running()?;
+    failed.map_or(Ok((bodies, last)), |error| Err(error.into()))
+}
+
+type Shared = Mutex<(Bodies, BTreeSet<(PlacementId, u32)>)>;
+
+/// Returns the referenced bytes. A chunk of the wrong length counts as missing.
+async fn list_member(
+    group: &Group,
+    member: ReplicaId,
+    range: RangeInclusive<u8>,
+    shared: &Shared,
+) -> Result<u64, AskError> {
+    let ((mut first, last), mut total) = (range.into_inner(), 0);
+    loop {
+        let page: ChunkPage = peers::ask(group, member, &Request::ListChunks(first, last)).await?;
+        let (bodies, suspects) = &mut *shared.lock();
+        suspects.extend(page.suspects);
+        for (id, index, len) in page.chunks {
+            if let Some(body) = bodies.get_mut(&id)
+                && body.chunk(index).is_some_and(|chunk| u64::from(chunk.chunk.len) == len)
+                && !body.found[index as usize].members.contains(&member)
+            {
+                body.found[index as usize].members.push(member);
+                total += len;
+            }
+        }
+        if page.last >= last {
+            return Ok(total);
+        }
+        first = page.last.max(first) + 1;
+    }
+}
+
+async fn list_vault(vault: &Arc<Handle>, range: RangeInclusive<u8>, shared: &Shared) -> Result<u64, VaultFailure> {
+    let listings: Vec<Listing> =
+        if range == (0..=u8::MAX) { vec![Listing::All] } else { range.map(Listing::Prefix).collect() };
+    let mut total = 0;
+    for listing in listings {
+        let listed = vault.list(listing, |name, len| {
+            if let Some(body) = shared.lock().0.get_mut(&name.placement)
+                && let Some(chunk) = body.chunk(name.index)
+                && (chunk.piece(name.shape), stored_len(chunk, name.shape) as u64) == (name, len)
+            {
+                body.found[name.index as usize].pieces.push((vault.clone(), name.shape));
+                total += len;
+            }
+        });
+        listed.await?;
+    }
+    Ok(total)
+}

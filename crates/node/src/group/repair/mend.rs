@@ -1,0 +1,377 @@
+//! Brings one chunk to where it belongs, and reports its condition.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use catalog::query;
+use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
+use store::external::ExternalError;
+use types::ReplicaId;
+use types::object::PlacementId;
+
+use super::inventory::{Found, Inventory, Tracked};
+use super::retire::{self, Surplus};
+use super::{Condition, Findings, Pacer, Purpose, peers};
+use crate::blobs::fetch::Whereabouts;
+use crate::blobs::store::put_pieces;
+use crate::blobs::topology::{Piece, copies, ranked, tolerance};
+use crate::blobs::vaults::{Handle, stored_len};
+use crate::group::handle::Group;
+use crate::net::requests::{Request, WireChunk};
+
+/// A member counts as overfull with half as much again as the average, and at least this much more.
+const SKEW_LEN_MIN: u64 = 1 << 30;
+
+pub(super) struct Mender<'a> {
+    group: &'a Group,
+    purpose: &'a Purpose,
+    inventory: &'a Inventory,
+    pacer: Option<&'a Pacer>,
+    findings: &'a Mutex<Findings>,
+    /// The members that should hold copies, and how many of them.
+    members: &'a [ReplicaId],
+    copies: usize,
+    /// Members that have been unreachable so briefly that their copies are expected back.
+    awaited: usize,
+    overfull: Vec<ReplicaId>,
+    surplus: Mutex<Vec<Surplus>>,
+    still_suspect: Mutex<BTreeSet<(PlacementId, u32)>>,
+}
+
+fn has(pieces: &[Piece], (vault, shape): &Piece) -> bool {
+    pieces.iter().any(|(other, known)| known == shape && other.name() == vault.name())
+}
+
+impl<'a> Mender<'a> {
+    pub(super) fn new(
+        group: &'a Group,
+        purpose: &'a Purpose,
+        inventory: &'a Inventory,
+        pacer: Option<&'a Pacer>,
+        findings: &'a Mutex<Findings>,
+    ) -> Self {
+        let (members, f) = match purpose {
+            Purpose::Members(members, f, _) => (members, *f),
+            _ => (&inventory.membership.members, inventory.membership.f),
+        };
+        let (absent, after) = (group.blobs.health.absent.lock().clone(), group.host.config.storage.repair_after);
+        let is_awaited = |member: &&ReplicaId| {
+            !inventory.listed_members.contains(*member)
+                && absent.get(*member).is_some_and(|since| since.elapsed() < after)
+        };
+        let awaited = if pacer.is_some() { members.iter().filter(is_awaited).count() } else { 0 };
+        let stored =
+            group.blobs.health.report.lock().as_ref().map(|report| report.member_bytes.clone()).unwrap_or_default();
+        let mean = stored.values().sum::<u64>() / stored.len().max(1) as u64;
+        let overfull = stored.iter().filter(|(_, len)| **len > mean + (mean / 2).max(SKEW_LEN_MIN));
+        Self {
+            group,
+            purpose,
+            inventory,
+            pacer,
+            findings,
+            members,
+            copies: copies(f, members.len()),
+            awaited,
+            overfull: overfull.map(|(member, _)| ReplicaId(*member)).collect(),
+            surplus: Mutex::default(),
+            still_suspect: Mutex::default(),
+        }
+    }
+
+    pub(super) fn mend(&self, body: &'a Tracked, index: u32) -> BoxFuture<'_, Condition> {
+        async move {
+            let Some(chunk) = body.chunk(index) else { return Condition::Healthy };
+            let mut found = body.found[index as usize].clone();
+            let is_suspect = self.inventory.suspects.contains(&(chunk.placement, index));
+            // The vault that is to be removed may hold the only good piece, so the others are read first.
+            let is_leaving = matches!(self.purpose, Purpose::Without(name) if found.pieces.iter().any(|(vault, _)| vault.name() == name));
+            let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving).await;
+            let mut wanted: Vec<Piece> = Vec::new();
+            for piece in body.stripes.iter().flat_map(|stripe| stripe.assign(chunk.placement).0) {
+                if !has(&wanted, &piece) {
+                    wanted.push(piece);
+                }
+            }
+            let damaged_before = found.members.len() + found.pieces.len() < {
+                let listed = &body.found[index as usize];
+                listed.members.len() + listed.pieces.len()
+            };
+            let mut condition = self.place(body, chunk, &wanted, &mut found, is_sure).await;
+            // A copy that is listed and not readable shows only when something has to be copied from it.
+            if condition == Condition::UnderReplicated && self.still_suspect.lock().contains(&(chunk.placement, index)) {
+                let is_sure = self.verify(chunk, &mut found, true).await;
+                condition = self.condition(body, &wanted, &found, is_sure);
+            }
+            if condition != Condition::Healthy && !self.is_referenced(chunk) {
+                return Condition::Healthy;
+            }
+            if (damaged_before && condition != Condition::Healthy) || (is_suspect && !is_sure) {
+                self.keep_suspect(chunk);
+            }
+            if condition == Condition::Healthy && matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_)) {
+                self.shed(body, chunk, &wanted, &found).await;
+            }
+            condition
+        }
+        .boxed()
+    }
+
+    /// Reads the copies that this pass has to read, and drops the bad ones. Returns whether all of them responded.
+    async fn verify(&self, chunk: WireChunk, found: &mut Found, is_suspect: bool) -> bool {
+        let reads_members = is_suspect || matches!(self.purpose, Purpose::Scrub(_));
+        let (mut is_sure, mut damaged) = (true, 0);
+        for member in found.members.clone().into_iter().filter(|_| reads_members) {
+            self.pace(chunk).await;
+            match peers::ask::<bool>(self.group, member, &Request::Confirm(chunk, None)).await {
+                Ok(true) => continue,
+                Ok(false) => damaged += 1,
+                Err(error) => {
+                    is_sure = false;
+                    self.findings.lock().problem(&format_args!("member {member}: {error}"));
+                }
+            }
+            found.members.retain(|holder| *holder != member);
+        }
+        let reads_vaults = reads_members || matches!(self.purpose, Purpose::VerifyVaults(_));
+        for piece in found.pieces.clone().into_iter().filter(|_| reads_vaults) {
+            self.pace(chunk).await;
+            let Err(failure) = piece.0.get(chunk, piece.1, None).await else { continue };
+            match failure.source {
+                ExternalError::Missing => {}
+                ExternalError::Damaged => {
+                    damaged += 1;
+                    tracing::warn!(%failure, piece = %chunk.piece(piece.1), "found a damaged piece");
+                }
+                _ => is_sure = false,
+            }
+            self.findings.lock().problem(&failure);
+            found.pieces.retain(|other| !has(std::slice::from_ref(other), &piece));
+        }
+        self.findings.lock().report.damaged += damaged;
+        self.group.blobs.health.count(|counters| counters.damaged_copies += damaged);
+        is_sure
+    }
+
+    async fn place(
+        &self,
+        body: &Tracked,
+        chunk: WireChunk,
+        wanted: &[Piece],
+        found: &mut Found,
+        is_sure: bool,
+    ) -> Condition {
+        let is_readable = !found.members.is_empty() || tolerance(&found.pieces).is_some();
+        if is_readable && !matches!(self.purpose, Purpose::Members(..)) {
+            self.write_pieces(body, chunk, wanted, found).await;
+        }
+        if is_readable && self.needs_members(body, wanted, found) {
+            self.write_copies(body, chunk, found).await;
+        }
+        self.condition(body, wanted, found, is_sure)
+    }
+
+    /// A membership change also protects bodies that have not reached their vaults yet, and skips those that are safe there.
+    fn needs_members(&self, body: &Tracked, wanted: &[Piece], found: &Found) -> bool {
+        if !matches!(self.purpose, Purpose::Members(..)) {
+            return body.is_for_members;
+        }
+        let is_in_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own())) >= Some(1)
+            || (!body.is_for_members && wanted.iter().all(|piece| has(&found.pieces, piece)));
+        !is_in_vaults && (body.is_for_members || !found.members.is_empty() || tolerance(&found.pieces).is_none())
+    }
+
+    fn holders(&self, found: &Found) -> usize {
+        found.members.iter().filter(|member| self.members.contains(member)).count()
+    }
+
+    fn condition(&self, body: &Tracked, wanted: &[Piece], found: &Found, is_sure: bool) -> Condition {
+        let inventory = self.inventory;
+        let has_copies = !self.needs_members(body, wanted, found) || self.holders(found) >= self.copies;
+        let has_pieces =
+            matches!(self.purpose, Purpose::Members(..)) || wanted.iter().all(|piece| has(&found.pieces, piece));
+        if has_copies && has_pieces {
+            return Condition::Healthy;
+        }
+        if found.members.is_empty() && tolerance(&found.pieces).is_none() {
+            let is_complete =
+                inventory.membership.members.iter().all(|member| inventory.listed_members.contains(member))
+                    && inventory.listed_vaults.len() == inventory.vaults.handles.len();
+            return if is_sure && is_complete { Condition::Lost } else { Condition::Unavailable };
+        }
+        let of_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own()));
+        let present = of_vaults.max(self.holders(found).checked_sub(1));
+        let parities = body.stripes.iter().map(|stripe| usize::from(stripe.rule.parity));
+        let promised = parities.chain(body.is_for_members.then(|| self.copies - 1)).max();
+        if present >= promised && !matches!(self.purpose, Purpose::Members(..)) {
+            Condition::Moving
+        } else {
+            Condition::UnderReplicated
+        }
+    }
+
+    async fn write_pieces(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &mut Found) {
+        let is_usable =
+            |vault: &Arc<Handle>| self.inventory.listed_vaults.contains(vault.name()) && vault.trouble().is_none();
+        let after = self.group.host.config.storage.repair_after;
+        let mut missing: Vec<Piece> =
+            wanted.iter().filter(|piece| !has(&found.pieces, piece) && is_usable(&piece.0)).cloned().collect();
+        for stripe in &body.stripes {
+            let (pieces, spares) = stripe.assign(chunk.placement);
+            let is_given_up =
+                |(vault, _): &Piece| vault.trouble().is_some_and(|(since, _)| since >= after || self.pacer.is_none());
+            let orphans = pieces.into_iter().filter(|piece| !has(&found.pieces, piece) && is_given_up(piece));
+            let stand_ins = orphans.zip(spares.into_iter().filter(is_usable)).map(|((_, shape), spare)| (spare, shape));
+            missing.extend(stand_ins.filter(|piece| !has(&found.pieces, piece)));
+        }
+        if missing.is_empty() || !self.is_referenced(chunk) {
+            return;
+        }
+        self.pace(chunk).await;
+        let bytes = match self.group.blobs.read_whole(chunk, &Whereabouts::at(found.pieces.clone())).await {
+            Ok(bytes) => bytes,
+            Err(_) => return self.keep_suspect(chunk),
+        };
+        let results = match put_pieces(chunk, &missing, &bytes).await {
+            Ok(results) => results,
+            Err(error) => return self.findings.lock().problem(&error),
+        };
+        for (piece, result) in missing.into_iter().zip(results) {
+            match result {
+                Ok(()) => {
+                    let len = stored_len(chunk, piece.1) as u64;
+                    *self.findings.lock().report.vault_bytes.entry(piece.0.name().to_owned()).or_default() += len;
+                    self.count_repair();
+                    found.pieces.push(piece);
+                }
+                Err(failure) => self.findings.lock().problem(&failure),
+            }
+        }
+    }
+
+    async fn write_copies(&self, body: &Tracked, chunk: WireChunk, found: &mut Found) {
+        let spreads = self.spreads(body, found);
+        if !spreads && self.holders(found) + self.awaited >= self.copies {
+            return;
+        }
+        let mut order: Vec<(usize, ReplicaId)> =
+            ranked(self.members, chunk.placement).into_iter().enumerate().collect();
+        // A damaged copy is replaced in place, or it would stay in the listing.
+        order.sort_by_key(|(_, member)| !body.found[chunk.index as usize].members.contains(member));
+        for (rank, member) in order {
+            let is_needed = self.holders(found) + self.awaited < self.copies || (spreads && rank < self.copies);
+            if !is_needed || found.members.contains(&member) || !self.inventory.listed_members.contains(&member) {
+                continue;
+            }
+            if !self.is_referenced(chunk) {
+                return;
+            }
+            self.pace(chunk).await;
+            match peers::ask::<bool>(self.group, member, &Request::Fetch(chunk)).await {
+                Ok(true) => {
+                    *self.findings.lock().report.member_bytes.entry(member.0).or_default() +=
+                        u64::from(chunk.chunk.len);
+                    self.count_repair();
+                    found.members.push(member);
+                }
+                Ok(false) => self.keep_suspect(chunk),
+                Err(error) => self.findings.lock().problem(&format_args!("member {member}: {error}")),
+            }
+        }
+    }
+
+    /// A new body stays near its writer. It moves to its highest-ranked members once a later epoch has lasted for a
+    /// while, or if a holder is overfull.
+    fn spreads(&self, body: &Tracked, found: &Found) -> bool {
+        let Inventory { membership, listed_members, taken_at, .. } = self.inventory;
+        let grace = u64::try_from(self.group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
+        let began = membership.entry.map(|entry| entry.at);
+        let is_older = began.is_some_and(|began| body.placement.placed_at < began && began.plus_ns(grace) < *taken_at);
+        matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_))
+            && membership.logic >= catalog::LOGIC_WITH_VAULTS
+            && listed_members.len() == self.members.len()
+            && (is_older || found.members.iter().any(|member| self.overfull.contains(member)))
+    }
+
+    /// Removes what a healthy chunk does not need.
+    async fn shed(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &Found) {
+        let listed = &body.found[chunk.index as usize];
+        let mut holders = ranked(&found.members, chunk.placement);
+        let kept = if body.is_for_members { self.copies.min(holders.len()) } else { 0 };
+        let mut extra = holders.split_off(kept);
+        // Damaged copies that were not needed again.
+        extra.extend(listed.members.iter().filter(|member| !found.members.contains(member)));
+        let mut pieces: Vec<Piece> = Vec::new();
+        for piece in listed.pieces.iter().filter(|piece| piece.0.is_own() && !has(wanted, piece)) {
+            pieces.push(piece.clone());
+        }
+        if body.is_for_members {
+            for member in std::mem::take(&mut extra) {
+                self.pace(chunk).await;
+                match peers::ask::<bool>(self.group, member, &Request::ReleaseChunk(chunk)).await {
+                    Ok(true) => self.uncount(member, chunk),
+                    _ if found.members.contains(&member) => self.findings.lock().report.surplus += 1,
+                    _ => self.keep_suspect(chunk),
+                }
+            }
+        }
+        let count = (extra.len() + pieces.len()) as u64;
+        if count == 0 {
+            return;
+        }
+        self.findings.lock().report.surplus += count;
+        if self.inventory.rules_age >= self.group.host.config.storage.grace {
+            self.pace(chunk).await;
+            if retire::verify_wanted(self.group, self.inventory, chunk, &holders, wanted).await {
+                self.surplus.lock().push(Surplus { chunk, members: extra, pieces });
+            } else {
+                self.keep_suspect(chunk);
+            }
+        }
+    }
+
+    /// Deletes the surplus that was collected since the last call.
+    pub(super) async fn retire(&self) {
+        let surplus = std::mem::take(&mut *self.surplus.lock());
+        if !surplus.is_empty()
+            && let Err(error) = retire::delete(self.group, self.inventory, surplus, self.findings).await
+        {
+            self.findings.lock().problem(&error);
+        }
+    }
+
+    /// The suspects that turned out to be healthy or unreferenced.
+    pub(super) fn cleared(&self) -> Vec<(PlacementId, u32)> {
+        let (still, covers_all) = (self.still_suspect.lock(), !matches!(self.purpose, Purpose::Scrub(Some(_))));
+        let is_checked = |(id, _): &&(PlacementId, u32)| covers_all || self.inventory.bodies.contains_key(id);
+        self.inventory.suspects.difference(&still).filter(is_checked).copied().collect()
+    }
+
+    fn keep_suspect(&self, chunk: WireChunk) {
+        self.still_suspect.lock().insert((chunk.placement, chunk.index));
+        self.group.blobs.health.suspect(chunk);
+    }
+
+    /// The inventory may be old: a body that was deleted or erased since must not be written again or reported as lost.
+    fn is_referenced(&self, chunk: WireChunk) -> bool {
+        self.group.state.read(|rows| query::body_referenced(rows, chunk.placement)).unwrap_or(true)
+    }
+
+    fn count_repair(&self) {
+        self.findings.lock().report.repaired += 1;
+        self.group.blobs.health.count(|counters| counters.repaired_copies += 1);
+    }
+
+    fn uncount(&self, member: ReplicaId, chunk: WireChunk) {
+        if let Some(len) = self.findings.lock().report.member_bytes.get_mut(&member.0) {
+            *len = len.saturating_sub(chunk.chunk.len.into());
+        }
+    }
+
+    async fn pace(&self, chunk: WireChunk) {
+        if let Some(pacer) = self.pacer {
+            pacer.admit(chunk.chunk.len).await;
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Repair passes. A pass joins the catalog with listings of all members and vaults, writes what is missing, and removes
+//! what is surplus. Background repair, `entangle scrub`, membership changes and vault removal all run one.
+//!
+//! Passes may run concurrently on any members: writing a copy is idempotent, and `blobs::surplus` and `retire` explain
+//! why removals are safe.
+
+mod inventory;
+mod mend;
+pub(crate) mod peers;
+mod retire;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use catalog::query::BodyOwner;
+use dace::Membership;
+use futures::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
+use types::object::PlacementId;
+use types::state::ReadError;
+use types::{OrderKey, ReplicaId};
+
+use crate::error::WriteError;
+use crate::group::handle::Group;
+use crate::host::lifetime::Stopping;
+use crate::host::{Host, clock};
+use crate::net::repair::Report;
+use crate::net::requests::Request;
+use inventory::{Inventory, Tracked};
+use mend::Mender;
+
+/// Chunks that are checked or copied at once.
+const CHUNKS_AT_ONCE: usize = 8;
+/// Chunks between two rounds of removals.
+const BATCH_CHUNKS: usize = 256;
+/// Objects that a pass names; it counts the others.
+const NAMED_MAX: usize = 10_000;
+/// Beyond this many, an object with several bad parts is counted once for each.
+const DISTINCT_MAX: usize = 1_000_000;
+
+/// What a pass is for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    /// Background repair: rate-limited, and it waits for members that have only just become unreachable.
+    Repair,
+    /// Reads the pieces in external vaults of the bodies whose ID begins with this byte.
+    VerifyVaults(u8),
+    /// Reads every copy under a bucket and key prefix, or everywhere, and repairs at once.
+    Scrub(Option<(String, String)>),
+    /// Gives these members, of which `f` may fail, the copies that they need. Removes nothing. The copies of
+    /// the second list of members do not count.
+    Members(Vec<ReplicaId>, u32, Vec<ReplicaId>),
+    /// Moves bodies off this vault, and counts the objects that still depend on it. Removes nothing.
+    Without(String),
+}
+
+/// How an object stands, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    /// It is where its placement says.
+    Healthy,
+    /// It has enough redundancy elsewhere.
+    Moving,
+    /// It is readable, with too little redundancy.
+    UnderReplicated,
+    /// No good copy is on the members and vaults that could be reached.
+    Unavailable,
+    /// No good copy is anywhere.
+    Lost,
+}
+
+/// An object that a pass could not repair.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+pub struct Affected {
+    /// Its bucket.
+    pub bucket: String,
+    /// Its key.
+    pub key: String,
+    /// Its version ID, or the upload ID.
+    pub version: String,
+    /// It is a multipart upload in progress.
+    pub upload: bool,
+    /// What is wrong.
+    pub condition: Condition,
+}
+
+/// What a pass has found so far.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct Findings {
+    /// The totals.
+    #[serde(flatten)]
+    pub report: Report,
+    /// Lost and unavailable objects, and for a change also the others in its way; at most 10,000.
+    pub objects: Vec<Affected>,
+    /// Why members or vaults could not be listed or written; at most 20.
+    pub problems: BTreeSet<String>,
+    #[serde(skip)]
+    counted: HashSet<(OrderKey, Condition)>,
+}
+
+impl Findings {
+    /// The first few objects and the reasons, for an error message.
+    pub(crate) fn summary(&self) -> String {
+        let report = &self.report;
+        let count = report.lost + report.unavailable + report.under_replicated + report.moving;
+        let name = |object: &Affected| {
+            let condition = match object.condition {
+                Condition::Lost => "lost",
+                Condition::Unavailable => "no good copy can be reached",
+                _ => "could not be copied",
+            };
+            format!("s3://{}/{} (version {}, {condition})", object.bucket, object.key.escape_debug(), object.version)
+        };
+        let mut parts: Vec<String> = self.objects.iter().take(10).map(name).collect();
+        if count > parts.len() as u64 {
+            parts.push(format!("{} more, see `entangle scrub`", count - parts.len() as u64));
+        }
+        [parts.join(", ")].into_iter().chain(self.problems.iter().take(3).cloned()).collect::<Vec<_>>().join("; ")
+    }
+
+    fn problem(&mut self, problem: &dyn std::fmt::Display) {
+        if self.problems.len() < 20 {
+            self.problems.insert(problem.to_string());
+        }
+    }
+
+    fn add(&mut self, owner: &BodyOwner, condition: Condition, names_all: bool) {
+        if condition == Condition::Healthy || self.counted.contains(&(owner.order, condition)) {
+            return;
+        }
+        if self.counted.len() < DISTINCT_MAX {
+            self.counted.insert((owner.order, condition));
+        }
+        *match condition {
+            Condition::Healthy | Condition::Moving => &mut self.report.moving,
+            Condition::UnderReplicated => &mut self.report.under_replicated,
+            Condition::Unavailable => &mut self.report.unavailable,
+            Condition::Lost => &mut self.report.lost,
+        } += 1;
+        if (names_all || condition >= Condition::Unavailable) && self.objects.len() < NAMED_MAX {
+            let version = if owner.is_null { "null".to_owned() } else { owner.order.to_hex() };
+            let (bucket, key) = (owner.bucket.clone(), owner.key.clone());
+            self.objects.push(Affected { bucket, key, version, upload: owner.is_upload, condition });
+        }
+    }
+}
+
+/// Why a pass did not end.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PassError {
+    #[error(transparent)]
+    Node(#[from] WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("member {0} cannot list its vault; repair needs this build on all members")]
+    Outdated(ReplicaId),
+}
+
+impl From<Stopping> for PassError {
+    fn from(_: Stopping) -> Self {
+        Self::Node(WriteError::Stopping)
+    }
+}
+
+/// Limits the bytes per second of background work.
+pub(crate) struct Pacer {
+    rate: u64,
+    next: Mutex<Instant>,
+}
+
+impl Pacer {
+    pub(crate) fn new(rate: u64) -> Self {
+        Self { rate: rate.max(1), next: Mutex::new(Instant::now()) }
+    }
+
+    pub(crate) async fn admit(&self, len: u32) {
+        let cost = Duration::from_nanos(u64::from(len) * 1_000_000_000 / self.rate);
+        let start = {
+            let mut next = self.next.lock();
+            let start = Instant::now().max(*next);
+            *next = start + cost;
+            start
+        };
+        tokio::time::sleep_until(start.into()).await;
+    }
+}
+
+/// Runs `work` unless the node stops first.
+pub(crate) async fn while_running<T>(host: &Host, work: impl Future<Output = T>) -> Result<T, WriteError> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        host.running()?;
+        if let Ok(done) = tokio::time::timeout(Duration::from_millis(50), &mut work).await {
+            return Ok(done);
+        }
+    }
+}
+
+/// Runs a pass, and keeps `findings` current meanwhile.
+pub(crate) fn run<'a>(
+    group: &'a Group,
+    purpose: &'a Purpose,
+    findings: &'a Mutex<Findings>,
+) -> futures::future::BoxFuture<'a, Result<(), PassError>> {
+    Box::pin(async move { while_running(&group.host, Box::pin(pass(group, purpose, findings))).await? })
+}
+
+async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> Result<(), PassError> {
+    let pacer = matches!(purpose, Purpose::Repair | Purpose::VerifyVaults(_))
+        .then(|| Pacer::new(group.host.config.storage.rate));
+    let (mut first, last) = if let Purpose::VerifyVaults(prefix) = purpose { (*prefix, *prefix) } else { (0, u8::MAX) };
+    findings.lock().report.running_percent = Some(0);
+    loop {
+        let inventory = Inventory::take(group, purpose, first..=last, findings).await?;
+        let mender = Mender::new(group, purpose, &inventory, pacer.as_ref(), findings);
+        let mut bodies = inventory.bodies.values();
+        loop {
+            let mut batch: Vec<(&Tracked, u32)> = Vec::new();
+            while batch.len() < BATCH_CHUNKS
+                && let Some(body) = bodies.next()
+            {
+                batch.extend((0..).take(body.found.len()).map(|index| (body, index)));
+            }
+            let Some(&(end, _)) = batch.last() else { break };
+            let work: Vec<_> = batch.iter().map(|(body, index)| mender.mend(body, *index)).collect();
+            let conditions: Vec<Condition> = stream::iter(work).buffered(CHUNKS_AT_ONCE).collect().await;
+            mender.retire().await;
+            record(&mut findings.lock(), purpose, &batch, &conditions);
+            findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
+        }
+        let cleared = mender.cleared();
+        for batch in cleared.chunks(1000) {
+            tell(group, &inventory.membership, &Request::Clear(batch.to_vec())).await;
+        }
+        if inventory.last == last {
+            break;
+        }
+        first = inventory.last + 1;
+    }
+    let report = &mut findings.lock().report;
+    (report.checked_ms, report.running_percent) = (clock::now().wall_ns / 1_000_000, None);
+    Ok(())
+}
+
+fn record(findings: &mut Findings, purpose: &Purpose, batch: &[(&Tracked, u32)], conditions: &[Condition]) {
+    let mut worst: BTreeMap<PlacementId, (&Tracked, Condition)> = BTreeMap::new();
+    for ((body, _), condition) in batch.iter().zip(conditions) {
+        let known = worst.entry(body.placement.id).or_insert((body, *condition));
+        known.1 = known.1.max(*condition);
+    }
+    for (body, condition) in worst.into_values() {
+        findings.report.bodies += 1;
+        findings.report.bytes += body.placement.len();
+        for owner in &body.owners {
+            findings.add(owner, condition, matches!(purpose, Purpose::Members(..) | Purpose::Without(_)));
+        }
+    }
+}
+
+/// Sends a request to all members, this one included, and ignores the responses.
+pub(crate) async fn tell(group: &Group, membership: &Arc<Membership>, request: &Request) {
+    let asked: Vec<_> = membership.members.iter().map(|member| peers::ask::<bool>(group, *member, request)).collect();
+    let _ = tokio::time::timeout(Duration::from_secs(5), futures::future::join_all(asked)).await;
+}
+
+/// Shares a report with all members.
+pub(crate) async fn publish(group: &Group, report: Report) {
+    tell(group, &group.members.current(), &Request::Publish(Box::new(report))).await;
+}

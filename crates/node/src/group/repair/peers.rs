@@ -1,0 +1,154 @@
+//! Sends and serves the requests of repair passes. A member asks itself the same way as any other.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use catalog::rows::VaultRow;
+use futures::future::{BoxFuture, FutureExt as _};
+use minicbor::Decode;
+use types::object::PlacementId;
+use types::storage::{VaultSpec, VaultState};
+use types::{Epoch, ReplicaId};
+
+use crate::blobs::ChunkError;
+use crate::blobs::renew::WritesInFlight;
+use crate::blobs::vaults::Handle;
+use crate::group::handle::Group;
+use crate::host::keys::pieces::StorageKey;
+use crate::net::RequestFailed;
+use crate::net::repair::ChunkPage;
+use crate::net::requests::{AskError, Request, ask_peer, decode, encode};
+
+/// Enough for a member to fetch a chunk, with one source that does not respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+/// A page ends with the first byte at which it reaches this many chunks.
+const PAGE_CHUNKS: usize = 20_000;
+const RESPONSE_LEN_MAX: usize = 64 << 20;
+
+/// Why a request of a repair pass was not served.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ServeError {
+    #[error(transparent)]
+    Chunk(#[from] ChunkError),
+    #[error(transparent)]
+    InFlight(#[from] WritesInFlight),
+    #[error("it has not caught up with the cluster")]
+    Behind,
+    #[error("the request is not one of repair")]
+    Unexpected,
+}
+
+pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()> + Send + 'a>(
+    group: &'a Group,
+    member: ReplicaId,
+    request: &'a Request,
+) -> BoxFuture<'a, Result<T, AskError>> {
+    async move {
+        if member == group.identity.replica {
+            let response = serve(group, request.clone()).await.map_err(|error| RequestFailed(error.to_string()))?;
+            return Ok(decode(&response)?);
+        }
+        let link = group.links.link_to(member).ok_or(AskError::Unreachable)?;
+        // A node that is about to join is no member yet, and counts as suspected.
+        let is_member = group.members.current().has(member);
+        let lost = async {
+            let mut since = Instant::now();
+            while since.elapsed() < Duration::from_secs(2) {
+                if !is_member || group.links.is_up(member) {
+                    since = Instant::now();
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        tokio::select! {
+            response = ask_peer(link.as_ref(), request, RESPONSE_LEN_MAX, REQUEST_TIMEOUT) => response,
+            () = lost => Err(AskError::Unreachable),
+        }
+    }
+    .boxed()
+}
+
+pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, ServeError> {
+    let (blobs, health) = (&group.blobs, &group.blobs.health);
+    let done = match request {
+        Request::ListChunks(first, last) => return Ok(encode(&list(group, first, last).await?)),
+        Request::TestVault(spec, token) => return Ok(encode(&test_vault(group, spec, token).await)),
+        Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
+        Request::Fetch(chunk) => blobs.acquire(chunk).await?,
+        Request::ReleaseChunk(chunk) => blobs.release(chunk).await?,
+        Request::Discard(chunks, generation, deadline) => blobs.discard(&chunks, generation, deadline).await?,
+        Request::Fence(epoch) => {
+            blobs.fence(Some(epoch)).await;
+            true
+        }
+        Request::Settle(epoch, generation) => {
+            settle(group, epoch, generation).await?;
+            true
+        }
+        Request::Clear(chunks) => {
+            let mut suspects = health.suspects.lock();
+            for chunk in &chunks {
+                suspects.remove(chunk);
+            }
+            true
+        }
+        Request::Publish(report) => {
+            *health.report.lock() = Some(*report);
+            true
+        }
+        Request::Scrubbed(began_ms) => {
+            health.scrubbed_ms.lock().iter_mut().for_each(|at| *at = began_ms.max(*at));
+            true
+        }
+        _ => return Err(ServeError::Unexpected),
+    };
+    Ok(encode(&done))
+}
+
+async fn list(group: &Group, first: u8, last: u8) -> Result<ChunkPage, ChunkError> {
+    let mut page = ChunkPage::default();
+    for prefix in first..=last {
+        let chunks = group.blobs.vault.list_prefix(prefix).await?;
+        page.chunks.extend(chunks.into_iter().map(|(name, len)| (name.placement, name.index, len)));
+        page.last = prefix;
+        if page.chunks.len() >= PAGE_CHUNKS {
+            break;
+        }
+    }
+    let suspects = group.blobs.health.suspects.lock();
+    page.suspects = suspects.iter().filter(|(id, _)| (first..=page.last).contains(&id.0[0])).copied().collect();
+    Ok(page)
+}
+
+/// Waits until this member knows an epoch and a generation of the rules, and has no write in flight that predates them.
+async fn settle(group: &Group, epoch: Epoch, generation: u64) -> Result<(), ServeError> {
+    let began = Instant::now();
+    while group.members.current().epoch < epoch
+        || group.blobs.vaults().map_err(ChunkError::from)?.row.generation < generation
+    {
+        if began.elapsed() > group.host.config.write_timeout {
+            return Err(ServeError::Behind);
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    group.blobs.fence(None).await;
+    Ok(group.blobs.settle().await?)
+}
+
+/// A vault that is not in the catalog yet, for test objects.
+pub(crate) fn candidate(group: &Group, spec: VaultSpec) -> Option<Handle> {
+    let cluster = &group.host.keys.cluster;
+    let key = Arc::new(StorageKey::open(cluster, &StorageKey::draw(cluster)).ok()?);
+    let folder = format!("{}-test", group.identity.genesis.cluster);
+    Some(Handle::new(&group.host, VaultRow { spec, state: VaultState::Active, folder }, key))
+}
+
+/// What is wrong with a vault as seen from this member, if anything.
+async fn test_vault(group: &Group, spec: VaultSpec, token: PlacementId) -> Option<String> {
+    if !types::storage::is_vault_name(&spec.name) {
+        return Some("its name is not valid".to_owned());
+    }
+    let Some(vault) = candidate(group, spec) else { return Some("the cluster key does not work".to_owned()) };
+    vault.probe(Some(token.0)).await.err().map(|failure| failure.source.to_string())
+}

@@ -1,0 +1,144 @@
+//! The background scrub reads every copy once per period. The period has 256 slots, one for each first byte of a
+//! placement ID. Each member reads its own disk, and the first live member also reads the external vaults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
+use store::vault::VaultError;
+use types::object::{Chunk, PlacementId};
+
+use super::background::Background;
+use crate::group::handle::Group;
+use crate::group::repair::{self, Pacer, Purpose, while_running};
+use crate::host::clock;
+use crate::host::folder::write_durably;
+use crate::host::lifetime::blocking;
+use crate::net::requests::{WireChunk, decode, encode};
+
+const TICK: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+/// In the data directory. It holds no data: without it the scrub starts again.
+const FILE: &str = "scrub";
+
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+struct Saved {
+    /// When this node began to scrub, in Unix milliseconds. Earlier slots are not due.
+    #[n(0)]
+    since_ms: u64,
+    #[n(1)]
+    scrubbed_ms: Vec<u64>,
+    #[n(2)]
+    suspects: Vec<(PlacementId, u32)>,
+}
+
+pub(super) fn spawn(group: &Arc<Group>) {
+    let read = std::fs::read(group.host.config.data.join(FILE)).ok().and_then(|bytes| decode::<Saved>(&bytes).ok());
+    let fresh = || Saved { since_ms: now_ms(), scrubbed_ms: vec![0; 256], suspects: Vec::new() };
+    let saved = read.filter(|saved| saved.scrubbed_ms.len() == 256).unwrap_or_else(fresh);
+    group.blobs.health.scrubbed_ms.lock().clone_from(&saved.scrubbed_ms);
+    group.blobs.health.suspects.lock().extend(&saved.suspects);
+    tokio::spawn(run(Background::of(group), saved));
+}
+
+async fn run(background: Background, mut saved: Saved) -> Option<()> {
+    let mut pause = TICK;
+    loop {
+        tokio::time::sleep(pause).await;
+        let group = background.begin()?;
+        let health = &group.blobs.health;
+        let period_ms = u64::try_from(group.host.config.storage.scrub_period.as_millis()).unwrap_or(u64::MAX);
+        let (began_ms, scrubbed_ms) = (now_ms(), health.scrubbed_ms.lock().clone());
+        pause = TICK;
+        for prefix in due(&scrubbed_ms, saved.since_ms, began_ms, period_ms) {
+            if while_running(&group.host, Box::pin(scrub(&group, prefix))).await.ok()? {
+                health.scrubbed_ms.lock()[usize::from(prefix)] = began_ms;
+            } else {
+                pause = RETRY_AFTER;
+            }
+            if now_ms().abs_diff(began_ms) > 1000 && pause == TICK {
+                break;
+            }
+        }
+        let suspects = health.suspects.lock().iter().copied().collect();
+        let current = Saved { since_ms: saved.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
+        if current != saved {
+            let (path, bytes) = (group.host.config.data.join(FILE), encode(&current));
+            if let Ok(Err(error)) = blocking(move || write_durably(&path, &bytes)).await {
+                tracing::warn!(%error, "the progress of the scrub could not be saved");
+            }
+            saved = current;
+        }
+    }
+}
+
+/// The first bytes whose slot has begun since they were last scrubbed, the longest overdue first.
+fn due(scrubbed_ms: &[u64], since_ms: u64, now_ms: u64, period_ms: u64) -> Vec<u8> {
+    let slot_ms = (period_ms / 256).max(1);
+    let slot = now_ms / slot_ms;
+    let recent = (slot.saturating_sub(255)..=slot).map(|slot| (slot * slot_ms, slot.to_le_bytes()[0]));
+    // A time in the future comes from a wrong clock, and must not stop the scrub.
+    let last = |prefix: u8| {
+        Some(scrubbed_ms[usize::from(prefix)].max(since_ms)).filter(|at| *at <= now_ms.saturating_add(period_ms))
+    };
+    recent
+        .filter(|(start_ms, prefix)| last(*prefix).is_none_or(|at| at < *start_ms))
+        .map(|(_, prefix)| prefix)
+        .collect()
+}
+
+/// Returns whether everything was read.
+async fn scrub(group: &Group, prefix: u8) -> bool {
+    let (blobs, pacer) = (&group.blobs, Pacer::new(group.host.config.storage.rate));
+    let chunks = match blobs.vault.list_prefix(prefix).await {
+        Ok(chunks) => chunks,
+        Err(error) => {
+            tracing::warn!(%error, "the scrub cannot list the vault");
+            return false;
+        }
+    };
+    for (name, len) in chunks {
+        // A file of another length is missing to the listings of repair passes.
+        let Some(len) = u32::try_from(len).ok().filter(|len| *len as usize <= types::limits::CHUNK_LEN) else {
+            continue;
+        };
+        pacer.admit(len).await;
+        blobs.health.count(|counters| counters.scrubbed_bytes += u64::from(len));
+        let error = match blobs.vault.get_named(name, len).await {
+            Ok(_) | Err(VaultError::Missing(_)) => continue,
+            Err(error) => error,
+        };
+        tracing::warn!(%error, "the scrub found a damaged copy; the next repair pass replaces it");
+        blobs.health.suspect(WireChunk::new(
+            name.placement,
+            name.placed_at,
+            name.index,
+            Chunk { len, digest: name.digest },
+        ));
+    }
+    if !group.members.is_first_alive() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
+        return true;
+    }
+    repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.is_ok()
+}
+
+fn now_ms() -> u64 {
+    clock::now().wall_ns / 1_000_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slots_that_were_missed_are_caught_up_once() {
+        let (period, start) = (2560, 256_000);
+        let mut scrubbed = vec![0; 256];
+        assert!(due(&scrubbed, start, start + 9, period).is_empty());
+        assert_eq!(due(&scrubbed, start, start + 30, period), [1, 2, 3]);
+        scrubbed[2] = start + 30;
+        assert_eq!(due(&scrubbed, start, start + 30, period), [1, 3]);
+        assert_eq!(due(&scrubbed, start, start + 10 * period, period).len(), 256);
+    }
+}

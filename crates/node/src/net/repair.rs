@@ -1,0 +1,65 @@
+//! What members tell each other during repair (`docs/formats/peer.md`).
+
+use minicbor::{Decode, Encode};
+use types::object::PlacementId;
+
+/// A page of a member's vault: all chunks of some consecutive first bytes of placement IDs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct ChunkPage {
+    /// Body, index and length of each chunk.
+    #[n(0)]
+    pub(crate) chunks: Vec<(PlacementId, u32, u64)>,
+    /// The last first byte that the page covers.
+    #[n(1)]
+    pub(crate) last: u8,
+    /// Chunks in that range that the member failed to read or found damaged.
+    #[n(2)]
+    pub(crate) suspects: Vec<(PlacementId, u32)>,
+}
+
+/// The result of a repair pass. It counts object versions with large bodies, and names none.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode, serde::Serialize)]
+pub struct Report {
+    /// When the pass ended, in Unix milliseconds; 0 before the first one has.
+    #[n(0)]
+    pub checked_ms: u64,
+    /// The generation of the placement rules that it applied.
+    #[n(1)]
+    pub generation: u64,
+    /// Large bodies; each part of a multipart object is one.
+    #[n(2)]
+    pub bodies: u64,
+    /// Their bytes, counted once.
+    #[n(3)]
+    pub bytes: u64,
+    /// Objects that are readable, with less redundancy than they should have.
+    #[n(4)]
+    pub under_replicated: u64,
+    /// Objects without a good copy on what could be reached.
+    #[n(5)]
+    pub unavailable: u64,
+    /// Objects without a good copy anywhere.
+    #[n(6)]
+    pub lost: u64,
+    /// Objects that have enough redundancy, and are not yet where their placement says.
+    #[n(7)]
+    pub moving: u64,
+    /// Copies and shards that the pass wrote.
+    #[n(8)]
+    pub repaired: u64,
+    /// Damaged copies and shards that it found.
+    #[n(9)]
+    pub damaged: u64,
+    /// Surplus copies and shards that wait to be removed.
+    #[n(10)]
+    pub surplus: u64,
+    /// Referenced bytes in each external vault that could be listed, by name.
+    #[n(11)]
+    pub vault_bytes: std::collections::BTreeMap<String, u64>,
+    /// Referenced bytes on each member that could be listed, by replica.
+    #[n(12)]
+    pub member_bytes: std::collections::BTreeMap<u32, u64>,
+    /// How far the next pass is, if one is running.
+    #[n(13)]
+    pub running_percent: Option<u8>,
+}

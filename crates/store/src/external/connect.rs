@@ -1,0 +1,272 @@
+//! Turns a vault's URL, endpoint and credentials into a client.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{BackoffConfig, ClientConfigKey, ObjectStore, RetryConfig};
+
+use super::{External, ExternalError, describe};
+
+/// Throttling and server errors are retried with exponential back-off. Few retries, because another vault can step in.
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(2), base: 2.0 },
+    max_retries: 4,
+    retry_timeout: Duration::from_secs(15),
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Provider {
+    S3,
+    Gcs,
+    Azure,
+}
+
+/// A vault's URL and endpoint, checked.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Location(Target);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Target {
+    Directory(PathBuf),
+    Cloud { provider: Provider, bucket: String, prefix: String, endpoint: Option<String> },
+}
+
+/// Credentials and client options, under the names of the provider's environment variables. Never printed.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Settings {
+    pairs: Vec<(String, String)>,
+    /// They come from a vault's own file, where an unknown name is a mistake.
+    is_strict: bool,
+}
+
+impl Settings {
+    /// The providers' variables in the environment. Endpoints are left out: `AWS_ENDPOINT_URL` often points at Entangle
+    /// itself, and all members must use the endpoint in the catalog.
+    #[must_use]
+    pub fn from_environment() -> Self {
+        let text =
+            std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let is_used = |name: &str| {
+            ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|prefix| name.starts_with(prefix)) || name == "IDENTITY_ENDPOINT"
+        };
+        let pairs = text.filter(|(name, _)| is_used(name)).map(|(name, value)| (name.to_ascii_lowercase(), value));
+        Self { pairs: pairs.collect(), is_strict: false }
+    }
+
+    /// Parses lines of `NAME=value`. Comments, `export`, quotes, a BOM and CRLF are accepted.
+    pub fn parse(text: &str) -> Result<Self, ExternalError> {
+        let mut pairs = Vec::new();
+        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let pair = line.strip_prefix("export ").unwrap_or(line).split_once('=');
+            let (name, value) = pair.ok_or_else(|| config(format!("line {number} is not of the form NAME=value")))?;
+            let value = value.trim();
+            let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
+            pairs.push((name.trim().to_ascii_lowercase(), unquoted.unwrap_or(value).to_owned()));
+        }
+        Ok(Self { pairs, is_strict: true })
+    }
+
+    fn known<K: std::str::FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, ExternalError> {
+        let mut known = Vec::new();
+        for (number, (name, value)) in (1..).zip(&self.pairs) {
+            match name.parse() {
+                Ok(key) if self.is_strict || name.starts_with(prefix) || name == "identity_endpoint" => {
+                    known.push((key, value.as_str()));
+                }
+                // The name is not shown: a key pasted on a line of its own may end in `=`.
+                Err(_) if self.is_strict => {
+                    return Err(config(format!(
+                        "setting {number} of its credentials file is unknown to this provider"
+                    )));
+                }
+                _ => {}
+            }
+        }
+        Ok(known)
+    }
+
+    fn allows_http(&self) -> bool {
+        self.pairs.iter().any(|(name, value)| name.ends_with("allow_http") && value == "true")
+    }
+
+    fn secrets(&self) -> Arc<[String]> {
+        let is_secret = |name: &str| ["key", "secret", "token"].iter().any(|word| name.contains(word));
+        let secrets = self.pairs.iter().filter(|(name, value)| is_secret(name) && value.len() >= 6);
+        secrets.map(|(_, value)| value.clone()).collect()
+    }
+}
+
+impl Location {
+    /// Checks a URL and an endpoint without contacting either.
+    pub fn parse(url: &str, endpoint: Option<&str>) -> Result<Self, ExternalError> {
+        let path = url.strip_prefix("file://").unwrap_or(url);
+        if path.starts_with('/') {
+            return match endpoint {
+                None => Ok(Self(Target::Directory(path.into()))),
+                Some(_) => Err(config("a directory has no endpoint")),
+            };
+        }
+        let (provider, rest) = match url.split_once("://") {
+            Some(("s3", rest)) => (Provider::S3, rest),
+            Some(("gs", rest)) => (Provider::Gcs, rest),
+            Some(("az", rest)) => (Provider::Azure, rest),
+            _ => {
+                return Err(config(
+                    "the URL must be s3://BUCKET, gs://BUCKET, az://CONTAINER or an absolute directory",
+                ));
+            }
+        };
+        // Both are stored in the catalog, so neither may carry a password or a token.
+        if endpoint
+            .into_iter()
+            .chain([url])
+            .any(|text| text.contains(['@', '?', '#']) || text.contains(char::is_whitespace))
+        {
+            return Err(config("a URL may not hold credentials, a query or spaces"));
+        }
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)) {
+            return Err(config("the URL names no valid bucket"));
+        }
+        Path::parse(prefix).map_err(|_| config("the prefix in the URL is not a valid path"))?;
+        let host =
+            |endpoint: &str| endpoint.strip_prefix("https://").or(endpoint.strip_prefix("http://")).map(str::len);
+        if endpoint.is_some_and(|endpoint| host(endpoint).unwrap_or(0) == 0 || endpoint.parse::<http::Uri>().is_err()) {
+            return Err(config("the endpoint must be a URL that begins with https:// or http://"));
+        }
+        let endpoint = endpoint.map(|endpoint| endpoint.trim_end_matches('/').to_owned());
+        Ok(Self(Target::Cloud { provider, bucket: bucket.to_owned(), prefix: prefix.to_owned(), endpoint }))
+    }
+
+    /// Builds a client for a folder below this location. Blocks while it loads certificates; sends nothing.
+    pub fn connect(&self, folder: &str, settings: &Settings) -> Result<External, ExternalError> {
+        let secrets = settings.secrets();
+        let (store, prefix, directory) = match &self.0 {
+            Target::Directory(root) => {
+                let opened = LocalFileSystem::new_with_prefix(root);
+                let store = opened.map_err(|_| config(format!("the directory {} does not exist", root.display())))?;
+                (Arc::new(store.with_fsync(true)) as Arc<dyn ObjectStore>, "", Some(Arc::new(root.clone())))
+            }
+            Target::Cloud { provider, bucket, prefix, endpoint } => {
+                let built = cloud(*provider, bucket, endpoint.as_deref(), settings)?;
+                (built.map_err(|error| config(describe(&error, &secrets)))?, prefix.as_str(), None)
+            }
+        };
+        let prefix = Path::parse(prefix).map_err(|_| config("the prefix in the URL is not a valid path"))?;
+        let folder = prefix.parts().chain(Path::from(folder).parts()).collect();
+        Ok(External { store, folder, directory, secrets })
+    }
+}
+
+fn cloud(
+    provider: Provider,
+    bucket: &str,
+    endpoint: Option<&str>,
+    settings: &Settings,
+) -> Result<object_store::Result<Arc<dyn ObjectStore>>, ExternalError> {
+    let is_http = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+    if is_http && !endpoint.is_some_and(is_loopback) && !settings.allows_http() {
+        return Err(config(
+            "http:// works only on loopback; use https://, or set ALLOW_HTTP=true in its credentials file",
+        ));
+    }
+    let allow_http = is_http.to_string();
+    Ok(match provider {
+        Provider::S3 => {
+            let mut builder = AmazonS3Builder::new().with_retry(RETRY);
+            for (key, value) in settings.known("aws_")? {
+                if !matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) {
+                    builder = builder.with_config(key, value);
+                }
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_endpoint(endpoint);
+            }
+            let builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        Provider::Gcs => {
+            let mut builder = GoogleCloudStorageBuilder::new().with_retry(RETRY);
+            for (key, value) in settings.known("google_")? {
+                if key != GoogleConfigKey::BaseUrl {
+                    builder = builder.with_config(key, value);
+                }
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_config(GoogleConfigKey::BaseUrl, endpoint);
+            }
+            let builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        Provider::Azure => {
+            let mut builder = MicrosoftAzureBuilder::new().with_retry(RETRY);
+            for (key, value) in settings.known("azure_")? {
+                if !matches!(key, AzureConfigKey::Endpoint | AzureConfigKey::UseEmulator) {
+                    builder = builder.with_config(key, value);
+                }
+            }
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_endpoint(endpoint.to_owned());
+            }
+            let builder = builder.with_config(AzureConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
+            builder.with_container_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+    })
+}
+
+fn is_loopback(endpoint: &str) -> bool {
+    let Ok(uri) = endpoint.parse::<http::Uri>() else { return false };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+fn config(reason: impl Into<String>) -> ExternalError {
+    ExternalError::Config(reason.into())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_checked_and_carry_no_credentials() {
+        for url in ["s3://b", "gs://b/p/q", "az://c/", "/mnt/v", "file:///mnt/v"] {
+            assert!(Location::parse(url, None).is_ok(), "{url}");
+        }
+        for url in ["", "mnt/v", "ftp://b", "s3://", "s3://key:secret@b", "az://c?sig=x", "s3://b/../c"] {
+            assert!(Location::parse(url, None).is_err(), "{url}");
+        }
+        for endpoint in ["localhost:9000", "http://", "https://u:p@localhost", "http://[", "https://localhost/?sig=x"] {
+            assert!(Location::parse("s3://b", Some(endpoint)).is_err(), "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn loopback_is_recognised_by_the_whole_host() {
+        assert!(["http://127.0.0.1:1/x", "http://localhost", "http://[::1]:9"].into_iter().all(is_loopback));
+        assert!(!["http://127.0.0.1.invalid", "http://localhost.invalid:1"].into_iter().any(is_loopback));
+    }
+
+    #[test]
+    fn a_credentials_file_may_come_from_any_editor() {
+        let settings =
+            Settings::parse("\u{feff}# a\r\nexport AWS_ACCESS_KEY_ID = \"id\"\r\nAWS_SECRET_ACCESS_KEY=a=b\r\n");
+        let settings = settings.unwrap();
+        let known = settings.known::<AmazonS3ConfigKey>("aws_").unwrap();
+        assert_eq!(known, [(AmazonS3ConfigKey::AccessKeyId, "id"), (AmazonS3ConfigKey::SecretAccessKey, "a=b")]);
+        let refused = Settings::parse("c2VjcmV0=").unwrap().known::<AmazonS3ConfigKey>("aws_").unwrap_err();
+        assert!(!refused.to_string().to_lowercase().contains("c2vj"), "{refused}");
+        assert!(Settings::parse("nonsense").is_err());
+    }
+}

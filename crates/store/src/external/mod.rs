@@ -1,0 +1,224 @@
+//! External vaults: buckets in S3, GCS and Azure, and shared directories. They hold *pieces*: encrypted copies or shards
+//! of chunks. This module moves opaque bytes; the node encrypts and verifies them. Layout: `docs/formats/vault.md`.
+
+pub mod code;
+mod connect;
+mod name;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream, StreamExt as _};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
+use types::object::PlacementId;
+
+pub use connect::{Location, Settings};
+pub use name::{PieceName, Shape};
+
+/// Characters of a provider's error text that are kept.
+const REASON_CHARS_MAX: usize = 400;
+
+/// One cluster's folder in an external vault. Cheap to clone.
+#[derive(Clone)]
+pub struct External {
+    store: Arc<dyn ObjectStore>,
+    folder: Path,
+    /// The root, if the vault is a directory.
+    directory: Option<Arc<PathBuf>>,
+    /// Values that must not appear in an error.
+    secrets: Arc<[String]>,
+}
+
+/// Why a request to an external vault failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ExternalError {
+    /// The object does not exist.
+    #[error("the object does not exist")]
+    Missing,
+    /// The object does not hold the bytes that were written.
+    #[error("it returned other bytes than were written")]
+    Damaged,
+    /// The URL, the endpoint or the credentials cannot be used.
+    #[error("{0}")]
+    Config(String),
+    /// The provider rejected the credentials.
+    #[error("access was denied; check the credentials and their permissions ({0})")]
+    Denied(String),
+    /// The service is down, full or throttling, or the request was otherwise refused.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Which pieces to list.
+#[derive(Clone, Copy, Debug)]
+pub enum Listing {
+    /// All of them.
+    All,
+    /// Those whose placement ID begins with this byte.
+    Prefix(u8),
+    /// Those of one body.
+    Body(PlacementId),
+}
+
+impl External {
+    /// Stores a piece durably, replacing any piece of the same name.
+    pub async fn put(&self, name: &PieceName, bytes: Bytes) -> Result<(), ExternalError> {
+        self.put_at(&self.path(&name.to_string()), bytes).await
+    }
+
+    /// Reads a piece that must have `len` bytes, or a range of it.
+    pub async fn get(&self, name: &PieceName, len: usize, range: Option<Range<usize>>) -> Result<Bytes, ExternalError> {
+        self.get_at(&self.path(&name.to_string()), len, range).await
+    }
+
+    /// Streams names and lengths of pieces, in no particular order. Foreign objects are skipped.
+    pub async fn list(&self, what: Listing) -> BoxStream<'static, Result<(PieceName, u64), ExternalError>> {
+        if let Err(error) = self.check_mounted().await {
+            return stream::iter([Err(error)]).boxed();
+        }
+        let prefix = match what {
+            Listing::All => self.folder.clone(),
+            Listing::Prefix(byte) => self.path(&format!("{byte:02x}")),
+            Listing::Body(id) => self.path(&name::body_folder(id)),
+        };
+        let this = self.clone();
+        let piece = move |listed: object_store::Result<object_store::ObjectMeta>| match listed {
+            Ok(meta) => {
+                let rest = meta.location.as_ref().strip_prefix(this.folder.as_ref())?.strip_prefix('/')?;
+                Some(Ok((PieceName::parse(rest)?, meta.size)))
+            }
+            Err(error) => Some(Err(this.failed(&error))),
+        };
+        self.store.list(Some(&prefix)).filter_map(move |listed| std::future::ready(piece(listed))).boxed()
+    }
+
+    /// Deletes pieces, in batches where the provider has them. A missing piece is no error.
+    pub async fn delete(&self, names: &[PieceName]) -> Result<(), ExternalError> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
+        let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
+        while let Some(result) = deleted.next().await {
+            match result {
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.failed(&error)),
+            }
+        }
+        if let Some(root) = &self.directory {
+            for name in names {
+                // Fails, as intended, while the body has other pieces.
+                let _ = tokio::fs::remove_dir(root.join(self.path(&name::body_folder(name.placement)).as_ref())).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a small test object that holds its own token.
+    pub async fn put_probe(&self, token: &[u8; 16]) -> Result<(), ExternalError> {
+        self.put_at(&self.probe(token), Bytes::copy_from_slice(token)).await
+    }
+
+    /// Reads a test object back.
+    pub async fn check_probe(&self, token: &[u8; 16]) -> Result<(), ExternalError> {
+        let found = self.get_at(&self.probe(token), token.len(), None).await?;
+        if *found == *token { Ok(()) } else { Err(ExternalError::Damaged) }
+    }
+
+    /// Deletes a test object.
+    pub async fn delete_probe(&self, token: &[u8; 16]) -> Result<(), ExternalError> {
+        self.store.delete(&self.probe(token)).await.map_err(|error| self.failed(&error))
+    }
+
+    fn probe(&self, token: &[u8; 16]) -> Path {
+        self.path(&format!("probes/{}", hex::encode(token)))
+    }
+
+    fn path(&self, relative: &str) -> Path {
+        self.folder.parts().chain(Path::from(relative).parts()).collect()
+    }
+
+    async fn put_at(&self, path: &Path, bytes: Bytes) -> Result<(), ExternalError> {
+        self.check_mounted().await?;
+        match self.store.put(path, PutPayload::from_bytes(bytes)).await {
+            Ok(_) => Ok(()),
+            Err(object_store::Error::NotFound { .. }) => {
+                Err(ExternalError::Failed("its bucket or container does not exist".to_owned()))
+            }
+            Err(error) => Err(self.failed(&error)),
+        }
+    }
+
+    async fn get_at(&self, path: &Path, len: usize, range: Option<Range<usize>>) -> Result<Bytes, ExternalError> {
+        self.check_mounted().await?;
+        let expected = range.as_ref().map_or(len, Range::len);
+        let range = range.map(|range| (range.start as u64..range.end as u64).into());
+        let got = self.store.get_opts(path, GetOptions { range, ..GetOptions::default() }).await;
+        let got = got.map_err(|error| self.failed(&error))?;
+        if got.meta.size != len as u64 {
+            return Err(ExternalError::Damaged);
+        }
+        if self.directory.is_some() {
+            return got.bytes().await.map_err(|error| self.failed(&error));
+        }
+        // The provider is not trusted to send only what it announced.
+        let (mut body, mut bytes) = (got.into_stream(), BytesMut::with_capacity(expected));
+        while let Some(piece) = body.next().await {
+            let piece = piece.map_err(|error| self.failed(&error))?;
+            if bytes.len() + piece.len() > expected {
+                return Err(ExternalError::Damaged);
+            }
+            bytes.extend_from_slice(&piece);
+        }
+        if bytes.len() == expected { Ok(bytes.freeze()) } else { Err(ExternalError::Damaged) }
+    }
+
+    /// Without this check a directory that is gone would look empty, and the next write would create it again.
+    async fn check_mounted(&self) -> Result<(), ExternalError> {
+        let Some(root) = &self.directory else { return Ok(()) };
+        let found = tokio::fs::metadata(root.as_ref()).await;
+        found.map(drop).map_err(|error| ExternalError::Failed(format!("{}: {error}", root.display())))
+    }
+
+    fn failed(&self, error: &object_store::Error) -> ExternalError {
+        use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
+        match error {
+            NotFound { .. } => ExternalError::Missing,
+            PermissionDenied { .. } | Unauthenticated { .. } => ExternalError::Denied(describe(error, &self.secrets)),
+            _ => ExternalError::Failed(describe(error, &self.secrets)),
+        }
+    }
+}
+
+/// The error with its root cause, on one line, and without credentials or the query strings that may carry them.
+fn describe(error: &dyn std::error::Error, secrets: &[String]) -> String {
+    let mut text = error.to_string();
+    if let Some(cause) = std::iter::successors(error.source(), |cause| cause.source()).last().map(ToString::to_string)
+        && !text.contains(&cause)
+    {
+        text = format!("{cause}: {text}");
+    }
+    for secret in secrets {
+        text = text.replace(secret, "[redacted]");
+    }
+    let without_query = |word| match str::split_once(word, '?') {
+        Some((url, _)) if url.contains("://") => url,
+        _ => word,
+    };
+    let line = text.split_whitespace().map(without_query).collect::<Vec<_>>().join(" ");
+    line.chars().filter(|character| !character.is_control()).take(REASON_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_hold_no_credentials() {
+        let error = std::io::Error::other("PUT https://a.example/c/x?sv=1&sig=abc failed:\n key hunter22 is wrong");
+        assert_eq!(
+            describe(&error, &["hunter22".to_owned()]),
+            "PUT https://a.example/c/x failed: key [redacted] is wrong"
+        );
+    }
+}

@@ -1,0 +1,159 @@
+//! Where large bodies are stored: external vaults, and the placement rules that name them.
+//!
+//! No row records where a single body lies. That follows from the rule of its bucket, so a body moves without a command,
+//! and its digests and receipts never change.
+
+use bytes::Bytes;
+use minicbor::{Decode, Encode};
+
+use crate::object::cbor_bytes;
+
+/// External vaults of a cluster.
+pub const VAULTS_MAX: usize = 64;
+/// Copies or shards of one chunk.
+pub const PIECES_MAX: usize = 16;
+/// Bytes of a vault's name.
+pub const VAULT_NAME_LEN_MAX: usize = 32;
+/// Bytes of a vault's URL, and of its endpoint.
+pub const VAULT_URL_LEN_MAX: usize = 1024;
+
+/// An external vault. Its credentials are not part of the replicated state.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct VaultSpec {
+    /// Lower-case letters, digits and hyphens.
+    #[n(0)]
+    pub name: String,
+    /// `s3://`, `gs://` or `az://` with a bucket and an optional prefix, or an absolute directory.
+    #[n(1)]
+    pub url: String,
+    /// The failure domain.
+    #[n(2)]
+    pub region: String,
+    /// The service's address, if it is not the provider's default.
+    #[n(3)]
+    pub endpoint: Option<String>,
+}
+
+/// What a cluster may do with a vault.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub enum VaultState {
+    /// Rules may name it.
+    #[n(0)]
+    Active,
+    /// No rule names it, and its contents move elsewhere.
+    #[n(1)]
+    Draining,
+    /// It belongs to the cluster from which this one was restored or rescued, and is only read.
+    #[n(2)]
+    Inherited,
+}
+
+/// How the chunks of a body are spread over vaults. `data == 1` means `1 + parity` full copies.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Rule {
+    /// At least `data + parity` names. Empty: the disks of the members.
+    #[n(0)]
+    pub vaults: Vec<String>,
+    /// Pieces that are needed to read a chunk.
+    #[n(1)]
+    pub data: u8,
+    /// Pieces that may be lost.
+    #[n(2)]
+    pub parity: u8,
+}
+
+impl Rule {
+    /// Bodies stay on the disks of the members.
+    pub const MEMBERS: Self = Self { vaults: Vec::new(), data: 1, parity: 0 };
+
+    /// Copies or shards of each chunk.
+    #[must_use]
+    pub fn width(&self) -> usize {
+        usize::from(self.data) + usize::from(self.parity)
+    }
+
+    /// Whether chunks stay readable after the loss of any one region, given the region of each vault. Pieces are dealt
+    /// to the regions in rounds, so the fullest region holds one piece per round.
+    #[must_use]
+    pub fn survives_region(&self, regions: &[&str]) -> bool {
+        let earlier = |at: usize| regions[..at].iter().filter(|region| **region == regions[at]).count();
+        (0..regions.len()).filter(|at| earlier(*at) < usize::from(self.parity)).count() >= self.width()
+    }
+}
+
+/// See [`Op::ConfigureStorage`](crate::Op::ConfigureStorage).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum ConfigureStorage {
+    /// Adds a vault, or makes a draining one active again.
+    #[n(0)]
+    AddVault {
+        /// The vault.
+        #[n(0)]
+        vault: VaultSpec,
+        /// A fresh storage key, sealed under the cluster key. Only the first one is kept.
+        #[cbor(n(1), with = "cbor_bytes")]
+        sealed_key: Bytes,
+    },
+    /// Takes a vault out of all rules.
+    #[n(1)]
+    DrainVault {
+        /// Its name.
+        #[n(0)]
+        name: String,
+        /// Even if a rule then no longer survives the loss of a region.
+        #[n(1)]
+        force: bool,
+    },
+    /// Forgets a vault that is draining or inherited.
+    #[n(2)]
+    RemoveVault {
+        /// Its name.
+        #[n(0)]
+        name: String,
+    },
+    /// Sets the rule of a bucket, or the default.
+    #[n(3)]
+    SetRule {
+        /// `None`: the default of the cluster.
+        #[n(0)]
+        bucket: Option<String>,
+        /// `None`: the bucket follows the default again.
+        #[n(1)]
+        rule: Option<Rule>,
+        /// Even if the rule does not survive the loss of a region.
+        #[n(2)]
+        force: bool,
+    },
+    /// Proposed by a restored or rescued cluster: the folders used so far become inherited vaults, and the cluster
+    /// continues in folders of its own.
+    #[n(4)]
+    Detach,
+}
+
+/// Whether a vault may have this name.
+#[must_use]
+pub fn is_vault_name(name: &str) -> bool {
+    (1..=VAULT_NAME_LEN_MAX).contains(&name.len())
+        && !name.starts_with('-')
+        && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_survives_a_region_if_no_region_holds_more_than_the_parity() {
+        let survives =
+            |data, parity, regions: &[&str]| Rule { vaults: Vec::new(), data, parity }.survives_region(regions);
+        assert!(survives(2, 1, &["a", "b", "c"]));
+        assert!(!survives(2, 1, &["a", "b", "b"]));
+        assert!(survives(2, 1, &["a", "b", "b", "c"]));
+        assert!(survives(4, 2, &["a", "a", "b", "b", "c", "c"]));
+        assert!(!survives(4, 2, &["a", "a", "a", "b", "b", "c"]));
+        assert!(survives(1, 2, &["a", "a", "b"]));
+        assert!(!survives(1, 1, &["a", "a"]));
+        assert!(!survives(1, 0, &["a", "b"]));
+    }
+}

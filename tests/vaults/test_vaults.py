@@ -1,0 +1,233 @@
+#!/usr/bin/env python3
+"""Kills, corrupts and empties real vault servers beside a running cluster. `run.sh` starts it through `cluster --beside`."""
+
+import base64
+import email.utils
+import hashlib
+import hmac
+import http.client
+import json
+import os
+import random
+import re
+import socket
+import subprocess
+import time
+import urllib.parse
+from pathlib import Path
+
+ROOT = Path(os.environ["CLUSTER_FOLDER"])
+NODES = [urllib.parse.urlsplit(url).port for url in os.environ["CLUSTER_ENDPOINTS"].split()]
+ADMIN = (os.environ["ENTANGLE_ACCESS_KEY"], os.environ["ENTANGLE_SECRET_KEY"])
+KEY = ("vault-test-key", "vault-test-secret-0001")
+OBJECTS = int(os.environ.get("VAULT_OBJECTS", "12"))
+
+
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def send(port, method, target, body, headers):
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
+    connection.request(method, target, body, headers)
+    return connection.getresponse()
+
+
+def s3(port, key, method, path, body=b"", query="", extra=None):
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    scope = f"{now[:8]}/us-east-1/s3/aws4_request"
+    headers = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
+    lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
+    canonical = "\n".join([method, path, query, lines, ";".join(headers), "UNSIGNED-PAYLOAD"])
+    signature = f"AWS4{key[1]}".encode()
+    signed = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
+    for part in [*scope.split("/"), signed]:
+        signature = hmac.digest(signature, part.encode(), "sha256")
+    credential = f"Credential={key[0]}/{scope}, SignedHeaders={';'.join(headers)}, Signature={signature.hex()}"
+    headers |= {"authorization": f"AWS4-HMAC-SHA256 {credential}"} | (extra or {})
+    return send(port, method, f"{path}?{query}" if query else path, body, headers)
+
+
+def azure(port, method, path, body=b"", query=""):
+    headers = {"x-ms-blob-type": "BlockBlob", "x-ms-date": email.utils.formatdate(usegmt=True)}
+    headers["x-ms-version"] = "2021-08-06"
+    fields = [method, "", "", str(len(body) or ""), *[""] * 8, *(f"{name}:{value}" for name, value in headers.items())]
+    fields += [f"/test/test{path}", *(pair.replace("=", ":") for pair in query.split("&") if pair)]
+    signature = base64.b64encode(hmac.digest(KEY[1].encode(), "\n".join(fields).encode(), "sha256")).decode()
+    headers["authorization"] = f"SharedKey test:{signature}"
+    return send(port, method, f"/test{path}?{query}" if query else f"/test{path}", body, headers)
+
+
+def until(what, condition, seconds=180):
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            if result := condition():
+                return result
+        except (OSError, http.client.HTTPException) as error:
+            result = error
+        assert time.monotonic() < deadline, f"timed out: {what} ({result})"
+        time.sleep(0.5)
+
+
+class Server:
+    def __init__(self, name):
+        self.name, self.port, self.process = name, free_port(), None
+        data = ROOT / f"server-{name}"
+        data.mkdir()
+        secret = base64.b64encode(KEY[1].encode()).decode()
+        self.url, self.endpoint = "s3://vault/entangle", f"http://127.0.0.1:{self.port}"
+        self.credentials = f"AWS_ACCESS_KEY_ID={KEY[0]}\nAWS_SECRET_ACCESS_KEY={KEY[1]}\n"
+        if name == "minio":
+            self.command = f"minio server {data} --address 127.0.0.1:{self.port} --certs-dir {data}-certs"
+            self.environment = {"MINIO_ROOT_USER": KEY[0], "MINIO_ROOT_PASSWORD": KEY[1]}
+            self.environment |= {f"MINIO_{setting}": "off" for setting in ["UPDATE", "BROWSER", "CALLHOME_ENABLE"]}
+        elif name == "seaweed":
+            parts = [f"{part}.port{kind}" for part in ["master", "volume", "filer"] for kind in ["", ".grpc"]]
+            ports = " ".join(f"-{part}={free_port()}" for part in [*parts, "s3.port.grpc"])
+            self.command = f"weed server -dir={data} -ip=127.0.0.1 -master.telemetry=false -volume.max=64 {ports}"
+            self.command += f" -master.volumeSizeLimitMB=1024 -s3 -s3.port={self.port} -s3.port.iceberg=0"
+            self.environment = {"AWS_ACCESS_KEY_ID": KEY[0], "AWS_SECRET_ACCESS_KEY": KEY[1]}
+        else:
+            self.command = f"azurite-blob --blobHost 127.0.0.1 --blobPort {self.port} --location {data}"
+            self.command += " --disableTelemetry --skipApiVersionCheck --silent"
+            self.environment = {"AZURITE_ACCOUNTS": f"test:{secret}"}
+            self.url, self.endpoint = "az://vault/entangle", f"{self.endpoint}/test"
+            self.credentials = f"AZURE_STORAGE_ACCOUNT_NAME=test\nAZURE_STORAGE_ACCOUNT_KEY={secret}\n"
+
+    def start(self):
+        with open(ROOT / f"server-{self.name}.log", "a") as log:
+            environment = os.environ | self.environment
+            self.process = subprocess.Popen(self.command.split(), env=environment, stdout=log, stderr=log, cwd=ROOT)
+
+    def wait(self):
+        query = "restype=container" if self.name == "azurite" else ""
+        until(f"{self.name} has a bucket", lambda: self.ask("PUT", "/vault", query=query).status in (200, 201, 409))
+        until(f"{self.name} stores", lambda: self.ask("PUT", "/vault/ready", b"x").status in (200, 201))
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def ask(self, method, path, body=b"", query=""):
+        if self.name == "azurite":
+            return azure(self.port, method, path, body, query)
+        return s3(self.port, KEY, method, path, body, query)
+
+    def pieces(self):
+        query = "comp=list&restype=container" if self.name == "azurite" else "list-type=2"
+        listing = self.ask("GET", "/vault", query=query).read().decode()
+        return [f"/vault/{name}" for name in re.findall(r"<(?:Key|Name)>([^<]+\.v1)<", listing)]
+
+    def corrupt(self):
+        for path in self.pieces():
+            body = bytearray(self.ask("GET", path).read())
+            body[len(body) // 2] ^= 1
+            assert self.ask("PUT", path, bytes(body)).status in (200, 201)
+
+    def empty(self):
+        for path in self.pieces():
+            assert self.ask("DELETE", path).status in (200, 202, 204)
+
+
+def entangle(*arguments):
+    command = ["entangle", "--json", *arguments, "--endpoint", f"http://127.0.0.1:{NODES[0]}"]
+    return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+
+
+def must(*arguments):
+    for _ in range(10):
+        if (result := entangle(*arguments))["ok"]:
+            return result
+        time.sleep(2)
+    raise AssertionError(f"{arguments}: {result}")
+
+
+def write(written, count, buckets=("copies", "coded")):
+    for bucket in buckets:
+        for _ in range(count):
+            path = f"/{bucket}/{len(written)}"
+            body = random.randbytes(5 << 20 if len(written) % 12 == 11 else random.randrange(140_000, 400_000))
+            until(f"PUT {path}", lambda path=path, body=body: s3(NODES[1], ADMIN, "PUT", path, body).status == 200)
+            written[path] = body
+
+
+def read(written, port):
+    for path, body in written.items():
+        until(f"GET {path}", lambda path=path, body=body: s3(port, ADMIN, "GET", path).read() == body, 60)
+
+
+def whole(scope="s3://"):
+    scrub = entangle("scrub", scope)
+    assert scrub.get("lost", 0) == 0, scrub
+    return scrub["ok"] and not scrub["problems"] and scrub["under_replicated"] + scrub["moving"] == 0 and scrub
+
+
+def huge(mebibytes):
+    """Uploads and downloads one object, and bounds the peak memory of the members."""
+    block, length = random.randbytes(1 << 20), {"content-length": str(mebibytes << 20)}
+    assert s3(NODES[0], ADMIN, "PUT", "/coded/huge", (block for _ in range(mebibytes)), extra=length).status == 200
+    response = s3(NODES[2], ADMIN, "GET", "/coded/huge")
+    assert all(response.read(len(block)) == block for _ in range(mebibytes))
+    status = [Path(f"/proc/{pid}/status").read_text() for pid in os.environ["CLUSTER_PIDS"].split()]
+    peaks = [int(re.search(r"VmHWM:\s+(\d+)", text)[1]) >> 10 for text in status]
+    print(f"{mebibytes} MiB up and down: the members peaked at {peaks} MiB", flush=True)
+    assert max(peaks) < 600
+
+
+def main(servers):
+    for server in servers:
+        server.start()
+    keys = [path.parent for path in ROOT.rglob("cluster.key")]
+    assert len(keys) == len(NODES), keys
+    for server in servers:
+        # Every member has explicit credentials before any of them opens the vault.
+        for directory in keys:
+            (directory / "vaults").mkdir(exist_ok=True)
+            (directory / "vaults" / f"{server.name}.env").write_text(server.credentials)
+        server.wait()
+        must("vault", "add", server.name, server.url, "--region", server.name, "--vault-endpoint", server.endpoint)
+    names, written = ",".join(server.name for server in servers), {}
+    for bucket, layout in [("copies", "--copies=2"), ("coded", "--code=2+1"), ("cluster", "--code=2+1")]:
+        s3(NODES[0], ADMIN, "PUT", f"/{bucket}")
+        must("bucket", "placement", f"s3://{bucket}", "--vaults", names, layout)
+    write(written, OBJECTS)
+    coded = until("a scrub", lambda: whole("s3://coded"))
+    ratio = sum(coded["vault_bytes"].values()) / coded["bytes"]
+    print(f"2+1 stores {ratio:.3f} times the logical bytes", flush=True)
+    assert 1.5 <= ratio <= 1.55
+    for server, port in zip(servers, NODES, strict=True):
+        for fault in [server.corrupt, server.empty, server.kill]:
+            # Fresh objects are in no member's cache, so reading them has to use the other vaults.
+            fresh = dict(written)
+            write(fresh, 1)
+            fault()
+            write(fresh, 1)
+            read(fresh, port)
+            written = fresh
+            if fault == server.kill:
+                server.start()
+                server.wait()
+            first = entangle("scrub")
+            until("redundancy returns", whole)
+            print(f"{server.name}, {fault.__name__}: {first.get('repaired')} pieces written by the scrub", flush=True)
+            assert fault != server.corrupt or first["damaged"] + entangle("status")["status"]["health"]["counters"]["damaged_copies"]
+    for port in NODES:
+        read(written, port)
+    if mebibytes := int(os.environ.get("VAULT_HUGE_MIB", "0")):
+        huge(mebibytes)
+    # The clients of `cluster` keep reading after the servers have stopped.
+    must("bucket", "placement", "s3://cluster", "--members")
+    until("the checker's bucket is back on the members", lambda: whole("s3://cluster"))
+
+
+if __name__ == "__main__":
+    SERVERS = [Server(name) for name in ["minio", "seaweed", "azurite"]]
+    try:
+        main(SERVERS)
+    finally:
+        for each in SERVERS:
+            each.kill()
