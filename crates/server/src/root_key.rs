@@ -77,6 +77,14 @@ async fn give_root_key(node: Node, given: Credentials) {
 
 /// Stores the access key of the environment, if it is not there with this secret.
 async fn put_given(node: &Node, given: &Credentials) -> Result<(), ServerError> {
+    // Storing it again would make it a permanent administrator.
+    if node.access_key(given.access_key())?.is_some_and(|row| !row.is_permanent_administrator()) {
+        tracing::warn!(
+            access_key = given.access_key(),
+            "the access key of the environment is limited, and stays as it is"
+        );
+        return Ok(());
+    }
     let known = node.secret(given.access_key())?;
     if known.is_none_or(|secret| secret.expose() != given.secret_key()) {
         put_root_key(node, given, "from the environment").await?;

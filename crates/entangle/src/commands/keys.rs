@@ -130,7 +130,7 @@ pub(super) async fn run_rotate_cluster(
     let mut result = remote.call(Method::POST, "rotation", None).await?;
     let members: Vec<String> = items(&result["members"]).iter().map(Value::to_string).collect();
     let mut report = format!(
-        "Rotated the cluster key and the CA key at members {}.\nOlder node certificates, join tokens and temporary credentials no \
+        "Rotated the cluster key and the CA key at members {}.\nOlder node certificates, join and gateway tokens, and temporary credentials no \
          longer work.\nBack up a keys directory again: new data cannot be read without its file rotated.keys.\n",
         members.join(", ")
     );

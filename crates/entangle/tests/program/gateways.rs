@@ -121,6 +121,7 @@ async fn one_member_at_a_time_holds_the_maintenance_permit() {
     assert!(second.maintain(&json!({ "end": "n3" })).await.unwrap()["maintenance"].is_null());
 
     until("n3 gets the permit again", async || first.maintain(&begin_3).await).await;
+    assert_eq!(code(first.change_members(&json!({ "remove": "n2" })).await), "MembersNotChanged");
     first.change_members(&json!({ "remove": "n3" })).await.unwrap();
     assert_eq!(nodes.remove(2).ended(), 0);
     let members = until("a departed member's permit is void", async || first.maintain(&begin_2).await).await;

@@ -67,6 +67,7 @@ struct Key {
 struct Role {
     order: OrderKey,
     created: OrderKey,
+    trusted_keys: Vec<String>,
     identity: Arc<Identity>,
     len: usize,
 }
@@ -185,6 +186,11 @@ impl Identities {
         let key = self.key(&source.access_key)?.filter(|key| key.valid().any(is_source));
         let key =
             key.ok_or_else(|| s3_error!(InvalidToken, "The access key that assumed the role is no longer valid."))?;
+        // Otherwise a demoted administrator could restore its rights through a session.
+        let own = Principal { identity: Some(key.identity.clone()), session_policy: None };
+        if !own.is_administrator() && !role.iter().any(|role| role.trusted_keys.contains(&source.access_key)) {
+            return Err(s3_error!(InvalidToken, "The access key that assumed the role may no longer assume it."));
+        }
         Ok(Standing { key: Some(key), role })
     }
 
@@ -242,7 +248,8 @@ impl Identities {
             Ok(query::role(rows, name)?.map(|row| Role {
                 order: row.order,
                 created: row.created,
-                len: held_len(&row.role.rights),
+                len: held_len(&row.role.rights) + row.role.trusted_keys.iter().map(String::len).sum::<usize>(),
+                trusted_keys: row.role.trusted_keys,
                 identity: Arc::new(Identity::new(format!("{ROLE_PREFIX}{name}"), row.role.rights)),
             }))
         };

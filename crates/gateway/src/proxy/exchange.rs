@@ -16,6 +16,7 @@ use hyper_util::rt::TokioIo;
 use s3s::{Body, S3Error, s3_error};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
+use types::limits::INLINE_BODY_LEN_MAX;
 
 use super::member::{FORWARDED, Forwarded, UNSERVED};
 use super::replay::{Attempt, Replay};
@@ -50,9 +51,7 @@ impl hyper::service::Service<Request<Incoming>> for Forward {
 async fn respond(state: &State, request: Request<Incoming>) -> Response<ResponseBody> {
     let (started, in_flight) = (Instant::now(), state.metrics.request_started());
     let (mut head, incoming) = request.into_parts();
-    let expect = head.headers.get(header::EXPECT);
-    let request_body =
-        Replay::new(incoming, expect.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue")));
+    let request_body = take_body(&mut head, incoming);
     prepare(state, &mut head);
     let mut slot = state.load.admit().await;
     let relayed = match slot {
@@ -64,7 +63,7 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
         Err(error) => (response::of_error(error), JoinSet::new()),
     };
     remove_hop_headers(response.headers_mut());
-    if request_body.is_held() && head.version <= http::Version::HTTP_11 {
+    if request_body.client_waits() && head.version <= http::Version::HTTP_11 {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     // A watch never ends by itself. It takes no slot, and a draining gateway ends it so that its client resumes elsewhere.
@@ -85,6 +84,22 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
         sent_len: 0,
     };
     response.map(|body| ResponseBody { body, cut_off, record, _slot: slot, _tasks: tasks })
+}
+
+/// A large body is sent only once the member asks for it. Unread bodies would fill the window that all streams share.
+fn take_body(head: &mut Parts, incoming: Incoming) -> Replay {
+    use http_body::Body as _;
+    let is_continue = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"100-continue");
+    let client_waits = head.headers.get(header::EXPECT).is_some_and(is_continue);
+    if incoming.is_end_stream() {
+        // HTTP/2 needs no length to end a body, but a member requires one of HTTP/1.1.
+        if head.version >= http::Version::HTTP_2 && head.method == Method::PUT {
+            head.headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
+        }
+    } else if incoming.size_hint().upper().is_none_or(|len| len > INLINE_BODY_LEN_MAX as u64) {
+        head.headers.entry(header::EXPECT).or_insert(HeaderValue::from_static("100-continue"));
+    }
+    Replay::new(incoming, head.headers.get(header::EXPECT).is_some_and(is_continue), client_waits)
 }
 
 /// Turns the head of a client's request into that of an HTTP/1.1 request to a member. Nothing that may be signed changes.

@@ -24,8 +24,10 @@ struct Source {
     has_failed: bool,
     /// Only the newest attempt may read.
     attempt: u32,
-    /// The client waits for `100 Continue`, which reading would send before the member has agreed.
+    /// Nothing is read until the member has sent `100 Continue`.
     is_held: bool,
+    /// The client waits for `100 Continue` too. Reading sends it.
+    client_waits: bool,
     held_reader: Option<Waker>,
 }
 
@@ -42,14 +44,15 @@ pub(super) struct Attempt {
 pub(super) struct Aborted;
 
 impl Replay {
-    pub(super) fn new(incoming: Incoming, expects_continue: bool) -> Self {
+    pub(super) fn new(incoming: Incoming, is_held: bool, client_waits: bool) -> Self {
         Self(Arc::new(Mutex::new(Source {
             incoming: Some(incoming).filter(|body| !body.is_end_stream()),
             kept: Vec::new(),
             read_len: 0,
             has_failed: false,
             attempt: 0,
-            is_held: expects_continue,
+            is_held,
+            client_waits,
             held_reader: None,
         })))
     }
@@ -64,19 +67,19 @@ impl Replay {
         Some(Attempt { source: self.clone(), number: source.attempt, sent: 0 })
     }
 
-    /// Starts reading from a client that waits for `100 Continue`.
+    /// Starts reading a body that was held.
     pub(super) fn release(&self) {
         let mut source = self.0.lock();
-        source.is_held = false;
+        (source.is_held, source.client_waits) = (false, false);
         if let Some(reader) = source.held_reader.take() {
             reader.wake();
         }
     }
 
     /// Whether the client still waits to send its body.
-    pub(super) fn is_held(&self) -> bool {
+    pub(super) fn client_waits(&self) -> bool {
         let source = self.0.lock();
-        source.is_held && source.incoming.is_some()
+        source.client_waits && source.incoming.is_some()
     }
 
     pub(super) fn read_len(&self) -> u64 {
@@ -86,7 +89,7 @@ impl Replay {
 
 impl Drop for Source {
     fn drop(&mut self) {
-        if let Some(unread) = self.incoming.take().filter(|body| !self.is_held && !body.is_end_stream()) {
+        if let Some(unread) = self.incoming.take().filter(|body| !self.client_waits && !body.is_end_stream()) {
             crate::edge::discard(unread);
         }
     }

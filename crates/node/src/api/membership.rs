@@ -99,11 +99,20 @@ impl Node {
     /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
     /// large objects. Whoever leaves has to run until then, unless it is lost.
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
+        self.respect_maintenance(change)?;
         Box::pin(reconfig::change(self.group(), change, false)).await
     }
 
     /// The same, even if some large objects cannot be given enough copies.
     pub async fn force_change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
+        self.respect_maintenance(change)?;
         Box::pin(reconfig::change(self.group(), change, true)).await
+    }
+
+    fn respect_maintenance(&self, change: Change) -> Result<(), ChangeError> {
+        match (change, self.maintenance()?) {
+            (Change::Remove(leaving), Some(holder)) if leaving != holder => Err(ChangeError::InMaintenance(holder)),
+            _ => Ok(()),
+        }
     }
 }

@@ -25,6 +25,9 @@ pub enum ChangeError {
     /// It is no member.
     #[error("node {0} is no member; `entangle status` names those that are")]
     NoMember(ReplicaId),
+    /// A smaller cluster might not tolerate the member that is about to be stopped.
+    #[error("member {0} is in maintenance; wait for it, or run `entangle cluster maintenance end`")]
+    InMaintenance(ReplicaId),
     /// It is the last one.
     #[error("node {0} is the only member: without it the data would be gone; add another one first")]
     Last(ReplicaId),

@@ -64,6 +64,25 @@ fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
     }
 }
 
+/// The directory of vault credentials in a keys directory.
+const VAULTS: &str = "vaults";
+
+/// The new node needs them to read the bodies in the old cluster's vaults. Each file keeps its mode.
+fn copy_vault_credentials(from_keys: &Path, keys: &Path) -> std::io::Result<()> {
+    let (from, to) = (from_keys.join(VAULTS), keys.join(VAULTS));
+    if !from.is_dir() {
+        return Ok(());
+    }
+    std::fs::create_dir_all(&to)?;
+    for entry in from.read_dir()? {
+        let entry = entry?;
+        if entry.path().is_file() {
+            std::fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
+}
+
 fn fill(
     config: &RescueConfig,
     record: &Record,
@@ -75,6 +94,7 @@ fn fill(
     let key = open_node_key(keys, true)?.public_key();
     write_cluster_key(keys, &*read_cluster_key(from_keys)?)?;
     RotatedKeys::read(from_keys)?.in_use().write(keys)?;
+    copy_vault_credentials(from_keys, keys).map_err(|error| ClusterError::Write(keys.join(VAULTS), error))?;
     let old = Identity::open(from_keys)?;
     let rescue = Rescue {
         from: config.from.clone(),

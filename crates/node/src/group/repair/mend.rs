@@ -87,7 +87,11 @@ impl<'a> Mender<'a> {
             let is_suspect = self.inventory.suspects.contains(&(chunk.placement, index));
             // The vault that is to be removed may hold the only good piece, so the others are read first.
             let is_leaving = matches!(self.purpose, Purpose::Without(name) if found.pieces.iter().any(|(vault, _)| vault.name() == name));
-            let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving).await;
+            // So may a leaving member, if only one copy is to remain.
+            let is_last_pair = matches!(self.purpose, Purpose::Members(..))
+                && self.copies == 1
+                && found.members.iter().any(|member| !self.members.contains(member));
+            let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let mut wanted: Vec<Piece> = Vec::new();
             for piece in body.stripes.iter().flat_map(|stripe| stripe.assign(chunk.placement).0) {
                 if !has(&wanted, &piece) {
@@ -163,10 +167,12 @@ impl<'a> Mender<'a> {
         is_sure: bool,
     ) -> Condition {
         let is_readable = !found.members.is_empty() || tolerance(&found.pieces).is_some();
-        if is_readable && !matches!(self.purpose, Purpose::Members(..)) {
+        let is_change = matches!(self.purpose, Purpose::Members(..));
+        if is_readable && !is_change {
             self.write_pieces(body, chunk, wanted, found).await;
         }
-        if is_readable && self.needs_members(body, wanted, found) {
+        // A node that has just left is not listed, but may hold the only copy of a body written during the change.
+        if (is_readable || is_change) && self.needs_members(body, wanted, found) {
             self.write_copies(body, chunk, found).await;
         }
         self.condition(body, wanted, found, is_sure)
@@ -174,12 +180,13 @@ impl<'a> Mender<'a> {
 
     /// A membership change also protects bodies that have not reached their vaults yet, and skips those that are safe there.
     fn needs_members(&self, body: &Tracked, wanted: &[Piece], found: &Found) -> bool {
-        if !matches!(self.purpose, Purpose::Members(..)) {
+        // Pieces of a body that is moving to the members are about to be deleted, so they do not count.
+        if body.is_for_members || !matches!(self.purpose, Purpose::Members(..)) {
             return body.is_for_members;
         }
         let is_in_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own())) >= Some(1)
-            || (!body.is_for_members && wanted.iter().all(|piece| has(&found.pieces, piece)));
-        !is_in_vaults && (body.is_for_members || !found.members.is_empty() || tolerance(&found.pieces).is_none())
+            || wanted.iter().all(|piece| has(&found.pieces, piece));
+        !is_in_vaults && (!found.members.is_empty() || tolerance(&found.pieces).is_none())
     }
 
     fn holders(&self, found: &Found) -> usize {

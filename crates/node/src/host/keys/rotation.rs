@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use parking_lot::Mutex;
@@ -52,15 +51,15 @@ impl RotatedKeys {
     /// Reads those of a keys directory. Without the file there has been no rotation.
     pub fn read(folder: &Path) -> Result<Self, StartError> {
         let path = folder.join(FILE);
-        let mode = match fs::metadata(&path) {
+        let found = match fs::metadata(&path) {
             Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(Self::default()),
-            found => found.map_err(|source| io(&path, source))?.permissions().mode(),
+            found => found.map_err(|source| io(&path, source))?,
         };
-        if mode & 0o077 != 0 {
+        if !files::is_private(&found) {
             let reason = format!("may be read by others than its owner; run: chmod 600 '{}'", path.display());
             return Err(unusable(&path, &reason));
         }
-        let text = Zeroizing::new(fs::read_to_string(&path).map_err(|source| io(&path, source))?);
+        let text = files::read_text(&path).map_err(|source| io(&path, source))?;
         Self::parse(&text).ok_or_else(|| unusable(&path, "is damaged; restore it from the keys directory of a member"))
     }
 
