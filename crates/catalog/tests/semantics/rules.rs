@@ -77,7 +77,7 @@ fn a_request_id_is_bounded() {
         let token = RequestToken { id, digest: [0; 32] };
         assert!(matches!(world.call(put("key", "x"), Some(token)), Outcome::Refused(Refusal::Invalid(_))));
     }
-    world.principal = "p".repeat(129);
+    world.principal = "p".repeat(385);
     assert!(matches!(world.run(put("key", "x")), Outcome::Refused(Refusal::Invalid(_))));
 }
 
