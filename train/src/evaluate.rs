@@ -42,7 +42,7 @@ fn outcomes(trace: &Trace, model: &Arc<Model>, on_driver: bool) -> Outcomes {
             [pilot(AutopilotMode::Off), Control::Schedule(&fixed), optimizer, learned, Control::Schedule(&oracle)];
         return controls.map(|control| cluster::run(trace, control));
     }
-    let follow = |policy| fluid::follow(trace, policy, Parameters::TUNED);
+    let follow = |policy| fluid::follow(trace, policy, Parameters::DEFAULT);
     let schedules = [follow(Policy::Off), fixed, follow(Policy::Optimizer), follow(Policy::Learned(model)), oracle];
     schedules.map(|schedule| fluid::outcome(trace, &schedule))
 }
