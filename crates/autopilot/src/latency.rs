@@ -1,8 +1,8 @@
 //! Predicts the latency of a key range's requests under each choice of lease holders and home.
 //!
 //! Members are identified by their index in the membership, and sets of them are bit masks. A *cost* is the sum of the
-//! latencies of one second's requests, in milliseconds. The constants are fitted to simulations of the real driver;
-//! `train/README.md` says how.
+//! latencies of one second's requests, in milliseconds. `train/README.md` compares the predictions with
+//! simulations of the real driver.
 
 use serde::{Deserialize, Serialize};
 use types::limits::MEMBERS_MAX;

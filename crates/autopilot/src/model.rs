@@ -58,6 +58,11 @@ pub enum ModelError {
 }
 
 impl Model {
+    /// The model that ships with the program. `train/README.md` says how it was made.
+    pub fn builtin() -> Result<Self, ModelError> {
+        Self::from_bytes(include_bytes!("../model.safetensors"))
+    }
+
     /// Parses and checks a model file.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ModelError> {
         if bytes.len() > MODEL_LEN_MAX {

@@ -36,8 +36,8 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// The best of a grid search on the training traces (`train/README.md`).
-    pub const TUNED: Self = Self { smoothing_rounds: 2.0, margin: 0.05, noise_margin: 1.0 };
+    /// Set by hand. `train/README.md` compares them with a grid search.
+    pub const DEFAULT: Self = Self { smoothing_rounds: 2.0, margin: 0.05, noise_margin: 1.0 };
 }
 
 /// The predicted costs of all choices for one key range.

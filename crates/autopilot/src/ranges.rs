@@ -60,7 +60,7 @@ impl Ranges {
     pub(crate) fn track(&mut self, prefix: &str, members: usize) -> &mut Range {
         self.by_prefix.entry(prefix.to_owned()).or_insert_with(|| {
             self.last_id = self.last_id.wrapping_add(1);
-            let (forecast, at) = (Forecast::new(members, Parameters::TUNED), Position::default());
+            let (forecast, at) = (Forecast::new(members, Parameters::DEFAULT), Position::default());
             let id = mix(self.last_id);
             Range { id, forecast, position: at, optimizer: at, learned: at, is_selected: false, is_manual: false }
         })

@@ -145,7 +145,7 @@ impl<'a> Replay<'a> {
             before.clear();
         }
         for RangeLoad { id, load } in &frame.ranges {
-            let new = || (Forecast::new(network.size(), Parameters::TUNED), Position::default());
+            let new = || (Forecast::new(network.size(), Parameters::DEFAULT), Position::default());
             let (mut forecast, mut position) = before.remove(id).unwrap_or_else(new);
             self.cost += network.round_cost(load, position);
             self.requests += load.requests();

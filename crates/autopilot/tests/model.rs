@@ -21,6 +21,11 @@ fn model(sign: f32) -> Model {
     Model::from_bytes(&file(sign, 10.0)).unwrap()
 }
 
+#[test]
+fn the_built_in_model_loads() {
+    Model::builtin().unwrap();
+}
+
 /// Leases save nothing here, and a model that dislikes the current choice keeps changing it.
 fn even_load(cluster: &Cluster) {
     cluster.read(3, "app/", 10);

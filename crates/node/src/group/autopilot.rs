@@ -87,8 +87,8 @@ pub struct Piloting {
 /// Why there is no model.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoadError {
-    #[error("no model file is configured")]
-    Missing,
+    #[error("the built-in model cannot be used: {0}")]
+    Builtin(ModelError),
     #[error("the model file {0} cannot be read: {1}")]
     Read(String, std::io::Error),
     #[error("the model file {0} cannot be used: {1}")]
@@ -229,7 +229,7 @@ pub(crate) fn count_write(observer: &Observer, op: &Op) {
 }
 
 fn load(path: Option<&Path>) -> Result<Model, LoadError> {
-    let Some(path) = path else { return Err(LoadError::Missing) };
+    let Some(path) = path else { return Model::builtin().map_err(LoadError::Builtin) };
     let (name, mut bytes) = (path.display().to_string(), Vec::new());
     match File::open(path).and_then(|file| file.take(MODEL_LEN_MAX as u64 + 1).read_to_end(&mut bytes)) {
         Ok(_) => Model::from_bytes(&bytes).map_err(|error| LoadError::Invalid(name, error)),

@@ -53,7 +53,9 @@ pub(super) async fn record(args: &RecordArgs, console: Console, environment: &En
 }
 
 pub(super) fn replay(args: &ReplayArgs, style: Style) -> Result<Report, Failure> {
-    let mut models = Vec::new();
+    let builtin =
+        Model::builtin().map_err(|error| Failure::failed(format!("the built-in model cannot be used: {error}")))?;
+    let mut models = vec![("learned".to_owned(), builtin)];
     for path in &args.model {
         models.push((path.display().to_string(), load(path)?));
     }
