@@ -116,6 +116,8 @@ impl World {
 
     /// Performs the effects of an input, and ends the turn now or after a short wait for more inputs.
     pub(crate) fn drain(&mut self, at: usize) -> Checked {
+        // Some faults make a paused process run. Its clock must not be set back behind what it saw then.
+        self.machines[at].frozen = None;
         if self.plan.batch == 0 {
             return self.end_turn(at);
         }
