@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use node::{BodyError, Change, ChangeError, Node, RepairReport, ScrubStatus, StorageConfig, StorageError, WriteError};
 use types::command::{CopyObject, Erase, Source};
+use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::storage::{Rule, VaultSpec};
 use types::{Op, ReplicaId};
 
@@ -200,6 +201,11 @@ async fn an_encrypted_copy_outlives_the_members_that_first_stored_it() {
         bucket: "photos".to_owned(),
         key: "copy".to_owned(),
         expect: Some(*blake3::hash(&plain).as_bytes()),
+        checksum: Some(Checksum {
+            algorithm: ChecksumAlgorithm::Crc32,
+            kind: ChecksumKind::FullObject,
+            value: vec![0; 4].into(),
+        }),
         encrypted: true,
         anew: Some(Box::new(anew)),
         ..CopyObject::default()
