@@ -73,11 +73,11 @@ fn copy_vault_credentials(from_keys: &Path, keys: &Path) -> std::io::Result<()> 
     if !from.is_dir() {
         return Ok(());
     }
-    std::fs::create_dir_all(&to)?;
+    fs::create_dir_all(&to)?;
     for entry in from.read_dir()? {
         let entry = entry?;
         if entry.path().is_file() {
-            std::fs::copy(entry.path(), to.join(entry.file_name()))?;
+            fs::copy(entry.path(), to.join(entry.file_name()))?;
         }
     }
     Ok(())
