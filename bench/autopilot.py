@@ -21,7 +21,7 @@ OBJECTS = {"objects": 1000, "run": 1}
 class Autopilot(systems.DaceTwoFaults):
     """Entangle with default settings."""
 
-    autopilot = None
+    autopilot = ""
 
 
 SYSTEMS = {"autopilot": Autopilot, "off": systems.DaceTwoFaults, "raft": systems.Raft, "etcd": systems.Etcd}
