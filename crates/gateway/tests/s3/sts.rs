@@ -166,6 +166,8 @@ async fn a_session_is_no_more_than_its_role_and_ends_with_it() {
     expired.get("/bkt/k").send().await.expect_error(400, "ExpiredToken");
 
     put_role(&admin, "writer", json!({ "rights": allow("read:s3://bkt") })).await;
+    whole.get("/bkt/k").send().await.expect_error(400, "InvalidToken");
+    put_role(&admin, "writer", json!({ "rights": allow("read:s3://bkt"), "trusted_keys": ["trusted"] })).await;
     whole.put("/bkt/k").send().await.expect_error(403, "AccessDenied");
     whole.get("/bkt/k").send().await.expect_status(200);
     native(&admin, "POST", "keys/trusted/secret", &json!({ "grace_s": 0 })).send().await.expect_status(200);

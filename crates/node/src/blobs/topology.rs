@@ -72,13 +72,14 @@ impl Stripe {
 
 /// How many vaults may fail before these pieces no longer give the chunk; `None` if they do not give it now.
 pub(crate) fn tolerance<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> Option<usize> {
-    let mut codes: BTreeMap<(u8, u8), (BTreeSet<u8>, BTreeSet<&str>)> = BTreeMap::new();
+    type Spread<'a> = (BTreeSet<u8>, BTreeSet<&'a str>);
+    let mut codes: BTreeMap<(u8, u8), Spread<'_>> = BTreeMap::new();
     for (vault, shape) in pieces {
         let (shards, vaults) = codes.entry(shape.code()).or_default();
         shards.insert(shape.shard);
         vaults.insert(vault.name());
     }
-    let of_code = |((data, _), (shards, vaults)): ((u8, u8), (BTreeSet<u8>, BTreeSet<&str>))| {
+    let of_code = |((data, _), (shards, vaults)): ((u8, u8), Spread<'_>)| {
         let spare_vaults = vaults.len().saturating_sub(data.into());
         if data == 1 { Some(spare_vaults) } else { Some(shards.len().checked_sub(data.into())?.min(spare_vaults)) }
     };

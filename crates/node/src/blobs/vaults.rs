@@ -327,7 +327,7 @@ pub(crate) fn stored_len(chunk: WireChunk, shape: Shape) -> usize {
 }
 
 /// Groups pieces by their code, copies first.
-pub(crate) fn by_code(pieces: &[(Arc<Handle>, Shape)]) -> BTreeMap<(u8, u8), Vec<(Arc<Handle>, Shape)>> {
+pub(crate) fn by_code(pieces: &[super::topology::Piece]) -> BTreeMap<(u8, u8), Vec<super::topology::Piece>> {
     let (mut codes, mut seen) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for (vault, shape) in pieces.iter().filter(|(vault, shape)| seen.insert((vault.name(), *shape))) {
         codes.entry(shape.code()).or_default().push((vault.clone(), *shape));

@@ -222,7 +222,7 @@ pub(crate) fn count_write(observer: &Observer, op: &Op) {
         Op::Transact(transact) => count(observer, transact.keys()),
         Op::DeleteObjects(delete) => count(observer, delete.items.iter().map(|item| (&*delete.bucket, &*item.key))),
         Op::CopyObject(copy) => {
-            count(observer, [(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)])
+            count(observer, [(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)]);
         }
         _ => op.first_key().into_iter().for_each(|(bucket, key)| observer.count(Access::Write, bucket, key)),
     }

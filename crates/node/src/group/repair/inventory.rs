@@ -166,7 +166,7 @@ fn scan(
         match &stripes[&owner.bucket] {
             None => body.is_for_members = true,
             Some(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
-                body.stripes.push(stripe.clone())
+                body.stripes.push(stripe.clone());
             }
             Some(_) => {}
         }

@@ -91,6 +91,8 @@ struct Work {
     outcomes_until: Timestamp,
     /// The journals, and from which segment on they tell nothing of it.
     renewed: Option<Vec<(Weak<Writer>, u64)>>,
+    /// The journals need a second renewal, because the autopilot may have leased a directory of the key.
+    renews_again: bool,
     /// The number of the state's folder that was written anew.
     rewritten: Option<u32>,
 }
@@ -107,13 +109,21 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
     if begun.renewed.is_none() {
         // A lease of the autopilot on one of the key's directories would put that name into the new segments.
         // A member that missed the plan does not know of such a lease, so all wait while there is a pilot.
-        if group.autopilot.pilot_id().is_some() {
+        begun.renews_again = group.autopilot.pilot_id().is_some() || group.autopilot.follower.lock().is_draining();
+        if begun.renews_again {
             tokio::time::sleep(LEASE_DRAIN).await;
         }
         soon(|| !group.autopilot.follower.lock().is_draining(), EraseError::JournalsNotTrimmed).await?;
         begun.renewed = Some(renew_journals(group).await?);
     }
     trim_journals(group, begun.renewed.as_deref().unwrap_or_default()).await?;
+    if begun.renews_again {
+        // A segment's header repeats the newest base, with the grants that ran when that base was made. Only the trim
+        // above has made a base without them.
+        let renewed = begun.renewed.insert(renew_journals(group).await?);
+        begun.renews_again = false;
+        trim_journals(group, renewed).await?;
+    }
     let current = group.state.folder().number();
     if begun.rewritten != Some(current) {
         begun.rewritten = Some(rewrite::rewrite(group).await?);
@@ -146,8 +156,14 @@ async fn begin(group: &Arc<Group>, erasure: &Mutex<Progress>) -> Result<Option<W
     }
     let log = group.ledger.log.clone();
     let forgotten = tokio::task::spawn_blocking(move || {
-        let mut work =
-            Work { upto, placements: Vec::new(), outcomes_until: Timestamp::ZERO, renewed: None, rewritten: None };
+        let mut work = Work {
+            upto,
+            placements: Vec::new(),
+            outcomes_until: Timestamp::ZERO,
+            renewed: None,
+            renews_again: false,
+            rewritten: None,
+        };
         visit(&state, done, |row| {
             if row.order > upto {
                 return Ok(ControlFlow::Break(()));

@@ -361,7 +361,7 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
 
 /// Notes what is in the folder and is nothing of ours.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: [&str; 13] = [
+    const KNOWN: [&str; 15] = [
         "format",
         "cluster",
         "lock",
@@ -375,6 +375,8 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         EVIDENCE,
         HANDOVERS,
         "erased",
+        "cache",
+        crate::host::folder::RESTORED,
     ];
     let is_volume = |name: &str| files::is_volume_entry(name.as_ref()) || name == crate::config::KEYS_INSIDE;
     let is_state = |name: &str| name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
