@@ -143,7 +143,7 @@ async fn forward(state: &State, head: &Parts, body: &Replay) -> Result<Relayed, 
             Ok((response, _)) if response.headers().contains_key(UNSERVED) => {}
             Ok(relayed) => return Ok(relayed),
             Err(error) if head.method.is_safe() => {
-                tracing::debug!(member, %error, "a read failed; trying another member")
+                tracing::debug!(member, %error, "a read failed; trying another member");
             }
             Err(error) => {
                 tracing::debug!(member, %error, "the outcome of a write is unknown");
