@@ -25,7 +25,7 @@ use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
 pub(crate) struct Links {
-    endpoint: Endpoint,
+    endpoint: Arc<Endpoint>,
     events: Option<Events>,
     own: ReplicaId,
     record: Arc<Mutex<Record>>,
@@ -76,7 +76,18 @@ impl Links {
         note_address(&mut record.lock(), own, reached, &keys)?;
         endpoint.set_peers(peers(&record.lock()));
         let (events, accepted, gateways) = (Some(events), Some(accepted), Connected::default());
-        Ok(Some(Self { endpoint, events, own, record, keys, node, heard, accepted, gateways, tasks: JoinSet::new() }))
+        Ok(Some(Self {
+            endpoint: Arc::new(endpoint),
+            events,
+            own,
+            record,
+            keys,
+            node,
+            heard,
+            accepted,
+            gateways,
+            tasks: JoinSet::new(),
+        }))
     }
 
     /// The group, as it was founded.
@@ -102,10 +113,10 @@ impl Links {
         }
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
-            node.on_authority_change(rotation::hook(self.endpoint.clone(), self.keys.clone()));
+            node.on_authority_change(rotation::hook(Arc::downgrade(&self.endpoint), self.keys.clone()));
             self.tasks.spawn(node::peer::links::carry(events, node.peers().clone()));
             let directory = Directory {
-                endpoint: self.endpoint.clone(),
+                endpoint: Endpoint::clone(&self.endpoint),
                 record: self.record.clone(),
                 keys: self.keys.clone(),
                 node: node.clone(),

@@ -1,6 +1,7 @@
 //! Applies the CA keys of a key rotation to the keys directory and the mesh endpoint.
 
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 
 use mesh::links::identity::{self, Identity, Trust};
 use mesh::links::{Clock, Endpoint};
@@ -17,9 +18,12 @@ pub(super) fn open_identity(keys: &Path) -> Result<Identity, ClusterError> {
     Ok(identity::rotate(keys, trust(&rotated.authority()), &Clock::system())?)
 }
 
-/// Applies each stage to a running endpoint.
-pub(super) fn hook(endpoint: Endpoint, keys: PathBuf) -> AuthorityHook {
-    Box::new(move |authority| Ok(endpoint.rotate_authority(&keys, trust(authority))?))
+/// Applies each stage to a running endpoint. The endpoint refers to the node, so a strong reference would keep both alive.
+pub(super) fn hook(endpoint: Weak<Endpoint>, keys: PathBuf) -> AuthorityHook {
+    Box::new(move |authority| {
+        let endpoint = endpoint.upgrade().ok_or("the mesh endpoint is closed")?;
+        Ok(endpoint.rotate_authority(&keys, trust(authority))?)
+    })
 }
 
 fn trust(keys: &AuthorityKeys) -> Trust<'_> {
