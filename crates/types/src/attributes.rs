@@ -221,7 +221,7 @@ pub enum BucketChange {
     /// Sets the rules by which objects go by themselves, or removes them.
     #[n(5)]
     Lifecycle(#[n(0)] Option<Lifecycle>),
-    /// Sets or removes the quota. From version 5 of the logic on.
+    /// Sets or removes the quota. From cluster version 5 on.
     #[n(130)]
     Quota(#[n(0)] Quota),
 }

@@ -110,7 +110,7 @@ impl NativeRoutes {
             "0" | "beginning" => WatchFrom::Beginning,
             _ => WatchFrom::Position(after),
         };
-        // Whoever is told of every version of an object must be allowed to list them.
+        // A caller that sees every version of an object must be allowed to list them.
         let mut claim = Claim::native(context).to_bucket(Action::ListBucketVersions, &bucket);
         claim.about.prefix = Some(prefix.clone());
         context.set_target(&bucket, None);

@@ -156,7 +156,7 @@ pub enum Op {
     /// the logic on.
     #[n(15)]
     PutZone(#[n(0)] PutZone),
-    /// Sets the autopilot's mode or records its decisions. From version 5 of the logic on.
+    /// Sets the autopilot's mode or records its decisions. From cluster version 5 on.
     #[n(46)]
     Autopilot(#[n(0)] Autopilot),
     /// `*` Takes a node into the directory, for a join token that is good once. It gets the next replica
@@ -183,10 +183,10 @@ pub enum Op {
     /// `*` Changes the maintenance permit, or revokes a gateway token. From cluster version 5 on.
     #[n(50)]
     Operate(#[n(0)] Operate),
-    /// `*` Changes an access key or a role, or advances a key rotation. From version 5 of the logic on.
+    /// `*` Changes an access key or a role, or advances a key rotation. From cluster version 5 on.
     #[n(34)]
     ChangeIdentity(#[n(0)] Box<IdentityChange>),
-    /// `*` Changes the external vaults or a placement rule. From version 5 of the logic on.
+    /// `*` Changes the external vaults or a placement rule. From cluster version 5 on.
     #[n(22)]
     ConfigureStorage(#[n(0)] ConfigureStorage),
 }
