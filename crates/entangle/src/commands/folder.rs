@@ -20,7 +20,7 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
     let style = console.style;
     let mut bodies = format!("{}, {}", count(report.bodies), bytes(report.body_bytes));
     if report.bodies_elsewhere > 0 {
-        bodies.push_str(&format!("; {} more at other members", count(report.bodies_elsewhere)));
+        bodies.push_str(&format!("; {} more are not here", count(report.bodies_elsewhere)));
     }
     let rows = [
         ("entries", format!("{} in {}", count(report.entries), counted(report.blocks, "block", "blocks"))),
@@ -34,7 +34,12 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
         ("bodies", bodies),
     ];
     let mut text = if verified {
-        format!("{} {}: every byte was checked.\n\n", style.good("The data folder is verified."), data.display())
+        let scope = if report.bodies_elsewhere > 0 {
+            "bodies that are stored elsewhere were not checked"
+        } else {
+            "every byte was checked"
+        };
+        format!("{} {}: {scope}.\n\n", style.good("The data folder is verified."), data.display())
     } else {
         let defects = counted(report.findings.len() as u64, "defect", "defects");
         format!("{} {}: {defects}.\n\n", style.bad("The data folder does not verify."), data.display())

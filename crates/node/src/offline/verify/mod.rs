@@ -361,7 +361,7 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
 
 /// Notes what is in the folder and is nothing of ours.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: [&str; 15] = [
+    const KNOWN: [&str; 16] = [
         "format",
         "cluster",
         "lock",
@@ -376,6 +376,7 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         HANDOVERS,
         "erased",
         "cache",
+        "scrub",
         crate::host::folder::RESTORED,
     ];
     let is_volume = |name: &str| files::is_volume_entry(name.as_ref()) || name == crate::config::KEYS_INSIDE;
@@ -384,7 +385,7 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
     for entry in fs::read_dir(folder.root()).map_err(fail)? {
         let name = entry.map_err(fail)?.file_name().to_string_lossy().into_owned();
         if !KNOWN.contains(&name.as_str()) && !is_state(&name) && !is_volume(&name) {
-            found.note(name, "is nothing that this program made; it was not looked at");
+            found.note(name, "was not created by Entangle, and was not checked");
         }
     }
     Ok(())
