@@ -93,7 +93,8 @@ fn fill(
     let RescueConfig { from_keys, keys, region, mesh, .. } = config;
     let key = open_node_key(keys, true)?.public_key();
     write_cluster_key(keys, &*read_cluster_key(from_keys)?)?;
-    RotatedKeys::read(from_keys)?.in_use().write(keys)?;
+    // A key that is only prepared here may have sealed data at other members already.
+    RotatedKeys::read(from_keys)?.write(keys)?;
     copy_vault_credentials(from_keys, keys).map_err(|error| ClusterError::Write(keys.join(VAULTS), error))?;
     let old = Identity::open(from_keys)?;
     let rescue = Rescue {
