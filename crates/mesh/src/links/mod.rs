@@ -26,6 +26,7 @@ pub mod probe;
 
 mod accept;
 mod config;
+mod congestion;
 mod dial;
 mod endpoint;
 mod event;

@@ -62,7 +62,7 @@ fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
     transport
         .ack_frequency_config(Some(acknowledgements))
         .mtu_discovery_config(Some(discovery))
-        .congestion_controller_factory(Arc::new(congestion))
+        .congestion_controller_factory(Arc::new(super::congestion::FlooredCubic(Arc::new(congestion))))
         .initial_rtt(INITIAL_ROUND_TRIP)
         .max_idle_timeout(Some(idle_timeout))
         .max_concurrent_bidi_streams(VarInt::from_u32(
