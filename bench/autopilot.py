@@ -6,9 +6,9 @@ import pathlib
 import signal
 import statistics
 import sys
-import tempfile
 from typing import Any
 
+import side_by_side
 import systems
 import wan
 
@@ -118,20 +118,9 @@ def main() -> None:
     options.systems, options.loads = options.systems.split(","), options.loads.split(",")
     if unknown := (set(options.systems) - set(SYSTEMS)) | (set(options.loads) - set(LOADS)):
         parser.error(f"unknown system or load: {', '.join(sorted(unknown))}")
-    try:
-        wan.needs(options.wan)
-    except wan.Unmet as unmet:
-        raise SystemExit(str(unmet)) from None
     options.out.mkdir(parents=True, exist_ok=True)
-    (matrix, regions), results = wan.SETS[options.set], {}
     missing: list[str] = []
-    for name in options.systems:
-        wan.say(f"-- {name}")
-        with tempfile.TemporaryDirectory(prefix="entangle-autopilot-", dir=wan.FOLDER) as directory:
-            folder = pathlib.Path(directory)
-            with wan.Wan(options.wan, wan.matrix(matrix), regions, folder) as network, wan.noting_failure(name, missing):
-                system = SYSTEMS[name](network, options.binaries.resolve(), folder, options)
-                results[name] = wan.measured(system, folder, lambda system: measure(system, options))
+    results = side_by_side.run({name: SYSTEMS[name] for name in options.systems}, measure, options, missing)
     met = report(results, options.out / "autopilot.md")
     plot(results, options.out / "autopilot.svg")
     print((options.out / "autopilot.md").read_text(), end="")

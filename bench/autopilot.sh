@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures the autopilot on an emulated wide-area network, against no autopilot, Raft and etcd. Needs root and TUN.
 #
-#   bench/autopilot.sh --out results                                  about 35 minutes
+#   bench/autopilot.sh --out results                                  about 10 minutes
 #   bench/autopilot.sh --phase 20 --systems autopilot,off --loads sun
 #
 # Ends with 3 when a target is missed.

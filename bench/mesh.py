@@ -1,0 +1,141 @@
+"""Cuts each link of five regions in turn, and compares write latency with the best remaining paths. Called by mesh.sh."""
+
+import argparse
+import csv
+import itertools
+import math
+import pathlib
+import signal
+import statistics
+import sys
+import time
+from typing import Any
+
+import side_by_side
+import systems
+import wan
+
+Link = tuple[str, str]
+# Per region: the median latency in milliseconds, infinite if a write failed, and the latency that the remaining paths allow.
+Outcome = dict[str, tuple[float, float]]
+# Writes that are due this soon after a cut are not judged.
+SETTLE_S = 2
+
+
+class Relaying(systems.DaceTwoFaults):
+    """Entangle with default settings."""
+
+    autopilot = ""
+
+
+class Direct(Relaying):
+    """Entangle with `--mesh-relay false`."""
+
+    def serve(self, name: str, region: str, *arguments: str) -> None:
+        super().serve(name, region, *arguments, "--mesh-relay", "false")
+
+
+SYSTEMS = {"relaying": Relaying, "direct": Direct, "etcd": systems.Etcd}
+
+
+def limit_ms(network: wan.Wan, cut: list[Link], region: str) -> float:
+    """The round trip from a region to its nearest fast quorum, over paths with at most one relay."""
+
+    def direct(a: str, b: str) -> float:
+        return math.inf if (a, b) in cut or (b, a) in cut else (network.matrix[a][b] + network.matrix[b][a]) / 2
+
+    def best(a: str, b: str) -> float:
+        return min(direct(a, b), *(direct(a, via) + direct(via, b) for via in network.regions if via not in (a, b)))
+
+    members = len(network.regions)
+    return wan.nearest(best, region, network.regions, members // 2 + (members - 1) // 2)
+
+
+def median_ms(finish: Any, log: pathlib.Path) -> float:
+    try:
+        if finish()["errors"]:
+            return math.inf
+    except wan.LoadFailed:
+        return math.inf
+    rows = csv.DictReader(log.read_text().splitlines())
+    return statistics.median((int(row["ended_us"]) - int(row["due_us"])) / 1e3 for row in rows)
+
+
+def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outcome:
+    network = system.wan
+    load = {"clients": 8, "rate": options.rate, "size": "1KiB", "warm_up": SETTLE_S, "seconds": options.seconds}
+    logs = {region: system.folder / f"{region}.csv" for region in network.regions}
+    for a, b in cut:
+        network.call("ctl", "cut", a, b)
+    running = {region: wan.bench(system, region, "put", log=log, **load) for region, log in logs.items()}
+    outcome = {region: (median_ms(running[region], log), limit_ms(network, cut, region)) for region, log in logs.items()}
+    network.call("ctl", "heal")
+    wan.say(f"{type(system).__name__}, {cut}: {outcome}")
+    time.sleep(options.rest)
+    return outcome
+
+
+def measure(system: Any, options: argparse.Namespace) -> dict[str, Outcome]:
+    regions = system.wan.regions
+    cuts: dict[str, list[Link]] = {"none": []}
+    cuts |= {f"{a}, {b}": [(a, b)] for a, b in itertools.islice(itertools.combinations(regions, 2), options.links)}
+    cuts[f"all but one of {regions[-1]}"] = [(regions[-1], other) for other in regions[1:-1]]
+    # Creates the bucket.
+    wan.bench(system, regions[0], "put", requests=1, warm_up=0)()
+    return {name: under_cut(system, cut, options) for name, cut in cuts.items()}
+
+
+def report(results: dict[str, dict[str, Outcome]], path: pathlib.Path) -> bool:
+    """Writes the table. Returns whether every region met the target in every run with relaying."""
+
+    def shown(ms: float) -> str:
+        return f"{ms:.0f}" if math.isfinite(ms) else "writes fail"
+
+    rows, met = [], True
+    for cut, outcome in next(iter(results.values())).items():
+        row = [cut, shown(statistics.mean(limit for _, limit in outcome.values()))]
+        for outcomes in results.values():
+            medians = [ms for ms, _ in outcomes[cut].values()]
+            row.append(f"{shown(statistics.mean(medians))} ({shown(max(medians))})" if math.isfinite(max(medians)) else "writes fail")
+        judged = results.get("relaying", {}).get(cut, {})
+        slow = [f"{region}: {shown(ms)} against {limit:.0f}" for region, (ms, limit) in judged.items() if ms > 1.1 * limit + 5]
+        met &= not slow
+        rows.append([*row, "; ".join(slow) or ("pass" if judged else "")])
+    with path.open("w") as out:
+        print(wan.heading(wan.machine() | {"command": " ".join(["bench/mesh.sh", *sys.argv[6:]])}), file=out)
+        print(f"Write latency in ms from {SETTLE_S} s after the cut: the mean of the regions' medians, and the slowest region.", file=out)
+        print("The limit is what the best remaining paths allow. The target for each region is its limit + 10 % + 5 ms.\n", file=out)
+        wan.table(out, ["cut link", "limit", *results, "target with relaying"], rows)
+    return met
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parser = argparse.ArgumentParser(prog="bench/mesh.sh", description=__doc__)
+    parser.add_argument("binaries", type=pathlib.Path, help=argparse.SUPPRESS)
+    parser.add_argument("--wan", help="the emulator")
+    parser.add_argument("--etcd", type=pathlib.Path, help="the directory of etcd and etcdctl")
+    parser.add_argument("--set", default="aws5", choices=list(wan.SETS), help="the regions")
+    parser.add_argument("--systems", nargs="+", default=list(SYSTEMS), choices=list(SYSTEMS))
+    parser.add_argument("--links", type=int, help="cut only so many of the links")
+    parser.add_argument("--seconds", type=float, default=3, help="length of each measurement")
+    parser.add_argument("--rest", type=float, default=8, help="seconds between cuts")
+    parser.add_argument("--rate", type=float, default=5, help="writes a second in each region")
+    parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table goes")
+    parser.set_defaults(flush_ms=0)
+    options = parser.parse_args()
+    options.out.mkdir(parents=True, exist_ok=True)
+    missing: list[str] = []
+    # One after the other: fifteen nodes would queue for two cores.
+    results = {}
+    for name in options.systems:
+        results |= side_by_side.run({name: SYSTEMS[name]}, measure, options, missing)
+    if not results:
+        sys.exit("\n".join(missing))
+    met = report(results, options.out / "mesh.md")
+    print((options.out / "mesh.md").read_text(), end="")
+    sys.exit("\n".join(missing) or (0 if met else 3))
+
+
+if __name__ == "__main__":
+    main()
