@@ -238,6 +238,10 @@ fn describe(fact: &mut Fact, command: &Command) {
             detail.configuration = configuration(command);
         }
         Op::Operate(Operate::RevokeGatewayToken(id)) => *key = format!("gateway-token/{id:016x}"),
+        Op::Operate(Operate::SetQkdPolicy(..)) => {
+            *key = "qkd".to_owned();
+            detail.configuration = configuration(command);
+        }
         Op::Operate(Operate::BeginMaintenance { member, .. } | Operate::EndMaintenance(member)) => {
             *key = member.to_string();
             detail.configuration = configuration(command);

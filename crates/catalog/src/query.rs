@@ -68,6 +68,11 @@ pub fn zones(state: &dyn StateRead) -> Result<Vec<ZoneRow>, ReadError> {
     Ok(all::<ZoneRow>(state, &key::all_zones())?.into_iter().map(|(_, row)| row).collect())
 }
 
+/// The QKD policies, if any was ever set.
+pub fn qkd(state: &dyn StateRead) -> Result<Option<crate::rows::QkdRow>, ReadError> {
+    row(state, &key::qkd())
+}
+
 /// The maintenance permit. Its holder may have left the cluster since.
 pub fn maintenance(state: &dyn StateRead) -> Result<Option<crate::rows::MaintenanceRow>, ReadError> {
     row(state, &key::maintenance())

@@ -8,7 +8,7 @@ pub(crate) mod key;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::attributes::{Attributes, CannedAcl, Document, LockRule, Ownership, Quota};
-use types::command::{Genesis, PutNode, PutZone, Told, VersionSelector, Versioning};
+use types::command::{Genesis, PutNode, PutZone, QkdPolicy, QkdScope, Told, VersionSelector, Versioning};
 use types::identity::{PreviousSecret, Rights, Role, Rotation};
 use types::lifecycle::Lifecycle;
 use types::object::{
@@ -73,6 +73,7 @@ row!(ZoneRow, "zone");
 row!(StorageRow, "storage");
 row!(RuleRow, "placement rule");
 row!(TokenRow, "join token");
+row!(QkdRow, "QKD policies");
 row!(MaintenanceRow, "maintenance permit");
 row!(RevokedTokenRow, "revoked token");
 row!(DocumentRow, "bucket document");
@@ -136,6 +137,17 @@ pub struct EpochRow {
     /// Whoever is or was a member, in rising order: no number is used again.
     #[n(2)]
     pub ever: Vec<ReplicaId>,
+}
+
+/// The cluster's QKD policies (`D`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct QkdRow {
+    /// The command that last changed them.
+    #[n(0)]
+    pub order: OrderKey,
+    /// Sorted by scope.
+    #[n(1)]
+    pub rules: Vec<(QkdScope, QkdPolicy)>,
 }
 
 /// The maintenance permit (`m`).

@@ -30,7 +30,7 @@ pub(crate) use identity::{
     BucketCommand, BucketQuotaArgs, ClusterRotateKeysArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs,
     LedgerLogArgs, RightsArgs, RoleArgs, RolesAddArgs, RolesCommand,
 };
-pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshStatusArgs};
+pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
 pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
@@ -217,6 +217,9 @@ pub(crate) struct ServeArgs {
     /// Whether simulated keys satisfy the policy `require`; for development only [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     qkd_allow_simulated: Option<String>,
+    /// Treat the QKD policy `require` as `prefer`, to restore a quorum that failed key servers have cost [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    qkd_override: Option<String>,
     /// Consensus engine: `dace`, or `raft` for benchmarks. Must match on all nodes and cannot be changed later
     /// [default: dace]
     #[arg(long, value_name = "ENGINE")]
@@ -314,6 +317,7 @@ impl ServeArgs {
             ("qkd.sae_id", &self.qkd_sae_id),
             ("qkd.policy", &self.qkd_policy),
             ("qkd.peers", &qkd_peers),
+            ("qkd.override", &self.qkd_override),
             ("qkd.renew", &self.qkd_renew),
             ("qkd.allow_simulated", &self.qkd_allow_simulated),
             ("s3.listen", &self.s3),

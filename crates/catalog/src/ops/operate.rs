@@ -1,12 +1,12 @@
-//! `*` The maintenance permit, and revoked gateway tokens.
+//! `*` The maintenance permit, revoked gateway tokens, and QKD policies.
 
-use types::command::{Operate, REVOKED_TOKENS_MAX};
+use types::command::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
 use types::state::Table;
 use types::{Outcome, Refusal};
 
 use super::cluster::count;
 use crate::execute::{Run, Stop};
-use crate::rows::{MaintenanceRow, RevokedTokenRow, key};
+use crate::rows::{MaintenanceRow, QkdRow, RevokedTokenRow, key};
 
 /// Repeating any of these commands changes nothing, so a client may retry after an unknown outcome.
 pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
@@ -24,6 +24,7 @@ pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
             run.draft.delete(Table::Catalog, key::maintenance());
         }
         Operate::EndMaintenance(_) => {}
+        Operate::SetQkdPolicy(scope, policy) => set_qkd_policy(run, scope, policy)?,
         Operate::RevokeGatewayToken(id) if run.draft.row::<RevokedTokenRow>(&key::revoked_token(id))?.is_some() => {}
         Operate::RevokeGatewayToken(id) => {
             if count(&run.draft, &key::all_revoked_tokens(), REVOKED_TOKENS_MAX)? >= REVOKED_TOKENS_MAX {
@@ -35,4 +36,20 @@ pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
         }
     }
     Ok(Outcome::Done)
+}
+
+fn set_qkd_policy(run: &mut Run<'_>, scope: QkdScope, policy: Option<QkdPolicy>) -> Result<(), Stop> {
+    if scope.is_some_and(|(low, high)| low >= high) {
+        return Err(Refusal::Invalid("a link has two different ends".to_owned()).into());
+    }
+    let mut rules = run.draft.row::<QkdRow>(&key::qkd())?.map(|row| row.rules).unwrap_or_default();
+    rules.retain(|(other, _)| *other != scope);
+    rules.extend(policy.map(|policy| (scope, policy)));
+    rules.sort_unstable();
+    if rules.len() > QKD_RULES_MAX {
+        return Err(Refusal::Invalid(format!("the limit of {QKD_RULES_MAX} QKD policies is reached")).into());
+    }
+    let order = run.order(0);
+    run.draft.put_row(key::qkd(), &QkdRow { order, rules });
+    Ok(())
 }

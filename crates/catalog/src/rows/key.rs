@@ -16,6 +16,7 @@ const STORAGE: u8 = b'V';
 const RULE: u8 = b'P';
 const TOKEN: u8 = b't';
 const MAINTENANCE: u8 = b'm';
+const QKD: u8 = b'D';
 const REVOKED_TOKEN: u8 = b'y';
 const ERASING: u8 = b'q';
 const ERASURE: u8 = b'x';
@@ -125,6 +126,10 @@ pub(crate) const fn all_uploads() -> [u8; 1] {
 
 pub(crate) fn token(name: &[u8; 32]) -> Vec<u8> {
     [&[TOKEN][..], name].concat()
+}
+
+pub(crate) fn qkd() -> Vec<u8> {
+    vec![QKD]
 }
 
 pub(crate) fn maintenance() -> Vec<u8> {

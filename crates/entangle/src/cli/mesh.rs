@@ -13,6 +13,24 @@ pub(crate) enum MeshCommand {
     Status(MeshStatusArgs),
     /// Explain which path one node uses to another, and why
     Explain(MeshExplainArgs),
+    /// Show or set the cluster's policy for quantum key distribution (QKD), on all links or on one
+    Qkd(MeshQkdArgs),
+}
+
+/// `entangle mesh qkd`
+#[derive(Args, Debug)]
+pub(crate) struct MeshQkdArgs {
+    /// The new policy; `default` removes it
+    #[arg(value_parser = ["off", "prefer", "require", "default"])]
+    pub(crate) policy: Option<String>,
+    /// The two ends of one link, by name or number
+    #[arg(long, num_args = 2, value_name = "NODE", requires = "policy", action = clap::ArgAction::Set)]
+    pub(crate) link: Vec<String>,
+    /// Require keys although a link has no real QKD key now. That link stops carrying data
+    #[arg(long, requires = "policy")]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// `entangle mesh status`

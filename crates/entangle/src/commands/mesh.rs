@@ -28,7 +28,7 @@ pub(super) async fn run_explain(
 }
 
 /// The `mesh` part of a node's status.
-async fn fetch(args: &RemoteArgs, environment: &Environment) -> Result<Value, Failure> {
+pub(super) async fn fetch(args: &RemoteArgs, environment: &Environment) -> Result<Value, Failure> {
     let remote = Remote::open(args, environment)?;
     let status = remote.client.status().await.map_err(|error| remote.failure(&error))?;
     match &status["mesh"] {
@@ -44,21 +44,21 @@ async fn fetch(args: &RemoteArgs, environment: &Environment) -> Result<Value, Fa
 
 /// The `topology` document.
 #[derive(Clone, Copy)]
-struct Matrix<'a>(&'a Value);
+pub(super) struct Matrix<'a>(pub(super) &'a Value);
 
 impl<'a> Matrix<'a> {
-    fn nodes(self) -> impl Iterator<Item = &'a Value> {
+    pub(super) fn nodes(self) -> impl Iterator<Item = &'a Value> {
         items(&self.0["nodes"])
     }
 
-    fn name(self, replica: &Value) -> String {
+    pub(super) fn name(self, replica: &Value) -> String {
         let name = self.nodes().find(|node| node["replica"] == *replica).and_then(|node| node["name"].as_str());
         let is_unique = |name: &&str| self.nodes().filter(|node| node["name"] == *name).count() == 1;
         name.filter(is_unique).map_or_else(|| format!("r{replica}"), str::to_owned)
     }
 
     /// The node with this name, or with this number as `3` or `r3`.
-    fn find(self, text: &str) -> Result<&'a Value, Failure> {
+    pub(super) fn find(self, text: &str) -> Result<&'a Value, Failure> {
         let number = text.strip_prefix('r').unwrap_or(text).parse::<u64>().ok();
         let named = self.nodes().find(|node| self.name(&node["replica"]) == text);
         named.or_else(|| self.nodes().find(|node| number.is_some() && node["replica"].as_u64() == number)).ok_or_else(
@@ -74,7 +74,7 @@ impl<'a> Matrix<'a> {
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 

@@ -19,6 +19,7 @@ mod man;
 mod members;
 mod mesh;
 mod operate;
+mod qkd;
 mod race;
 mod receipt;
 mod rescue;
@@ -59,6 +60,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
+        Command::Mesh(MeshCommand::Qkd(args)) => qkd::run(&args, environment).await,
         Command::Mesh(MeshCommand::Explain(args)) => mesh::run_explain(&args, console, environment).await,
         Command::Autopilot(command) => Box::pin(autopilot::run(&command, console, environment)).await,
         Command::Kme(args) => Box::pin(kme::run(&args, console, environment)).await,

@@ -29,9 +29,10 @@ pub(super) fn qkd(layers: &Layers<'_>) -> Result<QkdConfig, Failure> {
     let config = QkdConfig {
         server: server(layers)?,
         sae_id: layers.optional("qkd.sae_id").map(sae_id).transpose()?,
-        policy: policy(&found.text).ok_or_else(|| invalid(&found, "off, prefer or require"))?,
+        policy: Policy::named(&found.text).ok_or_else(|| invalid(&found, "off, prefer or require"))?,
         peers: peers(&layers.find("qkd.peers"))?,
         allows_simulated: parse::boolean(&layers.find("qkd.allow_simulated"))?,
+        overrides_require: parse::boolean(&layers.find("qkd.override"))?,
         renew_interval: parse::duration(&renew)?,
     };
     if !(RENEW_MIN..=RENEW_MAX).contains(&config.renew_interval) {
@@ -59,16 +60,12 @@ fn sae_id(found: Sourced) -> Result<String, Failure> {
     if is_valid { Ok(found.text) } else { Err(invalid(&found, "at most 128 printable ASCII characters")) }
 }
 
-fn policy(text: &str) -> Option<Policy> {
-    Policy::ALL.into_iter().find(|policy| policy.name() == text)
-}
-
 fn peers(found: &Sourced) -> Result<BTreeMap<String, Policy>, Failure> {
     let is_name =
         |name: &str| !name.is_empty() && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     let entry = |item: &str| {
         let (name, text) = item.split_once('=').filter(|(name, _)| is_name(name))?;
-        Some((name.to_owned(), policy(text)?))
+        Some((name.to_owned(), Policy::named(text)?))
     };
     let items = found.text.split(',').map(str::trim).filter(|item| !item.is_empty());
     items

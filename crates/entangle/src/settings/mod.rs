@@ -66,6 +66,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("qkd.policy", "qkd-policy", "ENTANGLE_QKD_POLICY", "off"),
     setting("qkd.peers", "qkd-peer", "ENTANGLE_QKD_PEERS", ""),
     setting("qkd.renew", "qkd-renew", "ENTANGLE_QKD_RENEW", "2m"),
+    setting("qkd.override", "qkd-override", "ENTANGLE_QKD_OVERRIDE", "false"),
     setting("qkd.allow_simulated", "qkd-allow-simulated", "ENTANGLE_QKD_ALLOW_SIMULATED", "false"),
     setting("s3.listen", "s3", "ENTANGLE_S3", "127.0.0.1:9000"),
     setting("s3.domains", "s3-domain", "ENTANGLE_S3_DOMAINS", ""),

@@ -80,6 +80,36 @@ async fn a_cluster_uses_keys_of_the_simulator_and_reports_its_failure() {
     }
 }
 
+#[tokio::test]
+async fn the_replicated_policy_survives_a_restart_and_can_be_overridden() {
+    let place = Place::new();
+    assert_eq!(place.run(&["cluster", "init", "--data", "data", "--name", "first"]).code, 0);
+    let first = place.serve(&["--mesh", "127.0.0.1:0"]);
+    first.client().create_bucket("photos").await.unwrap();
+    first.client().put_object("photos", "cat", "a cat").await.unwrap();
+    let token = token_of(&place, "data");
+    let second = place.serve(&["--mesh", "127.0.0.1:0", "--data", "second", "--name", "second", "--join", &token]);
+    until_both(&place, &first, |link| link["qkd"] == "off");
+
+    assert!(mesh(&place, &first, &["qkd", "prefer"]).out.contains("all links: prefer"));
+    until_both(&place, &first, |link| link["qkd"] == "fallback" && link["qkd_fault"] == "not_configured");
+    let require = ["qkd", "require", "--link", "second", "first"];
+    assert!(mesh(&place, &first, &require).sentence().contains("would block it"));
+    let forced = mesh(&place, &first, &[&require[..], &["--force"]].concat());
+    assert!(forced.out.contains("first and second: require"), "{forced:?}");
+    until_both(&place, &first, |link| link["qkd"] == "blocked");
+    first.stop();
+    assert!(std::fs::read_to_string(place.path("data-keys/qkd.toml")).unwrap().contains("1-2 = \"require\""));
+
+    let first = place.serve(&["--mesh", "127.0.0.1:0", "--qkd-override"]);
+    until_both(&place, &first, |link| link["qkd"] == "fallback");
+    assert!(first.log().contains("treats the QKD policy `require` as `prefer`"), "{}", first.log());
+    assert_eq!(mesh(&place, &first, &["qkd", "off", "--link", "first", "second"]).code, 0);
+    until_both(&place, &first, |link| link["qkd"] == "off");
+    assert_eq!(mesh(&place, &first, &["qkd", "off", "--link", "first", "first"]).code, 1);
+    second.stop();
+}
+
 #[test]
 fn misuse_is_explained() {
     let place = Place::new();

@@ -9,6 +9,7 @@ mod members;
 mod objects;
 mod operate;
 mod outcome;
+mod qkd;
 mod receipt;
 mod rights;
 mod roles;
@@ -75,6 +76,7 @@ enum Route<'a> {
     Quota(&'a str),
     Members,
     Maintenance,
+    Qkd,
     Tokens,
     Token(&'a str),
     Scrub,
@@ -101,6 +103,7 @@ impl<'a> Route<'a> {
             "usage" => Self::Usage,
             "members" => Self::Members,
             "maintenance" => Self::Maintenance,
+            "qkd" => Self::Qkd,
             "tokens" => Self::Tokens,
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
@@ -144,7 +147,7 @@ impl<'a> Route<'a> {
             Self::Log => "NativeLog",
             Self::Usage => "NativeUsage",
             Self::Quota(_) => "NativeQuota",
-            Self::Members | Self::Maintenance => "NativeMembers",
+            Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Scrub => "NativeScrub",
             Self::Storage => "NativeStorage",
@@ -175,7 +178,7 @@ impl<'a> Route<'a> {
                 Right::PerResource
             }
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
-            Self::Maintenance | Self::Storage => Right::MonitorToRead,
+            Self::Maintenance | Self::Qkd | Self::Storage => Right::MonitorToRead,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -261,6 +264,8 @@ impl NativeRoutes {
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context)).await,
+            (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,
+            (Method::POST, Route::Qkd) => Box::pin(self.set_qkd_policy(&context)).await,
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),

@@ -60,7 +60,7 @@ impl NativeRoutes {
     }
 }
 
-fn refused(reason: &OperateError) -> S3Error {
+pub(super) fn refused(reason: &OperateError) -> S3Error {
     match reason {
         OperateError::Write(reason) => error::write(reason),
         OperateError::Read(reason) => error::read(reason),

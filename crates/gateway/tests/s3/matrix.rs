@@ -159,6 +159,8 @@ const ROWS: &[Row] = &[
     ("NativeStatus", "GET $N/status", "", Monitor, ""),
     ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
+    ("NativeMembers", "GET $N/qkd", "", Monitor, ""),
+    ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),

@@ -159,7 +159,7 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
     let (_, bytes) = frames(receive).expect(&[Kind::Hello]).await.map_err(|error| broken(&error))?;
     let hello =
         Hello::decode(&bytes).ok_or_else(|| refuse(RefusalKind::Garbage, "a greeting that is too short".to_owned()))?;
-    let terms = shared.config.qkd.terms(&member.name);
+    let terms = shared.config.qkd.terms(shared.qkd_policy(peer, &member.name));
     let version =
         check(&hello, terms.versions(shared.config.versions)).map_err(|reason| refuse(RefusalKind::Version, reason))?;
     if (hello.cluster, hello.from, hello.to) != (own.cluster(), peer, own.replica()) {

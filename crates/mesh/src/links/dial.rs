@@ -164,7 +164,7 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
         connection.close(RefusalKind::Duplicate.wire_code(), b"");
         DialError::Needless
     })?;
-    let terms = shared.config.qkd.terms(&member.name);
+    let terms = shared.config.qkd.terms(shared.qkd_policy(peer, &member.name));
     let hello = Hello {
         versions: terms.versions(shared.config.versions),
         cluster: own.cluster(),

@@ -18,7 +18,7 @@ use types::limits::{MESH_ADDRESSES_MAX, MESH_EVENTS_MAX};
 use super::config::Config;
 use super::event::{DownReason, Event, Events};
 use super::identity::{self, Authority, Identity, IdentityError, Trust};
-use super::keying::KeyStatus;
+use super::keying::{ClusterPolicies, KeyStatus, Policy};
 use super::link::{Inner, Link};
 use super::refusal::{Refusal, RefusalKind};
 use super::registry::{Greeting, Pair, Verdict};
@@ -86,6 +86,7 @@ pub(super) struct Shared {
     pub(super) closing: CancellationToken,
     pub(super) tasks: TaskTracker,
     own: RwLock<Own>,
+    qkd_policies: RwLock<ClusterPolicies>,
     /// Locked while the identity is changed, so that a renewal cannot undo a rotation.
     pub(super) changing_identity: Mutex<()>,
     /// Rises when the accepted CAs change. Each link then checks its peer again.
@@ -155,6 +156,7 @@ impl Endpoint {
         let router = Arc::new(Router::new(identity.replica(), socket, &config));
         let (events, receiver) = mpsc::channel(MESH_EVENTS_MAX);
         let shared = Arc::new(Shared {
+            qkd_policies: RwLock::new(config.qkd.cluster_policies.clone()),
             config,
             instance: u64::from_be_bytes(identity::random()),
             quinn,
@@ -222,6 +224,11 @@ impl Endpoint {
                 }
             }
         }
+    }
+
+    /// Replaces the cluster's QKD policies. Links whose policy changes are closed and dialled again.
+    pub fn set_qkd_policies(&self, policies: ClusterPolicies) {
+        *self.shared().qkd_policies.write() = policies;
     }
 
     /// The link to a peer, while there is one.
@@ -356,6 +363,11 @@ fn tls(
 impl Shared {
     pub(super) fn identity(&self) -> Identity {
         self.own.read().identity.clone()
+    }
+
+    pub(super) fn qkd_policy(&self, peer: ReplicaId, name: &str) -> Policy {
+        let own = self.own.read().identity.replica();
+        self.config.qkd.policy_for(&self.qkd_policies.read(), (own, peer), name)
     }
 
     pub(super) fn authority(&self) -> Option<Arc<Authority>> {

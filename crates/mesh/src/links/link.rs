@@ -75,7 +75,7 @@ pub(super) struct Inner {
     /// does not keep the socket open.
     connection: RwLock<Option<quinn::Connection>>,
     last_stats: Mutex<quinn::ConnectionStats>,
-    name: String,
+    pub(super) name: String,
     journal: mpsc::Sender<Queued>,
     journal_room: Arc<Semaphore>,
     requests: Arc<Semaphore>,

@@ -200,6 +200,10 @@ impl Life {
             inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Expired, reason)));
             return;
         }
+        if !inner.keys.satisfies(self.shared.qkd_policy(inner.peer, &inner.name)) {
+            inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Other, "the link's QKD policy has changed")));
+            return;
+        }
         if !inner.keys.check(&self.shared.config.qkd) {
             inner.close(DownReason::Refused(Refusal::ours(RefusalKind::NoKey, RefusalKind::NoKey.to_string())));
             return;

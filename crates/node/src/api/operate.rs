@@ -2,7 +2,8 @@
 //! node's request to become a member.
 
 use catalog::query;
-use types::command::Operate;
+use catalog::rows::QkdRow;
+use types::command::{Operate, QkdPolicy, QkdScope};
 use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
@@ -74,6 +75,21 @@ impl Node {
     /// Whether a gateway token is revoked, as far as this node knows.
     pub fn is_gateway_token_revoked(&self, id: u64) -> Result<bool, ReadError> {
         self.group().state.read(|rows| query::is_token_revoked(rows, id))
+    }
+
+    /// Sets a QKD policy for the whole cluster, or removes it.
+    pub async fn set_qkd_policy(
+        &self,
+        principal: &str,
+        scope: QkdScope,
+        policy: Option<QkdPolicy>,
+    ) -> Result<(), OperateError> {
+        self.operate(principal, Operate::SetQkdPolicy(scope, policy)).await
+    }
+
+    /// The cluster's QKD policies, as far as this node knows.
+    pub fn qkd_policies(&self) -> Result<Option<QkdRow>, ReadError> {
+        self.group().state.read(|rows| query::qkd(rows))
     }
 
     /// Asks the nearest member to make this node a member.

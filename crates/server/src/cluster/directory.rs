@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::links::Endpoint;
+use mesh::links::keying::ClusterPolicies;
 use node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use types::ReplicaId;
 use types::command::PutNode;
 
-use super::ClusterError;
 use super::links::peers;
 use super::record::{KnownNode, Record, Standing};
+use super::{ClusterError, qkd_policies};
 
 /// Between two looks at the directory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -31,6 +32,7 @@ pub(super) struct Directory {
 impl Directory {
     /// Until the node has ended. `heard` tells of newcomers.
     pub(super) async fn follow(self, mut heard: watch::Receiver<()>) {
+        let mut policies = None;
         loop {
             match tokio::time::timeout(LOOK_EVERY, heard.changed()).await {
                 Ok(Ok(())) => self.endpoint.set_peers(peers(&self.record.lock())),
@@ -47,8 +49,24 @@ impl Directory {
             if let Err(reason) = said.map_err(ClusterError::from).and_then(|said| self.learn(said)) {
                 tracing::warn!(%reason, "what the directory says of other nodes could not be taken over; trying again");
             }
+            if let Err(reason) = self.apply_qkd_policies(&mut policies) {
+                tracing::warn!(%reason, "cannot apply the cluster's QKD policies; trying again");
+            }
             self.tell().await;
         }
+    }
+
+    /// Stores and applies the replicated policies, if they differ from those that were `applied` last.
+    fn apply_qkd_policies(&self, applied: &mut Option<ClusterPolicies>) -> Result<(), ClusterError> {
+        // Until the node has caught up, its state can be older than the stored copy.
+        let Some(row) = self.node.qkd_policies()?.filter(|_| self.node.ready().is_ok()) else { return Ok(()) };
+        let policies: ClusterPolicies = row.rules.into_iter().collect();
+        if applied.as_ref() != Some(&policies) {
+            qkd_policies::write(&self.keys, &policies)?;
+            self.endpoint.set_qkd_policies(policies.clone());
+            *applied = Some(policies);
+        }
+        Ok(())
     }
 
     /// Takes over what the directory says of other nodes.

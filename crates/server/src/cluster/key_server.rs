@@ -25,6 +25,8 @@ pub struct QkdConfig {
     pub peers: BTreeMap<String, Policy>,
     /// Whether simulated keys satisfy `require`.
     pub allows_simulated: bool,
+    /// Whether this node treats the policy `require` as `prefer`.
+    pub overrides_require: bool,
     /// Time between two keys of a link.
     pub renew_interval: Duration,
 }
@@ -32,7 +34,7 @@ pub struct QkdConfig {
 impl Default for QkdConfig {
     fn default() -> Self {
         let Qkd { policy, peer_policies: peers, allows_simulated, renew_interval, .. } = Qkd::default();
-        Self { server: None, sae_id: None, policy, peers, allows_simulated, renew_interval }
+        Self { server: None, sae_id: None, policy, peers, allows_simulated, overrides_require: false, renew_interval }
     }
 }
 
@@ -44,7 +46,11 @@ impl QkdConfig {
         if self.allows_simulated {
             tracing::warn!("simulated QKD keys satisfy the policy `require`; use this setting only for development");
         }
+        if self.overrides_require {
+            tracing::warn!("--qkd-override is set: this node treats the QKD policy `require` as `prefer`");
+        }
         Ok(Qkd {
+            overrides_require: self.overrides_require,
             source: client.map(|client| Arc::new(KeyServer { client, sae_id }) as Arc<dyn KeySource>),
             policy: self.policy,
             peer_policies: self.peers.clone(),

@@ -19,7 +19,7 @@ use super::admission::Admission;
 use super::directory::Directory;
 use super::join::reachable;
 use super::record::Record;
-use super::{ClusterError, DEFAULT_PORT, now_s, rotation, topology};
+use super::{ClusterError, DEFAULT_PORT, now_s, qkd_policies, rotation, topology};
 use crate::config::{MeshConfig, ServerConfig};
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 
@@ -64,6 +64,7 @@ impl Links {
         config.authority = authority.map(Arc::new);
         config.routing = mesh.routing;
         config.qkd = mesh.qkd.open(identity.name())?;
+        config.qkd.cluster_policies = qkd_policies::read(&keys)?;
         let record = Arc::new(Mutex::new(record));
         let (news, heard) = watch::channel(());
         let node = Arc::new(OnceLock::new());

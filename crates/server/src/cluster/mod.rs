@@ -10,6 +10,7 @@
 //! | the cluster's side of a join | `admission.rs` |
 //! | the messages of a join | `handshake.rs` |
 //! | the replicated directory of nodes | `directory.rs` |
+//! | the local copy of the QKD policies | `qkd_policies.rs` |
 //! | a new cluster from one member's data | `rescue.rs` |
 //! | the CA keys of a key rotation | `rotation.rs` |
 //! | the mesh endpoint, and its status | `links.rs` |
@@ -22,6 +23,7 @@ mod handshake;
 mod join;
 mod key_server;
 mod links;
+mod qkd_policies;
 mod record;
 mod rescue;
 mod rotation;

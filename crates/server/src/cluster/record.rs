@@ -162,7 +162,7 @@ fn path_in(keys: &Path) -> PathBuf {
 }
 
 /// Writes a file whole or not at all, readable by its owner only.
-fn write_privately(path: &Path, text: &str) -> Result<(), ClusterError> {
+pub(super) fn write_privately(path: &Path, text: &str) -> Result<(), ClusterError> {
     let partial = path.with_extension("partial");
     let written = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;

@@ -15,7 +15,7 @@ pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
 pub use objects::{Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, VersionSelector};
-pub use operate::{Operate, REVOKED_TOKENS_MAX};
+pub use operate::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
@@ -180,7 +180,7 @@ pub enum Op {
     /// Erases an object, and what is readable of it in the ledger. From version 4 of the logic on.
     #[n(21)]
     Erase(#[n(0)] Erase),
-    /// `*` Changes the maintenance permit, or revokes a gateway token. From cluster version 5 on.
+    /// `*` Changes the maintenance permit or a QKD policy, or revokes a gateway token. From cluster version 5 on.
     #[n(50)]
     Operate(#[n(0)] Operate),
     /// `*` Changes an access key or a role, or advances a key rotation. From cluster version 5 on.

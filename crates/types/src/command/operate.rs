@@ -1,4 +1,4 @@
-//! Commands by which operators coordinate: the maintenance permit, and revoked gateway tokens.
+//! Commands by which operators coordinate: the maintenance permit, revoked gateway tokens, and QKD policies.
 
 use minicbor::{Decode, Encode};
 
@@ -6,6 +6,49 @@ use crate::ReplicaId;
 
 /// Gateway tokens that can be revoked. Rotating the cluster's keys ends all tokens.
 pub const REVOKED_TOKENS_MAX: usize = 4096;
+/// QKD policies that a cluster stores.
+pub const QKD_RULES_MAX: usize = 1024;
+
+/// The two ends of a link, the lower one first. `None` stands for every link that has no policy of its own.
+pub type QkdScope = Option<(ReplicaId, ReplicaId)>;
+
+/// Whether a link uses keys from quantum key distribution (QKD). Later variants are stricter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
+#[cbor(index_only)]
+#[repr(u8)]
+pub enum QkdPolicy {
+    /// The link uses only the keys of its post-quantum handshake.
+    #[default]
+    #[n(0)]
+    Off = 0,
+    /// The link uses QKD keys while they are available.
+    #[n(1)]
+    Prefer = 1,
+    /// The link carries no payload without a current QKD key.
+    #[n(2)]
+    Require = 2,
+}
+
+impl QkdPolicy {
+    /// Every policy.
+    pub const ALL: [Self; 3] = [Self::Off, Self::Prefer, Self::Require];
+
+    /// The name in settings and JSON.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Prefer => "prefer",
+            Self::Require => "require",
+        }
+    }
+
+    /// The inverse of [`QkdPolicy::name`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|policy| policy.name() == name)
+    }
+}
 
 /// See [`Op::Operate`](super::Op::Operate).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -26,4 +69,7 @@ pub enum Operate {
     /// Revokes the gateway token with this ID.
     #[n(2)]
     RevokeGatewayToken(#[n(0)] u64),
+    /// Sets a QKD policy, or removes it.
+    #[n(10)]
+    SetQkdPolicy(#[n(0)] QkdScope, #[n(1)] Option<QkdPolicy>),
 }

@@ -16,6 +16,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use types::ReplicaId;
+use types::command::QkdScope;
 use zeroize::Zeroizing;
 
 use crate::routing::{KeyFault, KeyState};
@@ -27,33 +29,10 @@ pub(super) use schedule::{Context, Secrets};
 pub(super) use seal::{SEAL_LEN, Seal};
 pub(super) use session::Session;
 
-/// Whether a link uses QKD keys. Of the policies of its two ends, the stricter one applies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-#[repr(u8)]
-pub enum Policy {
-    /// The link uses only the keys of its post-quantum handshake.
-    #[default]
-    Off = 0,
-    /// The link uses QKD keys while they are available.
-    Prefer = 1,
-    /// The link carries no payload without a current QKD key.
-    Require = 2,
-}
+pub use types::command::QkdPolicy as Policy;
 
-impl Policy {
-    /// Every policy.
-    pub const ALL: [Self; 3] = [Self::Off, Self::Prefer, Self::Require];
-
-    /// The name in settings and JSON.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Off => "off",
-            Self::Prefer => "prefer",
-            Self::Require => "require",
-        }
-    }
-}
+/// The policies that the cluster has agreed on.
+pub type ClusterPolicies = BTreeMap<QkdScope, Policy>;
 
 /// A key that two nodes share.
 #[derive(Clone)]
@@ -112,6 +91,10 @@ pub struct Qkd {
     pub policy: Policy,
     /// Policies by the node name in a peer's certificate.
     pub peer_policies: BTreeMap<String, Policy>,
+    /// The cluster's policies at the start; see [`Endpoint::set_qkd_policies`](super::Endpoint::set_qkd_policies).
+    pub cluster_policies: ClusterPolicies,
+    /// Whether this node treats [`Policy::Require`] as [`Policy::Prefer`]. The other end of a link can still require a key.
+    pub overrides_require: bool,
     /// Whether simulated keys satisfy [`Policy::Require`]; for development only.
     pub allows_simulated: bool,
     /// Time between two keys of a link.
@@ -132,6 +115,8 @@ impl Default for Qkd {
             source: None,
             policy: Policy::Off,
             peer_policies: BTreeMap::new(),
+            cluster_policies: ClusterPolicies::new(),
+            overrides_require: false,
             allows_simulated: false,
             renew_interval: Duration::from_secs(120),
             key_age_max: Duration::from_secs(300),
@@ -143,9 +128,21 @@ impl Default for Qkd {
 }
 
 impl Qkd {
-    /// What this node proposes to the peer with this name.
-    pub(super) fn terms(&self, peer_name: &str) -> Terms {
-        let policy = self.peer_policies.get(peer_name).copied().unwrap_or(self.policy);
+    /// The policy that this node asks for on a link: the stricter of its own setting and the cluster's.
+    pub(super) fn policy_for(
+        &self,
+        cluster: &ClusterPolicies,
+        (a, b): (ReplicaId, ReplicaId),
+        peer_name: &str,
+    ) -> Policy {
+        let own = self.peer_policies.get(peer_name).copied().unwrap_or(self.policy);
+        let agreed = cluster.get(&Some((a.min(b), a.max(b)))).or_else(|| cluster.get(&None));
+        let stricter = own.max(agreed.copied().unwrap_or_default());
+        if self.overrides_require { stricter.min(Policy::Prefer) } else { stricter }
+    }
+
+    /// What this node proposes to a peer.
+    pub(super) fn terms(&self, policy: Policy) -> Terms {
         Terms { policy, sae_id: self.source.as_ref().map(|source| source.sae_id().to_owned()) }
     }
 }

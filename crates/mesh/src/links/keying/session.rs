@@ -21,6 +21,8 @@ pub(in crate::links) struct Session {
     /// Cancelled once the link may carry payload. The link's user does not see the link before that.
     pub(in crate::links) ready: CancellationToken,
     pub(super) policy: Policy,
+    /// The policy that this end asked for. The stricter end decides.
+    asked: Policy,
     pub(super) peer_sae_id: Option<String>,
     peer: ReplicaId,
     began: Instant,
@@ -51,12 +53,18 @@ impl Session {
             seal: is_used.then(|| Arc::new(Seal::new(policy == Policy::Require))),
             ready,
             policy,
+            asked: own.policy,
             peer_sae_id: theirs.sae_id,
             peer,
             began: Instant::now(),
             inbox,
             state: Mutex::new(State { status, keyed_at: None, messages: Some(messages) }),
         }
+    }
+
+    /// Whether the connection can stay now that this end asks for `policy`.
+    pub(in crate::links) fn satisfies(&self, policy: Policy) -> bool {
+        (self.asked..=self.policy).contains(&policy)
     }
 
     pub(in crate::links) fn status(&self) -> KeyStatus {
