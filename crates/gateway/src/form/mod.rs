@@ -7,7 +7,10 @@ use std::ops::RangeInclusive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH, IF_NONE_MATCH, LOCATION, REFERER, USER_AGENT};
+use http::header::{
+    CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, LOCATION, REFERER,
+    USER_AGENT,
+};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
@@ -24,7 +27,7 @@ use crate::request::{Address, PATH_ESCAPES, QUERY_ESCAPES, Query, Resource, date
 pub(crate) use policy::FormPolicy;
 
 /// Fields that become headers of the same name; one that ends in `-` is a prefix.
-const HEADER_FIELDS: [&str; 19] = [
+const HEADER_FIELDS: [&str; 21] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -36,6 +39,7 @@ const HEADER_FIELDS: [&str; 19] = [
     "if-none-match",
     "x-amz-acl",
     "x-amz-checksum-",
+    "x-amz-expected-bucket-owner",
     "x-amz-grant-",
     "x-amz-meta-",
     "x-amz-object-lock-",
@@ -44,6 +48,7 @@ const HEADER_FIELDS: [&str; 19] = [
     "x-amz-storage-class",
     "x-amz-tagging",
     "x-amz-website-redirect-location",
+    "x-amz-write-offset-bytes",
 ];
 
 /// A form whose fields were accepted.
@@ -116,7 +121,7 @@ pub(crate) async fn accept(
     // The policy does not cover the headers of the POST, so they must not reach the operation.
     let mut headers = headers_of(&fields)?;
     // A condition can only prevent the write, and one in the form takes precedence.
-    for name in [IF_MATCH, IF_NONE_MATCH] {
+    for name in [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE] {
         if let Some(value) = head.headers.get(&name) {
             headers.entry(name).or_insert_with(|| value.clone());
         }

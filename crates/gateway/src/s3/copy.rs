@@ -54,6 +54,12 @@ impl Frontend {
         )?;
         self.admit_source(&mut call, &source).await?;
         let metadata = match input.metadata_directive.as_ref().map(MetadataDirective::as_str) {
+            None | Some(MetadataDirective::COPY) if input.website_redirect_location.is_some() => {
+                return Err(s3_error!(
+                    NotImplemented,
+                    "A copy takes a website redirect only with the metadata directive REPLACE."
+                ));
+            }
             None | Some(MetadataDirective::COPY) => None,
             Some(MetadataDirective::REPLACE) => Some(headers::metadata(&call.headers, input.metadata)?),
             Some(_) => return Err(s3_error!(InvalidArgument, "Unknown metadata directive.")),

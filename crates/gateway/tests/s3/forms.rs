@@ -101,6 +101,12 @@ async fn a_form_keeps_its_write_conditions() {
     for request in [signed(&client, conditions, &fields, b"second"), by_header] {
         request.send().await.expect_error(412, "PreconditionFailed");
     }
+    let by_date = signed(&client, r#"{"key":"k"}"#, &fields[..1], b"x")
+        .header("if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 GMT");
+    by_date.send().await.expect_error(501, "NotImplemented");
+    let owner = [("key", "k"), ("x-amz-expected-bucket-owner", "other")];
+    let by_owner = signed(&client, r#"{"key":"k"},{"x-amz-expected-bucket-owner":"other"}"#, &owner, b"x");
+    by_owner.send().await.expect_error(403, "AccessDenied");
     assert_eq!(client.get("/bkt/k").send().await.text(), "first");
     server.stop().await;
 }

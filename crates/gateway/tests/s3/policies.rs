@@ -133,5 +133,7 @@ async fn a_policy_can_demand_encryption_and_restrict_copy_sources() {
     for (source, status) in [("bkt/public", 200), ("bkt/private/a+b", 403), ("/bkt%2F%70rivate/a%20b", 403)] {
         client.put("/bkt/copy").header("x-amz-copy-source", source).send().await.expect_status(status);
     }
+    set(conditional("Deny", r#""s3:PutObject""#, r#""StringLike":{"s3:x-amz-copy-source":"/bkt/*"}"#)).await;
+    client.put("/bkt/copy").header("x-amz-copy-source", "bkt/public").send().await.expect_status(403);
     server.stop().await;
 }

@@ -142,6 +142,7 @@ async fn storage_classes_are_kept_as_labels() {
     let (server, client) = Server::with_bucket().await;
     client.put("/bkt/a").header(CLASS, "STANDARD_IA").body("x").send().await.expect_status(200);
     let copy = |to: &str| client.put(to).header("x-amz-copy-source", "bkt/a");
+    copy("/bkt/b").header("x-amz-website-redirect-location", "/x").send().await.expect_error(501, "NotImplemented");
     copy("/bkt/b").send().await.expect_status(200);
     assert_eq!(client.get("/bkt/a").send().await.header(CLASS), "STANDARD_IA");
     assert_eq!(client.head("/bkt/b").send().await.header(CLASS), "", "a copy does not inherit the class");

@@ -154,7 +154,10 @@ impl Condition {
         if let Test::Null(wanted) = &self.test {
             return wanted.contains(&values.is_empty());
         }
-        let passes = |value: &Cow<'_, str>| self.test.matches(value) != self.negated;
+        // Policies name a copy source with or without a leading slash.
+        let is_source = matches!(self.key, Key::Named("x-amz-copy-source", _));
+        let matches = |value: &str| self.test.matches(value) || is_source && self.test.matches(&format!("/{value}"));
+        let passes = |value: &Cow<'_, str>| matches(value) != self.negated;
         match self.quantifier {
             _ if values.is_empty() && self.if_exists => true,
             Some(Quantifier::ForAllValues) => values.iter().all(passes),
