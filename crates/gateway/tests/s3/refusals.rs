@@ -222,3 +222,15 @@ async fn odd_requests() {
     read_answer(&mut stream, "PUT").await.expect_status(200);
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_without_a_good_copy_is_an_error() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/k").body(vec![7; 300_000]).send().await.expect_status(200);
+    let directories = std::fs::read_dir(server.node.config().data.join("vault")).unwrap().flatten();
+    for chunk in directories.filter_map(|directory| directory.path().read_dir().ok()).flatten().flatten() {
+        std::fs::write(chunk.path(), vec![8; 300_000]).unwrap();
+    }
+    client.get("/bkt/k").send().await.expect_error(500, "InternalError");
+    server.stop().await;
+}
