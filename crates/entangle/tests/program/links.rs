@@ -81,33 +81,45 @@ async fn a_cluster_uses_keys_of_the_simulator_and_reports_its_failure() {
 }
 
 #[tokio::test]
-async fn the_replicated_policy_survives_a_restart_and_can_be_overridden() {
+async fn the_policy_is_replicated_and_an_override_restores_the_quorum() {
     let place = Place::new();
     assert_eq!(place.run(&["cluster", "init", "--data", "data", "--name", "first"]).code, 0);
-    let first = place.serve(&["--mesh", "127.0.0.1:0"]);
+    let address = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let until_stored = |keys: &str, line: &str| {
+        let began = Instant::now();
+        while !std::fs::read_to_string(place.path(keys).join("qkd.toml")).is_ok_and(|text| text.contains(line)) {
+            assert!(began.elapsed() < Duration::from_secs(240), "no {line} in {keys}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    };
+    let first = place.serve(&["--mesh", &address]);
     first.client().create_bucket("photos").await.unwrap();
     first.client().put_object("photos", "cat", "a cat").await.unwrap();
     let token = token_of(&place, "data");
     let second = place.serve(&["--mesh", "127.0.0.1:0", "--data", "second", "--name", "second", "--join", &token]);
-    until_both(&place, &first, |link| link["qkd"] == "off");
+    change(&place, &first, &["add", "second"]);
+    assert_eq!(mesh(&place, &first, &["qkd", "off", "--link", "first", "first"]).code, 1);
 
     assert!(mesh(&place, &first, &["qkd", "prefer"]).out.contains("all links: prefer"));
+    until_stored("second-keys", "all = \"prefer\"");
     until_both(&place, &first, |link| link["qkd"] == "fallback" && link["qkd_fault"] == "not_configured");
+    assert_eq!(read_at(&place, &first, "cat").await, b"a cat");
     let require = ["qkd", "require", "--link", "second", "first"];
     assert!(mesh(&place, &first, &require).sentence().contains("would block it"));
     let forced = mesh(&place, &first, &[&require[..], &["--force"]].concat());
     assert!(forced.out.contains("first and second: require"), "{forced:?}");
+    until_stored("data-keys", "1-2 = \"require\"");
     until_both(&place, &first, |link| link["qkd"] == "blocked");
     first.stop();
-    assert!(std::fs::read_to_string(place.path("data-keys/qkd.toml")).unwrap().contains("1-2 = \"require\""));
+    second.stop();
 
-    let first = place.serve(&["--mesh", "127.0.0.1:0", "--qkd-override"]);
-    until_both(&place, &first, |link| link["qkd"] == "fallback");
+    let first = place.serve(&["--mesh", &address, "--qkd-override"]);
+    let second = place.serve(&["--mesh", "127.0.0.1:0", "--data", "second", "--qkd-override"]);
+    assert_eq!(read_at(&place, &second, "cat").await, b"a cat");
+    assert_eq!(read_at(&place, &first, "cat").await, b"a cat");
     assert!(first.log().contains("treats the QKD policy `require` as `prefer`"), "{}", first.log());
     assert_eq!(mesh(&place, &first, &["qkd", "off", "--link", "first", "second"]).code, 0);
     until_both(&place, &first, |link| link["qkd"] == "off");
-    assert_eq!(mesh(&place, &first, &["qkd", "off", "--link", "first", "first"]).code, 1);
-    second.stop();
 }
 
 #[test]

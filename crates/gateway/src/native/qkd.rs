@@ -23,8 +23,12 @@ struct Change {
 
 impl NativeRoutes {
     pub(super) async fn qkd_policies(&self) -> S3Result<S3Response<Body>> {
+        self.frontend.node.catch_up_shared().await.map_err(|error| error::write(&error))?;
+        self.list_qkd_policies()
+    }
+
+    fn list_qkd_policies(&self) -> S3Result<S3Response<Body>> {
         let node = &self.frontend.node;
-        node.catch_up_shared().await.map_err(|error| error::write(&error))?;
         let rules = node.qkd_policies().map_err(|error| error::read(&error))?.into_iter().flat_map(|row| row.rules);
         let policies: Vec<Value> = rules
             .map(|(scope, policy)| json!({ "link": scope.map(|(low, high)| [low.0, high.0]), "policy": policy.name() }))
@@ -47,6 +51,6 @@ impl NativeRoutes {
             .set_qkd_policy(context.caller.name(), scope, policy)
             .await
             .map_err(|error| refused(&error))?;
-        self.qkd_policies().await
+        self.list_qkd_policies()
     }
 }

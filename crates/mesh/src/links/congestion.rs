@@ -62,3 +62,18 @@ impl Controller for Floored {
         self
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_leaves_the_floor() {
+        let (now, mut cubic) = (Instant::now(), CubicConfig::default());
+        cubic.initial_window(8 * WINDOW_LEN_MIN);
+        let mut controller = Arc::new(FlooredCubic(Arc::new(cubic))).build(now, 1200);
+        assert_eq!(controller.window(), 8 * WINDOW_LEN_MIN);
+        controller.on_congestion_event(now, now, true, 1200);
+        assert_eq!(controller.window(), WINDOW_LEN_MIN);
+    }
+}
