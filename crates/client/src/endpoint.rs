@@ -13,7 +13,7 @@ pub struct Endpoint {
 
 /// Why a text is no endpoint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{text:?} is no endpoint: {reason}; write it as http://HOST:PORT or https://HOST:PORT")]
+#[error("{text:?} is not an endpoint: {reason}; write it as http://HOST:PORT or https://HOST:PORT")]
 pub struct EndpointError {
     /// What was given.
     pub text: String,
@@ -68,7 +68,7 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let error = |reason| EndpointError { text: text.to_owned(), reason };
-        let uri: http::Uri = text.trim().parse().map_err(|_| error("it is no URL"))?;
+        let uri: http::Uri = text.trim().parse().map_err(|_| error("it is not a URL"))?;
         let https = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
@@ -77,7 +77,7 @@ impl FromStr for Endpoint {
         };
         let authority = uri.authority().ok_or_else(|| error("it has no host"))?;
         if authority.as_str().contains('@') {
-            return Err(error("credentials do not belong into it"));
+            return Err(error("it must not contain credentials"));
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
             return Err(error("it has a path"));
@@ -125,10 +125,10 @@ mod tests {
             ("ftp://h", "its scheme is neither http nor https"),
             ("http://h/path", "it has a path"),
             ("http://h/?q", "it has a path"),
-            ("http://user:secret@h", "credentials do not belong into it"),
+            ("http://user:secret@h", "it must not contain credentials"),
             ("http://h:0", "its port is not between 1 and 65535"),
             ("http://h:70000", "its port is not between 1 and 65535"),
-            ("", "it is no URL"),
+            ("", "it is not a URL"),
         ] {
             let error = text.parse::<Endpoint>().unwrap_err();
             assert_eq!(error.reason, reason, "{text}");

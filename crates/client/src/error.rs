@@ -36,7 +36,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// No answer in time. If the request was a write, its outcome is unknown.
-    #[error("{endpoint} did not answer within {seconds} s")]
+    #[error("{endpoint} did not respond within {seconds} s")]
     TimedOut {
         /// Who did not.
         endpoint: Endpoint,
@@ -55,7 +55,7 @@ pub enum Error {
     #[error("the request cannot be sent: {0}")]
     Malformed(String),
     /// The answer is longer than was expected of it.
-    #[error("the answer is longer than {limit} bytes")]
+    #[error("the response is longer than {limit} bytes")]
     TooLong {
         /// What was expected at most.
         limit: usize,
@@ -64,7 +64,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The answer says yes in a form that was not expected.
-    #[error("the answer is not what was expected: {0}")]
+    #[error("unexpected response: {0}")]
     Unexpected(String),
 }
 
@@ -97,7 +97,7 @@ impl Refused {
         Self {
             status: status.as_u16(),
             code: code.unwrap_or_else(|| status.canonical_reason().unwrap_or("Unknown").replace(' ', "")),
-            message: message.unwrap_or_else(|| format!("the server answered {status}")),
+            message: message.unwrap_or_else(|| format!("the server returned {status}")),
             request_id: request_id.to_owned(),
         }
     }

@@ -157,7 +157,7 @@ impl Client {
         if body.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("no JSON: {error}")))
+        serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("invalid JSON: {error}")))
     }
 
     /// The members of the group, and the nodes of the cluster.
@@ -263,7 +263,7 @@ impl Client {
 
     pub(crate) async fn json(&self, request: Request) -> Result<Value, Error> {
         let body = self.read(request).await?;
-        serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("no JSON: {error}")))
+        serde_json::from_slice(&body).map_err(|error| Error::Unexpected(format!("invalid JSON: {error}")))
     }
 }
 

@@ -74,7 +74,7 @@ impl Lines {
             self.begun.extend_from_slice(&rest[..end]);
             rest = &rest[end + 1..];
             let line = core::mem::take(&mut self.begun);
-            let line = str::from_utf8(&line).map_err(|_| Error::Unexpected("an event is no text".to_owned()))?;
+            let line = str::from_utf8(&line).map_err(|_| Error::Unexpected("an event is not valid text".to_owned()))?;
             self.line(line.trim_end_matches('\r'));
         }
         self.begun.extend_from_slice(rest);
