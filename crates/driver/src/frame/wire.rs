@@ -399,7 +399,7 @@ impl TryFrom<WireRecord> for Record {
             let is_its =
                 body.len() == header.body_len as usize && types::journal::body_hash(&salt, &body) == header.body_hash;
             if !is_its {
-                return Err(malformed(&format_args!("the body of record {} is another one", header.position)));
+                return Err(malformed(&format_args!("the body of record {} does not match", header.position)));
             }
         }
         Ok(Self { header, salt, body })
