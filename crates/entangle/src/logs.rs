@@ -42,7 +42,9 @@ fn quiet(filter: &str) -> impl Iterator<Item = Directive> {
 pub(crate) fn start(filter: &Sourced, format: Format) -> Result<(), Failure> {
     let parsed = EnvFilter::builder().parse(&filter.text).map_err(|error| {
         let (origin, text) = (&filter.origin, &filter.text);
-        Failure::usage(format!("{origin}: {text:?} is no log filter ({error}); write it as info or info,gateway=debug"))
+        Failure::usage(format!(
+            "{origin}: {text:?} is not a log filter ({error}); write it as info or info,gateway=debug"
+        ))
     })?;
     let parsed = quiet(&filter.text).fold(parsed, EnvFilter::add_directive);
     let terminal = std::io::stderr().is_terminal();
@@ -62,7 +64,7 @@ pub(crate) fn start(filter: &Sourced, format: Format) -> Result<(), Failure> {
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let message = panic.payload_as_str().unwrap_or("a panic without a message");
-        tracing::error!(place, "a thread panicked, which is a fault in Entangle; please report it: {message}");
+        tracing::error!(place, "a thread panicked, which is a bug in Entangle; please report it: {message}");
     }));
     Ok(())
 }

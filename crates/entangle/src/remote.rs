@@ -73,7 +73,8 @@ impl Remote {
             Error::Connect { source, .. } => Failure::new(
                 Exit::Unavailable,
                 format!(
-                    "nothing answers at {endpoint} ({}); start a node with `entangle serve`, or name another one with --endpoint",
+                    "nothing responds at {endpoint} ({}); start a node with `entangle serve`, or name another one \
+                     with --endpoint",
                     source
                 ),
             ),
@@ -81,7 +82,7 @@ impl Remote {
                 let advice = if self.ca_given {
                     "check that --ca names the certificate that signed the node's, and that the host name is in it"
                 } else {
-                    "name the certificate to trust with --ca, or use http:// if the node speaks no TLS"
+                    "name the certificate to trust with --ca, or use http:// if the node does not use TLS"
                 };
                 Failure::failed(format!("no secure connection to {endpoint} ({}); {advice}", source))
             }
@@ -102,24 +103,24 @@ impl Remote {
             (Some(origin), _) => format!("the access key of {origin}"),
             (None, _) => "a request without an access key".to_owned(),
         };
-        let advice = "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the keys folder with --keys";
+        let advice = "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the keys directory with --keys";
         let message = refused.message.trim_end_matches('.');
         match (refused.status, refused.code.as_str()) {
             (_, "InvalidAccessKeyId") => {
                 Failure::failed(format!("the node does not know {asked_by}, or it has expired; {advice}"))
             }
             (_, "SignatureDoesNotMatch") => {
-                Failure::failed(format!("the node refuses {asked_by}: its secret is another one; {advice}"))
+                Failure::failed(format!("the node refuses {asked_by}: the secret key is wrong; {advice}"))
             }
             (_, "RequestTimeTooSkewed") => {
-                Failure::failed(format!("{message}; set the clock of this machine, or of the node, right"))
+                Failure::failed(format!("{message}; correct the clock of this machine or of the node"))
             }
             (401 | 403, _) if self.origin.is_none() => {
-                Failure::failed(format!("the node asks for an access key; {advice}"))
+                Failure::failed(format!("the node requires an access key; {advice}"))
             }
-            (403, _) if message.contains("object lock") => Failure::failed(format!(
-                "{message}; it can be done once its retention has ended and no legal hold is on it"
-            )),
+            (403, _) if message.contains("object lock") => {
+                Failure::failed(format!("{message}; try again once its retention has ended and it has no legal hold"))
+            }
             (403, _) => Failure::failed(format!("the node refuses {asked_by} ({message}); {advice}")),
             (404, code) => Failure::new(Exit::NotFound, format!("{message} ({code}); check the name and the version")),
             (429 | 503, code) => Failure::new(Exit::Unavailable, format!("{message} ({code}); try again in a moment")),
@@ -150,7 +151,10 @@ pub(crate) fn find_credentials(
     if let Some(keys) = &args.keys {
         let path = credentials::path_in(keys);
         let read = credentials::read(&path)?.ok_or_else(|| {
-            Failure::usage(format!("{} does not exist; name the keys folder of the node with --keys", path.display()))
+            Failure::usage(format!(
+                "{} does not exist; name the keys directory of the node with --keys",
+                path.display()
+            ))
         })?;
         return Ok(Some((read, path.display().to_string())));
     }
@@ -219,6 +223,6 @@ mod tests {
         let found = environment(&[("AWS_ENDPOINT_URL", "localhost:9000")]);
         let refused = Remote::open(&RemoteArgs::default(), &found).err().unwrap();
         assert_eq!(refused.exit, Exit::Usage);
-        assert!(refused.sentence.starts_with("AWS_ENDPOINT_URL: \"localhost:9000\" is no endpoint"), "{refused}");
+        assert!(refused.sentence.starts_with("AWS_ENDPOINT_URL: \"localhost:9000\" is not an endpoint"), "{refused}");
     }
 }

@@ -12,8 +12,8 @@ pub(crate) struct Shutdown {
 impl Shutdown {
     /// Listens from now on, so that no signal is lost while the node starts.
     pub(crate) fn listen() -> anyhow::Result<Self> {
-        let terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be listened to")?;
-        let interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be listened to")?;
+        let terminate = signal(SignalKind::terminate()).context("cannot install a handler for SIGTERM")?;
+        let interrupt = signal(SignalKind::interrupt()).context("cannot install a handler for SIGINT")?;
         Ok(Self { terminate, interrupt })
     }
 
@@ -29,7 +29,7 @@ impl Shutdown {
     pub(crate) fn exit_on_next(mut self) {
         tokio::spawn(async move {
             let (name, number) = self.next().await;
-            tracing::warn!("{name} again: ending at once, what was acknowledged is safe in the journal");
+            tracing::warn!("{name} again: exiting at once; acknowledged writes are safe in the journal");
             std::process::exit(128 + number);
         });
     }

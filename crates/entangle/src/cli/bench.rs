@@ -100,7 +100,7 @@ fn parse_place(text: &str) -> Result<(String, String), String> {
 fn parse_sizes(text: &str) -> Result<RangeInclusive<usize>, String> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     let (least, most) = (parse_size(least)?, parse_size(most)?);
-    if least > most { Err(format!("{text}: the smaller one comes first")) } else { Ok(least..=most) }
+    if least > most { Err(format!("{text}: write the smaller size first")) } else { Ok(least..=most) }
 }
 
 fn parse_size(text: &str) -> Result<usize, String> {
@@ -116,7 +116,7 @@ fn parse_seconds(text: &str) -> Result<f64, String> {
 
 fn parse_positive(text: &str) -> Result<f64, String> {
     parse_seconds(text)
-        .and_then(|number| if number > 0.0 { Ok(number) } else { Err("it has to be above 0".to_owned()) })
+        .and_then(|number| if number > 0.0 { Ok(number) } else { Err("it must be greater than 0".to_owned()) })
 }
 
 /// Every client holds its object in memory.

@@ -54,7 +54,7 @@ pub(super) async fn run(args: &BenchArgs, console: Console, environment: &Enviro
 fn failure(error: &LoadError) -> Failure {
     match error {
         LoadError::Server { source, .. } if source.kind() != ErrorKind::Other => {
-            Failure::new(Exit::Unavailable, format!("{error}; check the address, and whether the server runs"))
+            Failure::new(Exit::Unavailable, format!("{error}; check the address, and that the server is running"))
         }
         LoadError::Server { .. } | LoadError::Prepare(_) => {
             Failure::failed(format!("{error}; check the address, the access key and the name of the bucket"))
@@ -81,7 +81,7 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
     }
     let clients = args.clients as usize;
     if clients < places.len() {
-        return Err(Failure::usage(format!("{} servers need as many --clients, or more", places.len())));
+        return Err(Failure::usage(format!("{} servers need at least as many --clients", places.len())));
     }
     if args.op.writes() && u64::from(args.clients) * *args.size.end() as u64 > BODIES_LEN_MAX {
         return Err(Failure::usage(format!(
@@ -133,7 +133,7 @@ async fn place(
         let (credentials, origin) = find_credentials(remote, environment)?.ok_or_else(|| {
             Failure::usage(
                 "there is no access key to sign with; set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the \
-                 keys folder with --keys",
+                 keys directory with --keys",
             )
         })?;
         identity = Identity::new(credentials.access_key(), credentials.secret_key());
@@ -152,7 +152,7 @@ async fn place(
             find_bucket(&reached.client, &args.bucket).await.map_err(|error| reached.failure(&error))?;
         }
     } else if endpoint.is_https() {
-        return Err(Failure::usage("etcd is asked over plain HTTP only; name it with http://"));
+        return Err(Failure::usage("etcd is supported over plain HTTP only; name it with http://"));
     }
     Ok(Place { region: region.to_owned(), target: Target { address: endpoint.authority(), tls, identity, payload } })
 }
@@ -192,7 +192,7 @@ fn describe(measured: &load::Report, violations: Option<&[String]>, bucket: &str
     let total = &measured.total;
     let way = match measured.rate {
         Some(rate) => format!("{rate} requests a second were due"),
-        None => "each sends the next request when it has its answer".to_owned(),
+        None => "each sends its next request after the previous response".to_owned(),
     };
     let place = match measured.api {
         Api::S3 | Api::Native => format!("in the bucket {bucket}"),
@@ -213,16 +213,17 @@ fn describe(measured: &load::Report, violations: Option<&[String]>, bucket: &str
         ends = format!("\n{}\n", wrap(WAS_LIMIT, 100, ""));
     }
     match violations {
-        Some([]) => ends.push_str("\nSome order of the requests explains what each was told.\n"),
-        Some(_) => ends.push_str("\nNo order of the requests explains what they were told.\n"),
+        Some([]) => ends.push_str("\nThe history is linearizable.\n"),
+        Some(_) => ends.push_str("\nThe history is not linearizable.\n"),
         None => {}
     }
     let title = console.style.bold(&format!("{} for {:.1} s", measured.op, measured.seconds));
     format!("{title}\n\n{}\n{}{ends}", columns(console.style, &rows), table(measured))
 }
 
-const WAS_LIMIT: &str = "The load generator was the limit, not the server alone: it had no time left, so latencies are longer than the \
-     server's and the rate is lower than it could be. Try more --threads, fewer --clients, a lower --rate, or another machine.";
+const WAS_LIMIT: &str = "The load generator was the limit, not the server alone: it was saturated, so latencies are \
+                         higher than the server's and the rate is lower than it could be. Try more --threads, fewer \
+                         --clients, a lower --rate, or another machine.";
 
 fn describe_generator(generator: &Generator) -> String {
     let Generator { threads, cores, cpu_us_per_request, starved, .. } = generator;

@@ -32,14 +32,14 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Resu
         (
             "keys",
             format!(
-                "{folder} (who has authority.key can make nodes of this cluster: keep a copy, and keep it to yourself)"
+                "{folder} (anyone with authority.key can add nodes to this cluster: keep a copy, and keep it secret)"
             ),
         ),
     ];
     let place = folders(&args.data, args.keys.as_deref());
     let mut text = format!(
         "{}\n\n{}\nNext, serve it, and print a token for each further node:\n\n  entangle serve {place}\n  entangle cluster token {place}\n",
-        style.bold("The cluster is founded."),
+        style.bold("The cluster is initialised."),
         columns(style, &rows)
     );
     let note = format!("With the second member, the autopilot starts to grant read leases. {CLOCK_NOTE}");

@@ -18,7 +18,7 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     let (bucket, key) = split_object(&args.object)?;
     let remote = Remote::open(&args.remote, environment)?;
     let mut standing = remote.client.erase(bucket, key).await.map_err(|error| remote.failure(&error))?;
-    let unexpected = || Failure::failed("the node's answer names no erasure; check the endpoint");
+    let unexpected = || Failure::failed("the node's response names no erasure; check the endpoint");
     let erasure = standing["erasure"].as_str().ok_or_else(unexpected)?.to_owned();
     let mut told = String::new();
     while !args.no_wait && standing["final"] != true {
@@ -33,7 +33,7 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     let text = if standing["final"] == true {
         let entries = standing["entries"].as_u64().unwrap_or_default();
         format!(
-            "{} {} is erased at every member. {} of the ledger told of it; what they prove still holds.",
+            "{} {} is erased at every member. {} of the ledger referred to it; their proofs stay valid.",
             console.style.good("Final."),
             args.object,
             counted(entries, "entry", "entries")

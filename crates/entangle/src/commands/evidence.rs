@@ -19,13 +19,14 @@ use crate::settings::Environment;
 
 pub(super) async fn run_prove(args: &LedgerProveArgs, environment: &Environment) -> anyhow::Result<Report> {
     if let Some(order) = args.from.as_ref().filter(|order| OrderKey::from_hex(order).is_none()) {
-        return Err(Failure::usage(format!("{order:?} is no order key; it has 56 hex digits")).into());
+        return Err(Failure::usage(format!("{order:?} is not an order key, which has 56 hex digits")).into());
     }
     let remote = Remote::open(&args.remote, environment)?;
     let text = if OrderKey::from_hex(&args.what).is_some() {
         let place = remote.client.place(&args.what).await.map_err(|error| remote.failure(&error))?;
-        let place = PlaceFile::from_bytes(&place)
-            .map_err(|error| Failure::failed(format!("the node's answer is no proof: {error}; check the endpoint")))?;
+        let place = PlaceFile::from_bytes(&place).map_err(|error| {
+            Failure::failed(format!("the node's response is not a proof: {error}; check the endpoint"))
+        })?;
         place.to_text()
     } else {
         history(&remote, split_object(&args.what)?, args.from.clone()).await?.to_text()?
@@ -35,8 +36,7 @@ pub(super) async fn run_prove(args: &LedgerProveArgs, environment: &Environment)
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let sentence =
-        format!("What the ledger has of {} is in {path}; check it with: entangle receipt verify {path}", args.what);
+    let sentence = format!("The proof for {} is in {path}; check it with: entangle receipt verify {path}", args.what);
     Ok(Report::done(json!({ "what": args.what, "file": path }), sentence))
 }
 
@@ -50,7 +50,7 @@ async fn history(remote: &Remote, (bucket, key): (&str, &str), from: Option<Stri
             None => remote.client.receipt(bucket, key, None).await,
         };
         let file = ReceiptFile::from_bytes(&answer.map_err(|error| remote.failure(&error))?).map_err(|error| {
-            Failure::failed(format!("the node's answer is no receipt: {error}; check the endpoint"))
+            Failure::failed(format!("the node's response is not a receipt: {error}; check the endpoint"))
         })?;
         let before = file.receipt.side.as_ref().map(side::open).transpose()?;
         let before = before.and_then(|opened| opened.predecessor).flatten();
@@ -111,8 +111,7 @@ fn changes(bytes: &[u8], policy: &Policy) -> Shown {
     let json = json!({
         "verified": true, "level": "history", "orders": orders, "before": history.before.map(OrderKey::to_hex), "sentences": lines,
     });
-    let limits =
-        "The order of these changes is proved; that the first is the newest is the word of the node that was asked.";
+    let limits = "The order of these changes is proved; that the first is the newest is only the node's claim.";
     Ok((format!("{}\n{limits}", lines.join("\n")), json))
 }
 
@@ -144,12 +143,12 @@ pub(super) fn run_evidence(
     for path in &args.files {
         let name = path.display();
         let bytes = read_bounded(path).map_err(|error| {
-            Failure::failed(format!("{name} cannot be read: {error}; name files that hold something signed"))
+            Failure::failed(format!("{name} cannot be read: {error}; name files that hold signed statements"))
         })?;
         let found = Part::all_of(&bytes).map_err(|error| Failure::failed(format!("{name}: {error}; leave it out")))?;
         let alone = Evidence { parts: found };
         if let Err(Acquittal::Part(_, reason)) = alone.judge(&policy) {
-            return Err(Failure::failed(format!("{name} does not count: {reason}; leave it out")).into());
+            return Err(Failure::failed(format!("{name} is not valid: {reason}; leave it out")).into());
         }
         parts.extend(alone.parts);
     }

@@ -39,10 +39,10 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
         } else {
             "every byte was checked"
         };
-        format!("{} {}: {scope}.\n\n", style.good("The data folder is verified."), data.display())
+        format!("{} {}: {scope}.\n\n", style.good("The data directory is verified."), data.display())
     } else {
         let defects = counted(report.findings.len() as u64, "defect", "defects");
-        format!("{} {}: {defects}.\n\n", style.bad("The data folder does not verify."), data.display())
+        format!("{} {}: {defects}.\n\n", style.bad("The data directory does not verify."), data.display())
     };
     for finding in &report.findings {
         text.push_str(&format!("  {}  {}\n", style.bad(&finding.place), finding.what));

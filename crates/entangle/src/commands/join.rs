@@ -87,27 +87,28 @@ pub(super) fn read_token(given: &Sourced) -> Result<Token, Failure> {
 
 /// Why the node was not let in, and what to do.
 fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
-    let again = "make a new one with `entangle cluster token` at a node of the cluster";
-    let clocks = "set the clocks of both machines right";
+    let again = "create a new one with `entangle cluster token` at a node of the cluster";
+    let clocks = "correct the clocks of both machines";
     match error {
         JoinError::Unusable(reason) => Failure::usage(format!("{reason}; choose another name with --name")),
         JoinError::Unreachable(tried) => Failure::new(
             Exit::Unavailable,
             format!(
-                "no node of the cluster answers ({tried}); check that `entangle serve` runs there, and that nothing in \
-                 between keeps UDP out"
+                "no node of the cluster responds ({tried}); check that `entangle serve` is running there, and that \
+                 no firewall blocks UDP"
             ),
         ),
         JoinError::Refused(Refusal { kind: RefusalKind::Busy, reason, .. }) => Failure::new(
             Exit::Unavailable,
-            format!("the cluster cannot take a node in now: {reason}; start this one again once that is over"),
+            format!("the cluster cannot admit a node now: {reason}; start this node again once that is resolved"),
         ),
         JoinError::Refused(Refusal { kind, reason, .. }) => Failure::failed(match kind {
             RefusalKind::TokenUsed => {
-                format!("the join token of {} was used before, and is good for one node; {again}", given.origin)
+                format!("the join token of {} was used before, and admits only one node; {again}", given.origin)
             }
             RefusalKind::TokenExpired if now_s() > token.expires_s() => format!(
-                "the join token of {} expired {} ago by the clock of this machine; {again}, and if that cannot be, {clocks}",
+                "the join token of {} expired {} ago by the clock of this machine; {again}, or if it should still be \
+                 valid, {clocks}",
                 given.origin,
                 span(now_s() - token.expires_s())
             ),
@@ -116,24 +117,25 @@ fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
                 given.origin
             ),
             RefusalKind::TokenUnknown => format!(
-                "the cluster does not know the join token of {}: it was changed on its way, or is of a cluster that was founded \
-                 anew; {again}",
+                "the cluster does not know the join token of {}: it was altered, or the cluster was bootstrapped \
+                 again; {again}",
                 given.origin
             ),
             RefusalKind::Expired => format!(
                 "the certificate of the cluster's node has expired or is not valid yet by the clock of this machine; {clocks}"
             ),
             RefusalKind::ForeignCluster => format!(
-                "the node at {} is of another cluster than the join token; {again} of that cluster, or check the address",
+                "the node at {} belongs to another cluster than the join token; {again} of that cluster, or check \
+                 the address",
                 token.addresses().join(", ")
             ),
             RefusalKind::NoAuthority => format!(
-                "the node at {} does not keep the cluster's authority (authority.key in its keys folder); {again}, with the \
-                 --address of one that does",
+                "the node at {} does not have the cluster's CA key (authority.key in its keys directory); {again}, \
+                 with the --address of a node that does",
                 token.addresses().join(", ")
             ),
-            RefusalKind::Version => format!("{reason}; use the same version of entangle at all nodes"),
-            _ => format!("the cluster did not let this node in: {reason} (the log of the node there may say more)"),
+            RefusalKind::Version => format!("{reason}; use the same version of entangle on all nodes"),
+            _ => format!("the cluster did not admit this node: {reason} (see the log of the contacted node)"),
         }),
     }
 }

@@ -67,7 +67,7 @@ impl From<client::Error> for Unverified {
         match error {
             // The checkpoint speaks of it, so it has to be there.
             client::Error::Refused(refused) if refused.status == 404 => {
-                Self::Wrong(format!("something that the checkpoint covers is missing: {}", refused.message))
+                Self::Wrong(format!("data that the checkpoint covers is missing: {}", refused.message))
             }
             error => Self::Unreachable(error),
         }
@@ -97,7 +97,7 @@ pub(super) async fn verify(
         }
         for entry in entries {
             let entry: &[u8; Entry::LEN] =
-                entry.try_into().map_err(|_| wrong(format!("{path} holds an entry that has not 128 bytes")))?;
+                entry.try_into().map_err(|_| wrong(format!("{path} holds an entry that is not 128 bytes long")))?;
             walker.push(entry, None, |stored| tiles.push(stored)).map_err(|error| wrong(error.to_string()))?;
         }
         for (full, expected) in tiles.take_full() {
@@ -151,7 +151,7 @@ impl Tiles {
 }
 
 async fn compare(client: &Client, path: Option<TilePath>, expected: &[u8]) -> Result<(), Unverified> {
-    let path = path.ok_or_else(|| wrong("the log is larger than tiles can be named"))?;
+    let path = path.ok_or_else(|| wrong("the log is too large for tile paths"))?;
     let found = client.tile(&path.to_string()).await?;
     if found != expected {
         return Err(wrong(format!("{path} does not hold the hashes of its entries")));
@@ -170,14 +170,15 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
     ];
     let style = console.style;
     let mut text = format!(
-        "{} {endpoint}: every entry, every tile and the signed head agree.\n\n{}",
+        "{} {endpoint}: every entry, every tile and the signed checkpoint agree.\n\n{}",
         style.good("The ledger is verified."),
         columns(style, &rows)
     );
     if !trusted {
         text.push('\n');
         text.push_str(&style.dim(
-            "Checked with the node's own policy: the ledger is whole, but whose it is rests on the node's word (--policy).",
+            "Checked with the node's own policy: the ledger is intact, but only the node attests whose it is (use \
+             --policy).",
         ));
     }
     let json = json!({
@@ -196,7 +197,7 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
 async fn fetch_policy(remote: &Remote) -> anyhow::Result<Policy> {
     let bytes = remote.client.policy().await.map_err(|error| remote.failure(&error))?;
     Policy::from_bytes(&bytes).map_err(|error| {
-        Failure::failed(format!("what {} gives as its policy is none: {error}", remote.client.endpoint())).into()
+        Failure::failed(format!("{} returned an invalid policy: {error}", remote.client.endpoint())).into()
     })
 }
 
@@ -204,7 +205,7 @@ pub(super) async fn run_checkpoint(args: &LedgerCheckpointArgs, environment: &En
     let remote = Remote::open(&args.remote, environment)?;
     let note = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
     let signed = SignedCheckpoint::from_bytes(&note).map_err(|error| {
-        Failure::failed(format!("what {} gives as its checkpoint is none: {error}", remote.client.endpoint()))
+        Failure::failed(format!("{} returned an invalid checkpoint: {error}", remote.client.endpoint()))
     })?;
     let head = signed.checkpoint();
     let root: String = head.root.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -224,7 +225,8 @@ pub(super) async fn run_policy(args: &LedgerPolicyArgs, environment: &Environmen
         policy = asking_witnesses(&policy, count).ok_or_else(|| {
             let endpoint = remote.client.endpoint();
             Failure::failed(format!(
-                "{endpoint} does not have its ledger cosigned by {count} witnesses; see `entangle status` for those that it asks"
+                "{endpoint} does not have its ledger cosigned by {count} witnesses; see `entangle status` for its \
+                 witnesses"
             ))
         })?;
     }
@@ -246,14 +248,15 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
     let ((mut at, _), (goal, _)) = epoch_of(&trusted).zip(epoch_of(claimed)).ok_or_else(no_epoch)?;
     let unverified = |at, reason: &dyn std::fmt::Display| {
         let said = format!(
-            "nothing leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; ask again in a moment, or another member. If none \
-             can show it, as after a rescue, fetch the policy without --from and compare it with one from elsewhere",
+            "no chain of handovers leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; try again \
+             in a moment, or at another member. If no member has one, as after a rescue, fetch the policy without \
+             --from and compare it with one from elsewhere",
             remote.client.endpoint()
         );
         Failure { exit: Exit::Unverified, ..Failure::failed(said) }
     };
     if goal < at {
-        return Err(unverified(at, &"that is an earlier one"));
+        return Err(unverified(at, &"that is an earlier epoch"));
     }
     while at < goal {
         let text = remote.client.handover(at.0 + 1).await.map_err(|error| match error {
@@ -261,8 +264,7 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
             error => remote.failure(&error),
         })?;
         let followed = Handover::from_bytes(&text).and_then(|handover| handover.follow(&trusted));
-        (at, trusted) =
-            followed.map_err(|error| unverified(at, &format!("the next handover does not hold: {error}")))?;
+        (at, trusted) = followed.map_err(|error| unverified(at, &format!("the next handover is invalid: {error}")))?;
     }
     // Where there was no step to take, nothing has shown yet that the node is of this cluster.
     let members = epoch_of(&trusted).and_then(|(_, group)| asking(&trusted, &group)).ok_or_else(no_epoch)?;

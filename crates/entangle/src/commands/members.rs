@@ -96,7 +96,7 @@ fn describe(members: &Value, console: Console) -> String {
             } else if node["member"] == true {
                 style.good("member")
             } else {
-                style.dim("no member")
+                style.dim("not a member")
             };
             let state =
                 if members["maintenance"] == node["replica"] { format!("{state}, in maintenance") } else { state };

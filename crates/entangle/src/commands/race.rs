@@ -54,7 +54,7 @@ fn describe_race(report: &race::Report, bucket: &str, console: Console) -> Strin
     let mut rows = vec![
         ("races", format!("{} in {:.1} s", count(report.rounds), report.seconds)),
         ("contenders", format!("{} each, at {} nodes", report.contenders, report.endpoints)),
-        ("at once", format!("in {} races all had begun before anybody had an answer", count(report.together))),
+        ("at once", format!("in {} races, all requests started before the first response", count(report.together))),
         ("seed", report.seed.to_string()),
     ];
     for (op, told) in &report.told {
@@ -65,7 +65,7 @@ fn describe_race(report: &race::Report, bucket: &str, console: Console) -> Strin
             race::Op::Delete => "delete",
         };
         let (won, lost) = (count(told.won), count(told.lost));
-        let rest = format!("{} turned away, {} without an answer", count(told.declined), count(told.untold));
+        let rest = format!("{} rejected, {} without a response", count(told.declined), count(told.untold));
         rows.push((name, format!("{won} won, {lost} lost, {rest}")));
     }
     for violation in &report.violations {
@@ -74,7 +74,7 @@ fn describe_race(report: &race::Report, bucket: &str, console: Console) -> Strin
     let verdict = match (report.violations.len(), report.versioned) {
         (0, false) => "Nobody won who should not have, and nobody lost without a winner.".to_owned(),
         (0, true) => "Nobody won who should not have, and every version has its winner.".to_owned(),
-        (violations, _) => format!("{violations} races are explained by no order of their requests."),
+        (violations, _) => format!("{violations} races are not linearizable."),
     };
     format!(
         "{}\n\n{}\n{verdict}\nThe objects stay in the bucket {bucket}.\n",

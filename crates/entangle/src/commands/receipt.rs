@@ -24,8 +24,9 @@ pub(super) async fn run_get(args: &ReceiptGetArgs, environment: &Environment) ->
     let answer = remote.client.receipt(bucket, key, args.version_id.as_deref()).await;
     let receipt = answer.map_err(|error| remote.failure(&error))?;
     // Whatever answers there: what is written to a file named receipt must be one.
-    ReceiptFile::from_bytes(&receipt)
-        .map_err(|error| Failure::failed(format!("the node's answer is no receipt: {error}; check the endpoint")))?;
+    ReceiptFile::from_bytes(&receipt).map_err(|error| {
+        Failure::failed(format!("the node's response is not a receipt: {error}; check the endpoint"))
+    })?;
     let text = String::from_utf8_lossy(&receipt).into_owned();
     let Some(path) = &args.out else {
         return Ok(Report::done(json!({ "object": args.object, "receipt": text }), text));
@@ -42,7 +43,7 @@ pub(super) fn write_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let mut name = path.file_name().with_context(|| format!("{} names no file", path.display()))?.to_os_string();
     name.push(".partial");
     let partial = path.with_file_name(name);
-    let advice = || format!("{} cannot be written; check the folder and the space on its disk", path.display());
+    let advice = || format!("{} cannot be written; check the directory and the space on its disk", path.display());
     std::fs::write(&partial, bytes).and_then(|()| std::fs::rename(&partial, path)).with_context(advice)
 }
 
@@ -51,7 +52,7 @@ pub(super) fn split_object(text: &str) -> Result<(&str, &str), Failure> {
     text.strip_prefix("s3://")
         .and_then(|rest| rest.split_once('/'))
         .filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty())
-        .ok_or_else(|| Failure::usage(format!("{text:?} is no object; write it as s3://BUCKET/KEY")))
+        .ok_or_else(|| Failure::usage(format!("{text:?} is not an object; write it as s3://BUCKET/KEY")))
 }
 
 pub(super) fn run_verify(
@@ -85,11 +86,11 @@ pub(super) fn run_verify(
         let lack = match &verified.level {
             _ if must_be_witnessed && !is_witnessed => "too few of the witnesses have cosigned it".to_owned(),
             Level::Commit { has_quorum: false, vouched_by, .. } => {
-                format!("fewer than the quorum of the policy vouch for it ({})", vouched_by.join(", "))
+                format!("fewer than the quorum of the policy attest it ({})", vouched_by.join(", "))
             }
             _ => return Ok((is_witnessed, verified)),
         };
-        Err(format!("it holds, but {lack}; `entangle receipt upgrade` fetches a better proof"))
+        Err(format!("it is valid, but {lack}; `entangle receipt upgrade` fetches a better proof"))
     });
     let (exit, text, result) = match checked {
         Ok((is_witnessed, verified)) => {
@@ -163,8 +164,8 @@ pub(super) fn find_policy(args: &PolicyArgs, environment: &Environment) -> Resul
         Some(path) => path,
         None => Some(Path::new(keys).join(POLICY_FILE)).filter(|path| path.exists()).ok_or_else(|| {
             Failure::usage(
-                "no policy says whom to trust; name the cluster's policy with --policy \
-                 (`entangle ledger policy --out FILE` fetches it from a node that you trust)",
+                "a policy is required; name the cluster's policy with --policy (`entangle ledger policy --out FILE` \
+                 fetches it from a node that you trust)",
             )
         })?,
     };
@@ -178,7 +179,7 @@ pub(super) fn read_policy(path: &Path, flag: &str) -> Result<Policy, Failure> {
         .map(|text| as_issued(&text))
         .map_err(|error| Failure::failed(format!("{} cannot be read: {error}; {advice}", path.display())))?;
     Policy::from_bytes(&bytes)
-        .map_err(|error| Failure::failed(format!("{} is no policy: {error}; {advice}", path.display())))
+        .map_err(|error| Failure::failed(format!("{} is not a policy: {error}; {advice}", path.display())))
 }
 
 fn describe(verified: &Verified, sentence: &str) -> Value {

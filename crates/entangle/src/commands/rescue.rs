@@ -34,24 +34,24 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         let mut show = show;
         rescue(&wanted, &mut show)
     });
-    let (made, name) = work.await.context("a thread panicked, which is a fault in Entangle; please report it")??;
+    let (made, name) = work.await.context("a thread panicked, which is a bug in Entangle; please report it")??;
     let style = console.style;
     let missing = made.missing.len() as u64;
     let rows = [
         ("cluster", made.cluster.to_string()),
         ("node", format!("{name}, replica {}, the only member of epoch {}", made.replica, made.epoch)),
         ("ledger", format!("{} entries, root {}", count(made.tree_size), made.root)),
-        ("taken up", counted(made.taken_up, "command of the journal", "commands of the journal")),
+        ("recovered", counted(made.taken_up, "command of the journal", "commands of the journal")),
         ("bodies", format!("{}, {}", count(made.bodies), bytes(made.body_bytes))),
         ("data", data.display().to_string()),
         ("keys", keys.display().to_string()),
     ];
-    let head = style.good("The new node has all that was left in");
+    let head = style.good("The new node has all data that remained in");
     let mut text = format!("{head} {from}, and the ledger verifies.\n\n{}", columns(style, &rows));
     if !made.is_continuous {
         text.push_str(&format!(
-            "\n{} the last entries are in another order than the old member had signed ({} entries): receipts of those last \
-             writes do not verify against this ledger.\n",
+            "\n{} the last entries are in a different order than the old member had signed ({} entries): receipts of \
+             those last writes do not verify against this ledger.\n",
             style.bad("Note:"),
             count(made.signed_size)
         ));
@@ -70,8 +70,9 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
     let place =
         format!("--data {} --keys {}", quoted(&data.display().to_string()), quoted(&keys.display().to_string()));
     text.push_str(&format!(
-        "\nWhat only the lost members had is lost. Never start an old member's folder again: remove them once this node is backed \
-         up by others.\n\n  entangle serve {place}\n  entangle cluster token {place}\n",
+        "\nWhat only the lost members had is lost. Never start a node on an old member's directory again: remove \
+         those directories once this cluster has more members.\n\n  entangle serve {place}\n  entangle cluster token \
+         {place}\n",
     ));
     Ok(Report::done(json!({ "from": from, "data": data, "keys": keys, "name": name, "report": made }), text))
 }

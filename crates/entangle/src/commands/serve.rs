@@ -27,7 +27,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     let requests_membership = tokio::select! {
         prepared = Box::pin(prepare_cluster(&mut settings)) => prepared?,
         (name, number) = shutdown.next() => {
-            tracing::info!("{name} while joining: ending");
+            tracing::info!("{name} while joining: exiting");
             std::process::exit(128 + number);
         }
     };
@@ -38,14 +38,14 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
         started = starting => started?,
         // Nothing was acknowledged yet, and recovery may take long: end here and now.
         (name, number) = shutdown.next() => {
-            tracing::info!("{name} while starting: ending");
+            tracing::info!("{name} while starting: exiting");
             std::process::exit(128 + number);
         }
     };
     announce(console, &settings, &server, &root_key, requests_membership);
     let failure = tokio::select! {
         (name, _) = shutdown.next() => {
-            tracing::info!("{name}: draining; a second signal ends at once");
+            tracing::info!("{name}: draining; a second signal exits at once");
             None
         }
         reason = server.failed() => Some(reason),
@@ -67,7 +67,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
             "its log says more; start it again once the cause is gone, or have a new node take its place (`entangle cluster replace`); \
              what was acknowledged is safe"
         } else {
-            "its log says more; start it again once the cause is gone, what was acknowledged is safe"
+            "see its log; restart it once the cause is fixed; acknowledged writes are safe"
         };
         return Err(Failure::failed(format!("the node stopped working: {reason}; {advice}")).into());
     }
@@ -206,7 +206,7 @@ fn greeting(
             if console.terminal {
                 rows.push(("secret key", made.secret_key().to_owned()));
             }
-            rows.push(("credentials", format!("{} (keep it to yourself)", absolute(path).display())));
+            rows.push(("credentials", format!("{} (keep it secret)", absolute(path).display())));
         }
         RootKey::Kept(kept, path) => {
             rows.push(("access key", kept.access_key().to_owned()));

@@ -96,7 +96,8 @@ const COLUMNS: usize = 10;
 fn links(mesh: &Value, accounts: &Value, console: Console) -> String {
     let Some(peers) = mesh["peers"].as_array().filter(|peers| !peers.is_empty()) else { return String::new() };
     let style = console.style;
-    let head = ["link to", "p50", "p90", "p99", "loss", "bandwidth", "sent", "received", "sent again", "certificate"];
+    let head =
+        ["link to", "p50", "p90", "p99", "loss", "bandwidth", "sent", "received", "retransmitted", "certificate"];
     let mut rows: Vec<[String; COLUMNS]> = vec![head.map(str::to_owned)];
     let mut notes = String::new();
     for peer in peers {
@@ -111,14 +112,15 @@ fn links(mesh: &Value, accounts: &Value, console: Console) -> String {
         let account = accounts.as_array().into_iter().flatten().find(|account| account["replica"] == peer["replica"]);
         let account = account.unwrap_or(&Value::Null);
         if peer["up"] != true {
-            let trouble = peer["trouble"].as_str().unwrap_or("nothing was heard of it yet");
+            let trouble = peer["trouble"].as_str().unwrap_or("no contact yet");
             notes.push_str(&format!("  {} {name}: {trouble}\n", style.bad("no link to")));
         } else if account["suspected"] == true {
-            notes.push_str(&format!("  {} {name}: it has not started, or is silent\n", style.bad("suspected")));
+            notes.push_str(&format!("  {} {name}: it has not started, or is not responding\n", style.bad("suspected")));
         }
         if let Some(times) = account["false_suspicions"].as_u64().filter(|times| *times > 0) {
             let after = &account["suspected_after_ms"];
-            notes.push_str(&format!("  {name}: suspected {times} times and heard again; now after {after} ms\n"));
+            notes
+                .push_str(&format!("  {name}: suspected {times} times and recovered; the timeout is now {after} ms\n"));
         }
         rows.push([
             name,
@@ -213,12 +215,12 @@ mod tests {
         assert_eq!(
             links(&mesh, &accounts, console),
             "
-  link to      p50      p90      p99   loss  bandwidth     sent  received  sent again  certificate
-  b (r2)   75.6 ms  80.0 ms  99.9 ms  1.5 %  3.0 MiB/s  2.0 KiB      10 B         0 B      89 days
-  c (r13)        -        -        -      -          -        -         -           -            -
+  link to      p50      p90      p99   loss  bandwidth     sent  received  retransmitted  certificate
+  b (r2)   75.6 ms  80.0 ms  99.9 ms  1.5 %  3.0 MiB/s  2.0 KiB      10 B            0 B      89 days
+  c (r13)        -        -        -      -          -        -         -              -            -
   key exchange X25519MLKEM768
-  suspected b (r2): it has not started, or is silent
-  b (r2): suspected 3 times and heard again; now after 161 ms
+  suspected b (r2): it has not started, or is not responding
+  b (r2): suspected 3 times and recovered; the timeout is now 161 ms
   no link to c (r13): no answer
 "
         );

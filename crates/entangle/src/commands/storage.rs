@@ -51,7 +51,9 @@ pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &
     }
     drop(progress);
     if scrub["error"].is_string() {
-        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not end: {}", text(&scrub["error"]))).into());
+        return Err(
+            Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", text(&scrub["error"]))).into()
+        );
     }
     let mut lines = vec![format!(
         "Checked {} ({}): {} damaged, {} written.",

@@ -20,31 +20,33 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let name = args.file.display().to_string();
     if name == "-" {
-        return Err(Failure::usage("a receipt is written back to where it was; name its file").into());
+        return Err(Failure::usage("the receipt is upgraded in place; name its file").into());
     }
     let bytes =
         read_bounded(&args.file).with_context(|| format!("{name} cannot be read; name the file of the receipt"))?;
     let unverified = |sentence: String| Failure::new(Exit::Unverified, sentence);
-    let held = receipt_in(&bytes).map_err(|reason| unverified(format!("{name} is no receipt: {reason}")))?;
+    let held = receipt_in(&bytes).map_err(|reason| unverified(format!("{name} is not a receipt: {reason}")))?;
     let (_, policy) = find_policy(&args.policy, environment)?;
     let (bytes, entry) =
-        entry_of(&held).ok_or_else(|| unverified(format!("{name} holds no entry; it is of no use")))?;
+        entry_of(&held).ok_or_else(|| unverified(format!("{name} holds no entry, and cannot be upgraded")))?;
 
     let remote = Remote::open(&args.remote, environment)?;
     let fetched = fetch(&remote, &entry.order.to_hex(), asking(&policy, WITNESSED).is_some()).await;
     let proof = fetched.map_err(|error| match &error {
         client::Error::Refused(refused) if refused.code == "NotInLedger" => unverified(format!(
-            "the ledger of {} has no entry at {}; if {name} verifies, those who signed it have broken their word: keep it, and that ledger",
+            "the ledger of {} has no entry at {}; if {name} verifies, its signers have contradicted themselves: keep \
+             it and that ledger as evidence",
             remote.client.endpoint(),
             entry.order.to_hex()
         )),
         _ => remote.failure(&error),
     })?;
     let proof = TlogProof::from_bytes(&proof)
-        .map_err(|error| Failure::failed(format!("the node's answer is no proof: {error}; check the endpoint")))?;
+        .map_err(|error| Failure::failed(format!("the node's response is not a proof: {error}; check the endpoint")))?;
     if proof.extra.as_deref() != Some(&bytes[..]) {
         return Err(unverified(format!(
-            "the ledger has another entry at {} than {name} says; if both verify, somebody has broken their word: keep both",
+            "the ledger has a different entry at {} than {name}; if both verify, a signer has contradicted itself: \
+             keep both as evidence",
             entry.order.to_hex()
         ))
         .into());
@@ -54,7 +56,10 @@ pub(super) async fn run(
     let shown = remote.client.policy().await.ok().and_then(|policy| Policy::from_bytes(&policy).ok());
     let text = ReceiptFile { receipt, untrusted_policy: shown }.to_text()?;
     let verified = check(text.as_bytes(), &policy).map_err(|reason| {
-        unverified(format!("what the node gives does not hold ({reason}), and {name} stays as it was; fetch the policy anew if members have changed"))
+        unverified(format!(
+            "the node's proof does not verify ({reason}), and {name} is unchanged; fetch the policy again if members \
+             have changed"
+        ))
     })?;
     let is_witnessed = is_witnessed(text.as_bytes(), &verified, &policy);
     write_file(&args.file, text.as_bytes())?;

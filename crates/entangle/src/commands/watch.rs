@@ -38,7 +38,7 @@ pub(super) async fn run(args: &WatchArgs, console: Console, environment: &Enviro
     };
     // Whoever has closed the pipe has read enough.
     let Some(position) = watcher.position.filter(|_| is_interrupted) else { return Ok(Report::done(Value::Null, "")) };
-    console.remark(&format!("to go on from here: entangle watch {} --after {position}", args.objects));
+    console.remark(&format!("to resume: entangle watch {} --after {position}", args.objects));
     Ok(Report::done(json!({ "position": position }), ""))
 }
 
@@ -89,7 +89,7 @@ impl Watcher<'_> {
             };
             if self.has_heard {
                 has_begun = true;
-                self.console.remark(&format!("{}: {reason}; going on", remote.client.endpoint()));
+                self.console.remark(&format!("{}: {reason}; reconnecting", remote.client.endpoint()));
             }
             if self.has_heard && began.elapsed() > PAUSE_MAX {
                 (pause, unanswered) = (PAUSE, 0);
@@ -137,7 +137,7 @@ impl Watcher<'_> {
 
     /// A change as it is printed.
     fn line(&self, data: &str, position: &str) -> Result<String, Error> {
-        let unexpected = |error: serde_json::Error| Error::Unexpected(format!("a change is no JSON: {error}"));
+        let unexpected = |error: serde_json::Error| Error::Unexpected(format!("a change is not valid JSON: {error}"));
         let mut change: Map<String, Value> = serde_json::from_str(data).map_err(unexpected)?;
         if !self.console.json {
             return Ok(describe(&Value::Object(change), self.console.style));

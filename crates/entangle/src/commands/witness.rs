@@ -39,7 +39,7 @@ pub(super) async fn run(args: &WitnessArgs, console: Console, environment: &Envi
     let reading = tokio::spawn(follow_logs(Arc::clone(&witness)));
     let ended = async {
         let (name, _) = shutdown.next().await;
-        tracing::info!("{name}: ending");
+        tracing::info!("{name}: exiting");
         shutdown.exit_on_next();
     };
     port.run(ended).await;
@@ -79,12 +79,12 @@ fn announce(console: Console, dir: &Path, port: &WitnessPort, witness: &Witness)
     let rows = [
         ("name", key.name().to_owned()),
         ("address", style.bold(&url)),
-        ("keys", format!("{keys}, for whoever is to know its signatures")),
+        ("keys", format!("{keys}, for verifiers of its signatures")),
         ("logs", format!("{}, from the policies in {}", counted(origins.len() as u64, "log", "logs"), logs.display())),
     ];
     console.line(&format!(
-        "{}\n\n{}\nTo have it know the log of a cluster, and the nodes of that ask it, with a copy of its keys:\n\n  \
-         entangle ledger policy --endpoint URL --out {}\n  entangle serve --witness {}\n",
+        "{}\n\n{}\nTo give it the policy of a cluster, and to configure that cluster's nodes with a copy of its \
+         public keys:\n\n  entangle ledger policy --endpoint URL --out {}\n  entangle serve --witness {}\n",
         style.bold("This witness is ready."),
         columns(style, &rows),
         quoted(&logs.join("NAME").display().to_string()),
@@ -102,14 +102,14 @@ async fn follow_logs(witness: Arc<Witness>) {
         match read {
             Ok(has_changed) => {
                 if has_changed {
-                    tracing::info!(logs = witness.origins().len(), "the policies of the logs were read anew");
+                    tracing::info!(logs = witness.origins().len(), "reloaded the policies of the logs");
                 }
                 trouble.clear();
             }
             Err(error) => {
                 let reason = error.to_string();
                 if reason != trouble {
-                    tracing::warn!(%reason, "the policies of the logs stay as they were");
+                    tracing::warn!(%reason, "cannot reload the policies of the logs; keeping the previous ones");
                     trouble = reason;
                 }
             }

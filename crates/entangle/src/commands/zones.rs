@@ -25,7 +25,7 @@ pub(super) async fn run_zone(
 ) -> anyhow::Result<Report> {
     let zone = zone_of(&args.zone)?;
     if args.leases.is_none() && args.home.is_none() {
-        return Err(Failure::usage("say what is to hold of the zone: --leases, --home, or both").into());
+        return Err(Failure::usage("name what to set for the key range: --leases, --home, or both").into());
     }
     let remote = Remote::open(&args.remote, environment)?;
     let known = remote.client.zones().await.map_err(|error| remote.failure(&error))?;
@@ -51,7 +51,7 @@ pub(super) async fn run_zone(
 pub(super) fn zone_of(text: &str) -> Result<String, Failure> {
     let Some(name) = text.strip_prefix("s3://") else {
         return Err(Failure::usage(format!(
-            "{text:?} is no zone; write it as s3://BUCKET, s3://BUCKET/PREFIX, or s3:// for everything"
+            "{text:?} is not a key range; write it as s3://BUCKET, s3://BUCKET/PREFIX, or s3:// for everything"
         )));
     };
     Ok(if name.is_empty() || name.contains('/') { name.to_owned() } else { format!("{name}/") })
@@ -62,7 +62,7 @@ fn describe(zones: &Value, console: Console) -> String {
     let text = |value: &Value| value.as_str().unwrap_or("?").escape_debug().to_string();
     let all = zones["zones"].as_array().map(Vec::as_slice).unwrap_or_default();
     if all.is_empty() {
-        return "No zone has a lease or a home set by hand. `entangle autopilot status` shows the automatic ones."
+        return "No key range has a lease or a home set by hand. `entangle autopilot status` shows the automatic ones."
             .to_owned();
     }
     let lines: Vec<(String, String)> = all

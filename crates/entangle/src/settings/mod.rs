@@ -324,7 +324,7 @@ fn bench(environment: &Environment) -> Result<Bench, Failure> {
     let mut bench = Bench::default();
     if let Some(text) = environment.get("ENTANGLE_FLUSH_DELAY_MS") {
         let delay_ms = text.parse().map_err(|_| {
-            Failure::usage(format!("ENTANGLE_FLUSH_DELAY_MS: {text:?} is no number of milliseconds; write it as 5"))
+            Failure::usage(format!("ENTANGLE_FLUSH_DELAY_MS: {text:?} is not a number of milliseconds; write it as 5"))
         })?;
         bench.flush_delay = Duration::from_millis(delay_ms);
     }

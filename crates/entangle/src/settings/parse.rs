@@ -15,7 +15,7 @@ fn refuse(found: &Sourced, what: &str) -> Failure {
 }
 
 pub(crate) fn address(found: &Sourced) -> Result<SocketAddr, Failure> {
-    let refused = || refuse(found, "no address to listen on; write it as HOST:PORT, for example 127.0.0.1:9000");
+    let refused = || refuse(found, "not a listen address; write it as HOST:PORT, for example 127.0.0.1:9000");
     if let Ok(address) = found.text.parse() {
         return Ok(address);
     }
@@ -35,7 +35,10 @@ pub(crate) fn reached(found: &Sourced) -> Result<String, Failure> {
     if matches!(port, Some(Ok(1..))) && !found.text.contains(char::is_whitespace) && found.text.len() <= 255 {
         return Ok(found.text.clone());
     }
-    Err(refuse(found, "no address that others can reach; write it as HOST:PORT, for example node-1.example.org:9700"))
+    Err(refuse(
+        found,
+        "not an address that others can reach; write it as HOST:PORT, for example node-1.example.org:9700",
+    ))
 }
 
 pub(super) fn boolean(found: &Sourced) -> Result<bool, Failure> {
@@ -50,7 +53,7 @@ pub(super) fn boolean(found: &Sourced) -> Result<bool, Failure> {
 pub(super) fn engine(found: &Sourced, leader: Option<&Sourced>) -> Result<Engine, Failure> {
     let number = |leader: &Sourced| {
         let number = leader.text.parse().ok().filter(|number| *number > 0).map(ReplicaId);
-        number.ok_or_else(|| refuse(leader, "no number of a node; `entangle cluster nodes` lists them"))
+        number.ok_or_else(|| refuse(leader, "not a node number; `entangle cluster nodes` lists them"))
     };
     match (found.text.as_str(), leader) {
         ("dace", None) => Ok(Engine::Dace),
@@ -63,7 +66,7 @@ pub(super) fn engine(found: &Sourced, leader: Option<&Sourced>) -> Result<Engine
 }
 
 pub(super) fn size(found: &Sourced) -> Result<u64, Failure> {
-    size_of(&found.text).ok_or_else(|| refuse(found, "no size; write it as 64MiB, 1GiB or a number of bytes"))
+    size_of(&found.text).ok_or_else(|| refuse(found, "not a size; write it as 64MiB, 1GiB or a number of bytes"))
 }
 
 /// `64MiB`, `512Mi`, `1.5GB`, `1G`, `65536`, in either case. Units with an `i` are powers of 1024, the others of 1000.
@@ -86,7 +89,7 @@ pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
         // The library reads `5M` as five months, where five minutes is more likely meant.
         .filter(|_| !found.text.contains('M'))
         .filter(|duration| (1..=u128::from(u64::MAX)).contains(&duration.as_millis()))
-        .ok_or_else(|| refuse(found, "no time span; write it as 30s, 500ms or 1h30m"))
+        .ok_or_else(|| refuse(found, "not a duration; write it as 30s, 500ms or 1h30m"))
 }
 
 pub(crate) fn region(found: &Sourced) -> Result<String, Failure> {
@@ -95,7 +98,7 @@ pub(crate) fn region(found: &Sourced) -> Result<String, Failure> {
     if valid {
         return Ok(found.text.clone());
     }
-    Err(refuse(found, "no region; write 1 to 64 letters, digits and dashes, for example us-east-1"))
+    Err(refuse(found, "not a region; write 1 to 64 letters, digits and dashes, for example us-east-1"))
 }
 
 pub(super) fn domains(found: &Sourced) -> Result<Vec<String>, Failure> {
@@ -108,7 +111,10 @@ pub(super) fn domains(found: &Sourced) -> Result<Vec<String>, Failure> {
                 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
         if domain.len() > 253 || !domain.split('.').all(label) {
-            return Err(refuse(found, "no domain name; write it as s3.example.org, without scheme, port or wildcard"));
+            return Err(refuse(
+                found,
+                "not a domain name; write it as s3.example.org, without scheme, port or wildcard",
+            ));
         }
         domains.push(domain.to_ascii_lowercase());
     }
@@ -120,7 +126,7 @@ pub(super) fn log_format(found: &Sourced) -> Result<Format, Failure> {
         "auto" => Ok(Format::Auto),
         "human" => Ok(Format::Human),
         "json" => Ok(Format::Json),
-        _ => Err(refuse(found, "no log format; use auto, human or json")),
+        _ => Err(refuse(found, "not a log format; use auto, human or json")),
     }
 }
 

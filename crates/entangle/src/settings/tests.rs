@@ -68,7 +68,7 @@ fn errors_name_where_the_value_was_found() {
     let refused = Settings::load(Layer::new(), &Environment::default(), Some(path.path())).unwrap_err();
     assert!(refused.sentence.starts_with("s3.listen in "), "{refused}");
     let refused = Settings::load(Layer::new(), &environment(&[("ENTANGLE_MEMORY_STATE", "much")]), None).unwrap_err();
-    assert!(refused.sentence.starts_with("ENTANGLE_MEMORY_STATE: \"much\" is no size"), "{refused}");
+    assert!(refused.sentence.starts_with("ENTANGLE_MEMORY_STATE: \"much\" is not a size"), "{refused}");
     assert_eq!(refused.exit, crate::exit::Exit::Usage);
 }
 

@@ -20,12 +20,14 @@ pub(crate) fn parse(found: &Sourced) -> Result<Vec<WitnessConfig>, Failure> {
     let mut witnesses: Vec<WitnessConfig> = Vec::new();
     for item in found.text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let (url, key) = item.split_once('=').ok_or_else(|| refused(item, "has no key"))?;
-        split_url(url).map_err(|reason| refused(item, &format!("has no good URL ({reason})")))?;
+        split_url(url).map_err(|reason| refused(item, &format!("has an invalid URL ({reason})")))?;
         let key = match key.strip_prefix('@') {
-            Some(path) => first_line(path).map_err(|error| refused(item, &format!("names a file: {error}")))?,
+            Some(path) => first_line(path)
+                .map_err(|error| refused(item, &format!("names a file that cannot be read: {error}")))?,
             None => key.to_owned(),
         };
-        let key = VerifierKey::from_text(&key).map_err(|error| refused(item, &format!("has no good key ({error})")))?;
+        let key =
+            VerifierKey::from_text(&key).map_err(|error| refused(item, &format!("has an invalid key ({error})")))?;
         if key.kind() == KeyKind::Ed25519 {
             return Err(refused(item, "has the key of a log, and not of a witness"));
         }
@@ -36,7 +38,7 @@ pub(crate) fn parse(found: &Sourced) -> Result<Vec<WitnessConfig>, Failure> {
     }
     if witnesses.len() > WITNESSES_MAX {
         return Err(Failure::usage(format!(
-            "{}: {} witnesses are more than {WITNESSES_MAX}",
+            "{}: {} witnesses exceed the limit of {WITNESSES_MAX}",
             found.origin,
             witnesses.len()
         )));
@@ -54,11 +56,11 @@ pub(crate) fn quorum(found: &Sourced, witnesses: &[WitnessConfig]) -> Result<usi
     let quorum = match found.text.as_str() {
         "" if witnesses.is_empty() => return Ok(0),
         "" => witnesses.len() / 2 + 1,
-        text => text.parse().map_err(|_| refused(format!("{text:?} is no number of witnesses; write it as 2")))?,
+        text => text.parse().map_err(|_| refused(format!("{text:?} is not a number of witnesses; write it as 2")))?,
     };
     if quorum == 0 || quorum > witnesses.len() {
         return Err(refused(format!(
-            "{quorum} of {} witnesses cannot cosign; take one to all of them",
+            "{quorum} of {} witnesses cannot cosign; choose a quorum between one and all of them",
             witnesses.len()
         )));
     }
@@ -67,8 +69,8 @@ pub(crate) fn quorum(found: &Sourced, witnesses: &[WitnessConfig]) -> Result<usi
     lens.sort_unstable();
     if lens[lens.len() - quorum..].iter().sum::<usize>() > NOTE_LEN_MAX * 3 / 4 {
         return Err(refused(format!(
-            "the signatures of {quorum} witnesses do not fit into one checkpoint; take the Ed25519 keys of some (the second line of \
-             witness.vkey), or ask for fewer with --witness-quorum"
+            "the signatures of {quorum} witnesses do not fit into one checkpoint; use the Ed25519 keys of some (the \
+             second line of witness.vkey), or require fewer with --witness-quorum"
         )));
     }
     Ok(quorum)
@@ -102,9 +104,9 @@ mod tests {
         for (text, reason) in [
             ("http://w.example=@/nowhere".to_owned(), "names a file"),
             ("http://w.example".to_owned(), "has no key"),
-            (format!("w.example={KEY}"), "has no good URL"),
-            (format!("http://w.example/a b={KEY}"), "has no good URL"),
-            (format!("http://w.example={}", &KEY[..40]), "has no good key"),
+            (format!("w.example={KEY}"), "has an invalid URL"),
+            (format!("http://w.example/a b={KEY}"), "has an invalid URL"),
+            (format!("http://w.example={}", &KEY[..40]), "has an invalid key"),
             (format!("http://w.example={LOG}"), "has the key of a log"),
             (format!("http://w.example={KEY},http://v.example={KEY}"), "is named twice"),
         ] {

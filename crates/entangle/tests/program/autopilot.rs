@@ -42,7 +42,7 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     let shown = until("a pilot runs", || run(&["autopilot", "status"]), |ended| ended.out.contains("fallback"));
     let mode = format!("mode {}", autopilot::DEFAULT_MODE.name());
     let corrupt = "the model file model cannot be used: it is not a safetensors file";
-    assert_says(&shown, &[&mode, "this node may hold none", corrupt, "the optimizer stands in"]);
+    assert_says(&shown, &[&mode, "this node may hold none", corrupt, "fallback to the optimizer"]);
     assert!(first.log().contains(corrupt), "{}", first.log());
     let status = until("it is ready", || at(first.endpoint(), &["status"]), |ended| ended.code == 0);
     assert_says(&status, &[corrupt, "clock keeps running"]);

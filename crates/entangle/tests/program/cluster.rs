@@ -79,7 +79,7 @@ async fn a_node_joins_once_and_comes_back_without_a_token() {
     assert!(peer["certificate_days_left"].as_i64().unwrap() >= 89, "{peer}");
     let shown = place.run(&["status", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
     assert_eq!(shown.code, 0, "{shown:?}");
-    for part in ["second (r2)", "sent again", "key exchange X25519MLKEM768"] {
+    for part in ["second (r2)", "retransmitted", "key exchange X25519MLKEM768"] {
         assert!(shown.out.contains(part), "no {part:?} in {shown:?}");
     }
     keys_are_private(&place.path("data-keys"));
@@ -164,7 +164,7 @@ async fn nodes_become_members_and_one_is_replaced() {
     let twice = place.run(&["cluster", "add", "third", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
     assert!(twice.code == 1 && twice.sentence().contains("is a member already"), "{twice:?}");
     let nobody = place.run(&["cluster", "add", "nobody", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
-    assert!(nobody.sentence().contains("names no such node"), "{nobody:?}");
+    assert!(nobody.sentence().contains("has no such node"), "{nobody:?}");
     let fourth = join("fourth");
     let replaced = change(&second, &["replace", "first", "fourth"]);
     assert!(replaced.contains("3 members, 1 of them may fail"), "{replaced}");
@@ -199,7 +199,7 @@ fn a_token_is_for_one_node_one_cluster_and_its_time() {
     let grant = |addresses, valid_s| Grant { addresses, valid_s };
     let foreign = authority.issue_token(&grant(vec![at], 60), &Clock::system()).unwrap().to_string();
     let ended = refused(&place, "fourth", &foreign);
-    assert!(ended.sentence().contains("is of another cluster than the join token"), "{ended:?}");
+    assert!(ended.sentence().contains("belongs to another cluster than the join token"), "{ended:?}");
     // Too late, and nobody there.
     let dead = || vec!["127.0.0.1:1".to_owned()];
     let late = authority.issue_token(&grant(dead(), 0), &Clock::from_fn(|| 1_700_000_000)).unwrap().to_string();
@@ -232,7 +232,7 @@ fn folders_and_ports_that_do_not_fit_are_refused_with_advice() {
     assert!(ended.sentence().contains("holds data already"), "{ended:?}");
     let ended = refused(&place, "second", &token);
     assert_eq!(ended.code, 5, "{ended:?}");
-    assert!(ended.sentence().contains("no node of the cluster answers"), "{ended:?}");
+    assert!(ended.sentence().contains("no node of the cluster responds"), "{ended:?}");
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let mut command =

@@ -20,7 +20,7 @@ fn it_tells_its_story_and_cleans_up() {
         "X25519MLKEM768",
         "with a leader, best in us-east4",
         "asia-northeast1: nothing passes on its links",
-        "answers reads and writes with 503: \"1 of 3 members can be reached, and 2 are needed",
+        "fails reads and writes with 503: \"1 of 3 members can be reached, and 2 are needed",
         "asia-northeast1 reads what was written meanwhile",
         "us-east4 and europe-west2: nothing passes between them",
         "through asia-northeast1",

@@ -69,7 +69,7 @@ impl Drill {
     fn is_refused(&self, why: &str) {
         let ended = self.ends();
         assert_eq!(ended.code, 1, "{ended:?}");
-        for said in [why, "refuses this one for good", "rolled back", "entangle cluster replace"] {
+        for said in [why, "refuses this node permanently", "rolled back", "entangle cluster replace"] {
             assert!(ended.sentence().contains(said), "{ended:?}");
         }
     }

@@ -78,7 +78,7 @@ async fn the_receipt_in_an_answer_verifies_as_it_came() {
     }
     let cut = verify("-", &receipt[..receipt.len() - 3]);
     assert_eq!(cut.code, 3, "{cut:?}");
-    assert!(cut.json()["reason"].as_str().unwrap().contains("a part of it is missing"), "{cut:?}");
+    assert!(cut.json()["reason"].as_str().unwrap().contains("it is incomplete"), "{cut:?}");
     let at = receipt.len() / 2;
     let other = if receipt.as_bytes()[at] == b'A' { "B" } else { "A" };
     let forged = verify("header", &format!("{}{other}{}", &receipt[..at], &receipt[at + 1..]));
@@ -149,7 +149,7 @@ fn checkpoints_are_private_unless_the_ledger_is_public() {
     let serving = place.serve(&[]);
     let anyone = place.run(&["ledger", "checkpoint", "--endpoint", serving.endpoint()]);
     assert_eq!(anyone.code, 1, "{anyone:?}");
-    assert!(anyone.sentence().contains("asks for an access key"), "{anyone:?}");
+    assert!(anyone.sentence().contains("requires an access key"), "{anyone:?}");
     serving.stop();
     let serving = place.serve(&["--ledger-public"]);
     let anyone = place.run(&["ledger", "checkpoint", "--endpoint", serving.endpoint()]);

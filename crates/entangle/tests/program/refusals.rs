@@ -35,11 +35,11 @@ fn an_unknown_variable_is_refused_by_name() {
 fn settings_that_make_no_sense_name_their_origin() {
     let place = Place::new();
     for (arguments, part) in [
-        (&["--s3", "nowhere"][..], "--s3: \"nowhere\" is no address"),
-        (&["--memory-state", "lots"][..], "--memory-state: \"lots\" is no size"),
+        (&["--s3", "nowhere"][..], "--s3: \"nowhere\" is not a listen address"),
+        (&["--memory-state", "lots"][..], "--memory-state: \"lots\" is not a size"),
         (&["--s3-tls-cert", "cert.pem"][..], "--s3-tls-key"),
         (&["--config", "missing.toml"][..], "missing.toml"),
-        (&["--log", "a=b=c"][..], "--log: \"a=b=c\" is no log filter"),
+        (&["--log", "a=b=c"][..], "--log: \"a=b=c\" is not a log filter"),
     ] {
         let mut all = vec!["serve"];
         all.extend(arguments);
@@ -129,7 +129,7 @@ fn folders_that_are_not_ours_or_of_another_version() {
     std::fs::write(place.path("data/holiday.jpg"), "x").unwrap();
     let ended = serve(&place, &["--data", "data"]);
     assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(ended.sentence().contains("is no Entangle data folder"), "{ended:?}");
+    assert!(ended.sentence().contains("is not an Entangle data directory"), "{ended:?}");
 
     place.serve(&["--data", "later"]).stop();
     std::fs::write(place.path("later/format"), "entangle-data-v99\n").unwrap();
@@ -156,7 +156,7 @@ fn keys_that_are_missing_open_to_others_or_broken() {
     std::fs::write(&key, "no key").unwrap();
     refused("restore it from a copy");
     std::fs::remove_file(&key).unwrap();
-    refused("put the keys folder back");
+    refused("restore the keys directory");
     std::fs::write(&key, good).unwrap();
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
     place.serve(&[]).stop();
@@ -179,7 +179,7 @@ fn nobody_at_the_endpoint() {
     let endpoint = format!("http://{free}");
     let ended = place.run(&["ledger", "checkpoint", "--endpoint", &endpoint]);
     assert_eq!(ended.code, 5, "{ended:?}");
-    assert!(ended.sentence().starts_with(&format!("nothing answers at {endpoint}")), "{ended:?}");
+    assert!(ended.sentence().starts_with(&format!("nothing responds at {endpoint}")), "{ended:?}");
     assert!(ended.sentence().contains("entangle serve"), "{ended:?}");
 }
 
@@ -207,7 +207,7 @@ fn a_data_folder_that_is_not_there_is_named_without_error_numbers() {
     for command in [&["ledger", "verify", "--data", "none"][..], &["backup", "--data", "none", "--to", "copy"]] {
         let ended = place.run(command);
         assert_eq!(ended.code, 1, "{ended:?}");
-        assert!(ended.sentence().starts_with("none: there is no data folder; "), "{ended:?}");
+        assert!(ended.sentence().starts_with("none: there is no data directory; "), "{ended:?}");
     }
     assert!(!place.path("none").exists());
 }

@@ -59,7 +59,7 @@ async fn changes_are_printed_across_a_restart_and_it_says_where_to_go_on() {
 async fn what_cannot_be_watched_is_said_at_once() {
     let place = Place::new();
     let nowhere = place.run(&["watch", "s3://box", "--endpoint", "http://127.0.0.1:1", "--also", "http://127.0.0.1:2"]);
-    assert!(nowhere.code == 5 && nowhere.sentence().contains("nothing answers"), "{nowhere:?}");
+    assert!(nowhere.code == 5 && nowhere.sentence().contains("nothing responds"), "{nowhere:?}");
     let serving = place.serve(&[]);
     let run = |arguments: &[&str]| {
         let asked = [arguments, &["--endpoint", serving.endpoint(), "--keys", "data-keys"]].concat();
@@ -69,7 +69,7 @@ async fn what_cannot_be_watched_is_said_at_once() {
     assert!(unknown.code == 4 && unknown.sentence().contains("NoSuchBucket"), "{unknown:?}");
     serving.client().create_bucket("box").await.unwrap();
     let position = run(&["watch", "s3://box", "--after", "yesterday"]);
-    assert!(position.code == 1 && position.sentence().contains("it is no position"), "{position:?}");
+    assert!(position.code == 1 && position.sentence().contains("it is not a position"), "{position:?}");
     assert_eq!(run(&["watch", "box"]).code, 2);
     serving.stop();
 }

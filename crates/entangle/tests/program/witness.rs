@@ -285,7 +285,7 @@ async fn a_witness_that_was_set_back_counts_no_more() {
     let witness = place.witness("witness", &listen);
     serving.client().put_object("box", "later", "value").await.unwrap();
     until(&serving, "forgotten", |witness| {
-        witness["trouble"].as_str().is_some_and(|trouble| trouble.contains("Have a new witness made"))
+        witness["trouble"].as_str().is_some_and(|trouble| trouble.contains("Create a new witness"))
     })
     .await;
     assert!(witness.log().contains("THIS WITNESS HAS FORGOTTEN"), "{}", witness.log());

@@ -108,7 +108,7 @@ fn status(response: &Value, style: Style) -> String {
             "slow" => "the model was too slow, and is suspended for an hour",
             _ => "the model did worse than the optimizer, and is suspended for an hour",
         });
-        rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("the optimizer stands in: {why}")))));
+        rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("fallback to the optimizer: {why}")))));
     } else if local["pilot"].is_number() {
         rows.push(("pilot", style.bad(&format!("{} does not respond", name(&local["pilot"], names)))));
     } else if local["mode"] != "off" {

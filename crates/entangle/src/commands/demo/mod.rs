@@ -96,7 +96,7 @@ fn directions(console: Console, world: &World, credentials: &Credentials) -> Str
         "\n  Or with curl:\n\n  curl --aws-sigv4 aws:amz:us-east-1:s3 --user $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \\\n    \
          -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {}/{BUCKET}/{KEY}\n\n  {}",
         world.regions[0].url,
-        console.style.dim("The regions stay up until Ctrl-C; their folders are removed then."),
+        console.style.dim("The regions stay up until Ctrl-C; their directories are removed then."),
     ));
     text
 }

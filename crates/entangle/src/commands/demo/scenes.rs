@@ -69,14 +69,14 @@ async fn write_and_read(story: &mut Story, world: &World) -> anyhow::Result<()> 
     for region in others {
         let began = Instant::now();
         if region.read(BUCKET, KEY, LETTER.len()).await? != LETTER.as_bytes() {
-            return Err(failed(format!("{} reads other bytes than were written", region.name)));
+            return Err(failed(format!("{} read different bytes than were written", region.name)));
         }
         read.push(format!("{} after {}", region.name, ms(began.elapsed())));
     }
     story.step("read elsewhere", format!("the same {} in {}", bytes(LETTER.len() as u64), read.join(", ")));
     if !put.receipt.is_empty() {
         let vouched = vouched_by(&put.receipt, &policy(home)?)?;
-        story.step("commit receipt", format!("came with the answer, signed by {vouched}"));
+        story.step("commit receipt", format!("came with the response, signed by {vouched}"));
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ async fn race(story: &mut Story, world: &World) -> anyhow::Result<()> {
             return Err(failed(format!("{} does not see that {winner} created the object", region.name)));
         }
     }
-    let what = format!("all create s3://{BUCKET}/lock at once, if absent: {winner} does, the others are told 412");
+    let what = format!("all create s3://{BUCKET}/lock at once, if absent: {winner} wins, the others get 412");
     story.step("race", what);
     Ok(())
 }
@@ -122,7 +122,7 @@ async fn large_object(story: &mut Story, world: &World) -> anyhow::Result<()> {
     let written = began.elapsed();
     let began = Instant::now();
     if to.read(BUCKET, LARGE_KEY, LARGE_LEN).await? != large {
-        return Err(failed("the large object was read with other bytes"));
+        return Err(failed("the large object was read with different bytes"));
     }
     let (written, read) = (ms(written), ms(began.elapsed()));
     let len = bytes(LARGE_LEN as u64);
@@ -192,14 +192,14 @@ async fn partition(story: &mut Story, world: &World) -> anyhow::Result<()> {
     story.step("go on", format!("the others write as before: {}", took.join(", ")));
     let reason = unavailable(lost.client.put_object(BUCKET, "cut-off", LETTER).await.map(drop), lost)?;
     unavailable(lost.client.read_object(BUCKET, KEY, LETTER.len()).await.map(drop), lost)?;
-    story.step("refuses", format!("{} answers reads and writes with 503: \"{reason}\"", lost.name));
+    story.step("refuses", format!("{} fails reads and writes with 503: \"{reason}\"", lost.name));
     world.cut(far, false);
     let began = Instant::now();
-    until("the region takes work again", || lost.node.ready().ok()).await?;
+    until("the region accepts requests again", || lost.node.ready().ok()).await?;
     for name in names {
         let newest = format!("meanwhile/{name}/{}", WRITES_MEANWHILE - 1);
         if lost.read(BUCKET, &newest, LETTER.len()).await? != LETTER.as_bytes() {
-            return Err(failed(format!("{} has not what was written while it was cut off", lost.name)));
+            return Err(failed(format!("{} lacks what was written while it was cut off", lost.name)));
         }
     }
     story.step("healed", format!("{} reads what was written meanwhile, {} later", lost.name, ms(began.elapsed())));
@@ -235,12 +235,12 @@ async fn new_member(story: &mut Story, world: &mut World) -> anyhow::Result<()> 
     let region = &world.regions[place];
     let newest = format!("measured/{}/0", region.name);
     if region.read(BUCKET, &newest, LETTER.len()).await? != LETTER.as_bytes() {
-        return Err(failed(format!("the new node of {} has not what was written before", region.name)));
+        return Err(failed(format!("the new node of {} lacks what was written before", region.name)));
     }
     story.step(
         "new member",
         format!(
-            "{new} takes the place of {old} in {} within {}: epoch {}; {written} writes meanwhile, the slowest {}",
+            "{new} replaces {old} in {} within {}: epoch {}; {written} writes meanwhile, the slowest {}",
             region.name,
             ms(took),
             members.epoch.0,
@@ -353,7 +353,7 @@ async fn lost_cloud(story: &mut Story, world: &World) -> anyhow::Result<()> {
     writer.put(COLD, "after", body.clone()).await?;
     for key in ["before", "after"] {
         if reader.read(COLD, key, LEN).await? != body {
-            return Err(failed(format!("{} reads other bytes without {}", reader.name, CLOUDS[0])));
+            return Err(failed(format!("{} read different bytes without {}", reader.name, CLOUDS[0])));
         }
     }
     story.step(
@@ -369,7 +369,7 @@ fn unavailable(answer: Result<(), Error>, region: &Region) -> anyhow::Result<Str
     match answer {
         Err(Error::Refused(Refused { status: 503, message, .. })) => Ok(message),
         Err(error) => Err(error.into()),
-        Ok(()) => Err(failed(format!("{} answers although it cannot reach a majority", region.name))),
+        Ok(()) => Err(failed(format!("{} responds although it cannot reach a majority", region.name))),
     }
 }
 
@@ -388,7 +388,7 @@ async fn receipts(story: &mut Story, world: &World) -> anyhow::Result<()> {
             story.show_receipt(&receipt);
             story.step(
                 "receipt",
-                format!("of the first write, got from {}: {}, verified offline", region.name, place(&verified)),
+                format!("of the first write, fetched from {}: {}, verified offline", region.name, place(&verified)),
             );
             match check(&forge(&receipt)?, &policy) {
                 Ok(_) => return Err(failed("a receipt with a flipped byte was accepted")),
@@ -446,7 +446,7 @@ fn vouched_by(header: &str, policy: &Policy) -> anyhow::Result<String> {
 fn forge(receipt: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut file = ReceiptFile::from_bytes(receipt)?;
     let Proof::Included(proof) = &mut file.receipt.proof else {
-        return Err(failed("the receipt is no proof of inclusion"));
+        return Err(failed("the receipt is not a proof of inclusion"));
     };
     let byte = proof.extra.as_mut().and_then(|entry| entry.get_mut(100));
     *byte.ok_or_else(|| failed("the receipt carries no entry"))? ^= 1;

@@ -98,7 +98,7 @@ impl World {
         let sea = Sea::new(1);
         link(&sea, &places, &started).await?;
         for (node, name) in started.iter().map(|started| &started.node).zip(&places.names) {
-            if until("it takes work", || node.ready().ok()).await.is_err() {
+            if until("it accepts requests", || node.ready().ok()).await.is_err() {
                 let reason = node.ready().err().map(|error| error.to_string()).unwrap_or_default();
                 let seconds = PATIENCE.as_secs();
                 return Err(Failure::failed(format!(
@@ -337,7 +337,7 @@ pub(super) fn ports(first: u16, count: usize) -> Result<Vec<u16>, Failure> {
     let ports: Vec<u16> = (first..=u16::MAX).take(count).collect();
     if ports.len() < count {
         return Err(Failure::usage(format!(
-            "--port {first}: there are no {count} ports from there on; choose a lower one"
+            "--port {first}: fewer than {count} ports are left from there; choose a lower one"
         )));
     }
     for port in &ports {
@@ -398,7 +398,7 @@ pub(super) async fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> 
         }
         if began.elapsed() > PATIENCE {
             return Err(Failure::failed(format!(
-                "it did not come about in {} s that {what}; try again when this machine has less to do",
+                "timed out after {} s waiting until {what}; try again when this machine is less busy",
                 PATIENCE.as_secs()
             ))
             .into());
