@@ -175,7 +175,7 @@ impl RequestContext {
 
     /// What the request was let in for. `None` cannot happen to an operation; it answers as an internal error.
     pub(crate) fn claim(&self) -> S3Result<&Claim> {
-        self.claim.get().ok_or_else(|| s3_error!(InternalError, "a request that nobody let in"))
+        self.claim.get().ok_or_else(|| s3_error!(InternalError, "a request was not authorized"))
     }
 
     /// The bucket that the request was let in to, if that is known.

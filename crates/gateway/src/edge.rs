@@ -226,7 +226,7 @@ impl Pipeline {
 /// s3s could not even make an error of it.
 pub(crate) fn unserved(error: s3s::HttpError) -> S3Error {
     let error: s3s::StdError = error.into();
-    tracing::error!(%error, "an answer could not be made");
+    tracing::error!(%error, "cannot build a response");
     s3_error!(InternalError)
 }
 

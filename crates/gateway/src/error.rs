@@ -64,7 +64,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> S3Error {
             "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes."
         ),
         Refusal::TooManyAccessKeys => {
-            custom("LimitExceeded", StatusCode::CONFLICT, "There are as many access keys as there may be.")
+            custom("LimitExceeded", StatusCode::CONFLICT, "The limit on the number of access keys is reached.")
         }
         Refusal::NoSuchAccessKey => {
             custom("NoSuchAccessKey", StatusCode::NOT_FOUND, "The specified access key does not exist.")
@@ -83,13 +83,14 @@ pub(crate) fn refusal(refusal: &Refusal) -> S3Error {
         Refusal::AccessChanged => {
             s3_error!(ServiceUnavailable, "Access rights changed during the request; try again.")
         }
-        Refusal::TooManyRows => s3_error!(SlowDown, "The request changes too much at once; ask again for this key."),
+        Refusal::TooManyRows => {
+            s3_error!(SlowDown, "The request changes too much at once; send another request for this key.")
+        }
         Refusal::Locked => s3_error!(AccessDenied, "Access Denied because object protected by object lock."),
         Refusal::NoObjectLock => s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"),
-        Refusal::NotEncrypted => s3_error!(
-            ServiceUnavailable,
-            "The bucket has begun to demand encryption while this was received; send it again."
-        ),
+        Refusal::NotEncrypted => {
+            s3_error!(ServiceUnavailable, "The bucket started to require encryption during this upload; send it again.")
+        }
         Refusal::VersioningLocked => s3_error!(
             InvalidBucketState,
             "Object Lock needs versioning, which cannot be suspended while the bucket has it."

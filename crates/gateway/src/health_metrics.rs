@@ -24,7 +24,7 @@ const OF_NODE: [Row<HealthStatus>; 17] = [
     ("repair_checked_milliseconds", Gauge, "End of the last repair pass, unix milliseconds", |health| {
         Some(health.repair.as_ref()?.checked_ms)
     }),
-    ("scrub_completed_milliseconds", Gauge, "Every copy was read since, unix milliseconds", |health| {
+    ("scrub_completed_milliseconds", Gauge, "Time since which every copy was read, unix milliseconds", |health| {
         health.scrubbed_ms
     }),
     ("scrub_read_bytes", Counter, "Bytes that the scrub verified on this disk", |health| {
@@ -33,8 +33,12 @@ const OF_NODE: [Row<HealthStatus>; 17] = [
     ("copies_damaged", Counter, "Damaged copies and shards found", |health| Some(health.counters.damaged_copies)),
     ("copies_repaired", Counter, "Copies and shards written by repair", |health| Some(health.counters.repaired_copies)),
     ("copies_removed", Counter, "Surplus copies and shards removed", |health| Some(health.counters.removed_copies)),
-    ("chunk_fetches", Counter, "Chunks or ranges read from elsewhere", |health| Some(health.counters.fetches)),
-    ("chunk_fetched_bytes", Counter, "Their bytes", |health| Some(health.counters.fetched_bytes)),
+    ("chunk_fetches", Counter, "Chunks or ranges read from other members or vaults", |health| {
+        Some(health.counters.fetches)
+    }),
+    ("chunk_fetched_bytes", Counter, "Bytes read from other members or vaults", |health| {
+        Some(health.counters.fetched_bytes)
+    }),
     ("chunk_read_failures", Counter, "Reads that found no good copy", |health| Some(health.counters.read_failures)),
     ("chunk_cache_hits", Counter, "Reads served by the disk cache", |health| Some(health.counters.cache_hits)),
     ("chunk_cache_bytes", Gauge, "Bytes in the disk cache", |health| Some(health.cache_bytes)),
@@ -44,7 +48,9 @@ const OF_VAULT: [Row<VaultStatus>; 7] = [
     ("vault_up", Gauge, "Whether requests to the vault succeed", |vault| Some(vault.trouble.is_none().into())),
     ("vault_stored_bytes", Gauge, "Referenced bytes in the vault", |vault| vault.stored_bytes),
     ("vault_requests", Counter, "Requests to the vault", |vault| Some(vault.traffic.requests)),
-    ("vault_errors", Counter, "Those that failed or returned wrong bytes", |vault| Some(vault.traffic.errors)),
+    ("vault_errors", Counter, "Requests to the vault that failed or returned wrong bytes", |vault| {
+        Some(vault.traffic.errors)
+    }),
     ("vault_read_bytes", Counter, "Bytes read from the vault", |vault| Some(vault.traffic.read_bytes)),
     ("vault_written_bytes", Counter, "Bytes written to the vault", |vault| Some(vault.traffic.written_bytes)),
     ("vault_cross_region_bytes", Counter, "Bytes to or from another region", |vault| {

@@ -14,7 +14,7 @@ pub(crate) struct Domains(Vec<String>);
 
 /// A configured domain is none.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no domain name; give it without scheme, port and path, as in `s3.example.com`")]
+#[error("`{0}` is not a domain name; give it without scheme, port and path, as in `s3.example.com`")]
 pub struct DomainError(pub String);
 
 impl Domains {

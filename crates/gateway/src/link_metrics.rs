@@ -17,7 +17,7 @@ const PER_PEER: [(&str, MetricType, &str, f64, &str); 12] = [
     ("mesh_loss_ratio", Gauge, "/loss", 1.0, "Share of the link's recent probes that were lost"),
     ("mesh_sent_bytes", Counter, "/bytes_sent", 1.0, "Bytes sent on the current link"),
     ("mesh_received_bytes", Counter, "/bytes_received", 1.0, "Bytes received on the current link"),
-    ("mesh_retransmitted_bytes", Counter, "/bytes_retransmitted", 1.0, "Bytes lost and sent again on the current link"),
+    ("mesh_retransmitted_bytes", Counter, "/bytes_retransmitted", 1.0, "Bytes retransmitted on the current link"),
     ("mesh_route_changes", Counter, "/route_changes", 1.0, "Changes of the route to the peer"),
     ("mesh_links_lost", Counter, "/links_lost", 1.0, "Links to the peer that timed out"),
     ("mesh_qkd_keys", Counter, "/qkd/keys", 1.0, "QKD keys agreed on for the current link"),

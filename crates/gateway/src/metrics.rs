@@ -68,14 +68,14 @@ impl Metrics {
             sent: Counter::default(),
         };
         let registry = &mut metrics.registry;
-        registry.register("s3_requests", "Requests answered on the S3 port", metrics.requests.clone());
+        registry.register("s3_requests", "Requests completed on the S3 port", metrics.requests.clone());
         registry.register_with_unit(
             "s3_request_duration",
-            "Time from the head of a request to the end of its answer",
+            "Time from the request headers to the end of the response",
             Unit::Seconds,
             metrics.durations.clone(),
         );
-        registry.register("s3_requests_in_flight", "Requests being answered", metrics.in_flight.clone());
+        registry.register("s3_requests_in_flight", "Requests in progress", metrics.in_flight.clone());
         registry.register("s3_connections", "Open connections on the S3 port", metrics.connections.clone());
         registry.register_with_unit("s3_received", "Bytes of request bodies", Unit::Bytes, metrics.received.clone());
         registry.register_with_unit("s3_sent", "Bytes of answer bodies", Unit::Bytes, metrics.sent.clone());
@@ -174,39 +174,39 @@ impl Collector for NodeCollector {
         };
         let (journal, counters) = (&status.journal, &status.counters);
         counter("journal_flushes", "Flushes of the journal", None, journal.flushes)?;
-        counter("journal_records", "Records made durable by them", None, journal.records)?;
+        counter("journal_records", "Records made durable by journal flushes", None, journal.records)?;
         counter("journal_written", "Bytes written to the journal", Some(&Unit::Bytes), journal.bytes)?;
         counter("journal_flush_microseconds", "Time spent in flushes, in microseconds", None, journal.flush_us)?;
         counter("commands_executed", "Commands executed", None, counters.executed)?;
-        counter("object_cache_hits", "Object reads answered from memory", None, counters.cache_hits)?;
-        counter("object_cache_misses", "Object reads that went to the state", None, counters.cache_misses)?;
+        counter("object_cache_hits", "Object reads served from memory", None, counters.cache_hits)?;
+        counter("object_cache_misses", "Object reads served from the state database", None, counters.cache_misses)?;
         counter("vault_placed", "Bytes written to the vault", Some(&Unit::Bytes), counters.placed_bytes)?;
         counter("vault_collected_bodies", "Bodies removed from the vault", None, counters.collected_bodies)?;
-        counter("states_installed", "States taken over from other members", None, counters.installed_states)?;
+        counter("states_installed", "Snapshots installed from other members", None, counters.installed_states)?;
         counter("listings_ordered", "Listings that were ordered among the writes", None, counters.ordered_reads)?;
         counter(
             "states_fetched",
-            "Bytes of states that came from other members",
+            "Bytes of snapshots received from other members",
             Some(&Unit::Bytes),
             counters.fetched_state_bytes,
         )?;
-        counter("reads_leased", "Reads answered under a lease, without a message", None, counters.leased_reads)?;
-        counter("reads_quorum", "Reads for which a quorum was asked", None, counters.quorum_reads)?;
-        counter("writes_forwarded", "Writes that the home of their zone coordinated", None, counters.forwarded_writes)?;
+        counter("reads_leased", "Reads served locally under a lease", None, counters.leased_reads)?;
+        counter("reads_quorum", "Reads that needed a quorum", None, counters.quorum_reads)?;
+        counter("writes_forwarded", "Writes coordinated by their key range's home", None, counters.forwarded_writes)?;
         let writes = &counters.writes;
-        counter("writes_coordinated", "Writes of its own clients that this member has decided", None, writes.count)?;
-        counter("writes_slow_path", "Those that took a second round trip", None, writes.slow)?;
-        counter("writes_unstable", "Those that were decided and waited to be stable", None, writes.unstable)?;
-        counter("write_propose_microseconds", "Their time until they were proposed", None, writes.propose_us)?;
-        counter("write_quorum_microseconds", "From then until they were decided", None, writes.quorum_us)?;
-        counter("write_commit_microseconds", "From then until that was durable", None, writes.commit_us)?;
-        counter("write_stability_microseconds", "From then until they were stable", None, writes.stability_us)?;
-        counter("write_ack_microseconds", "From then until their answers were ready", None, writes.ack_us)?;
-        counter("suspicions", "Times that another node was taken for failed", None, counters.suspicions)?;
-        counter("false_suspicions", "Suspected nodes heard again on the same link", None, counters.false_suspicions)?;
-        counter("expired_versions", "Versions removed for the lifecycle", None, counters.expired_versions)?;
-        counter("expired_uploads", "Uploads dropped for the lifecycle", None, counters.expired_uploads)?;
-        counter("expiries_refused", "Removals for the lifecycle that were refused", None, counters.expiries_refused)?;
+        counter("writes_coordinated", "Writes from this member's clients that it decided", None, writes.count)?;
+        counter("writes_slow_path", "Decided writes that took a second round trip", None, writes.slow)?;
+        counter("writes_unstable", "Decided writes that waited to become stable", None, writes.unstable)?;
+        counter("write_propose_microseconds", "Write time until proposed", None, writes.propose_us)?;
+        counter("write_quorum_microseconds", "Write time from proposed to decided", None, writes.quorum_us)?;
+        counter("write_commit_microseconds", "Write time from decided to durable", None, writes.commit_us)?;
+        counter("write_stability_microseconds", "Write time from durable to stable", None, writes.stability_us)?;
+        counter("write_ack_microseconds", "Write time from stable to response", None, writes.ack_us)?;
+        counter("suspicions", "Times that a peer was suspected to have failed", None, counters.suspicions)?;
+        counter("false_suspicions", "False suspicions of a peer on the same link", None, counters.false_suspicions)?;
+        counter("expired_versions", "Versions removed by lifecycle rules", None, counters.expired_versions)?;
+        counter("expired_uploads", "Multipart uploads aborted by lifecycle rules", None, counters.expired_uploads)?;
+        counter("expiries_refused", "Lifecycle removals that were refused", None, counters.expiries_refused)?;
         counter("witness_contradictions", "Times that a witness refused this ledger", None, counters.contradictions)?;
         let memory = self.0.memory();
         counter("memory_refusals", "Requests refused for lack of memory", None, memory.refusals())?;
@@ -215,25 +215,25 @@ impl Collector for NodeCollector {
             metric.encode(encoder.encode_descriptor(name, help, unit, metric.metric_type())?)
         };
         let space = &status.space;
-        gauge("ready", "1 while the node takes reads and writes", None, u64::from(status.ready))?;
+        gauge("ready", "1 while the node accepts reads and writes", None, u64::from(status.ready))?;
         gauge("epoch", "The newest epoch that is known", None, u64::from(status.epoch))?;
-        gauge("members", "Members of that epoch", None, status.members.len() as u64)?;
-        gauge("ledger_entries", "Entries under the newest signed head", None, status.ledger.size)?;
-        gauge("ledger_cut_milliseconds", "Cut of that head, unix milliseconds", None, status.ledger.cut_ms)?;
+        gauge("members", "Members of the newest epoch", None, status.members.len() as u64)?;
+        gauge("ledger_entries", "Entries in the newest signed checkpoint", None, status.ledger.size)?;
+        gauge("ledger_cut_milliseconds", "Checkpoint cut, unix milliseconds", None, status.ledger.cut_ms)?;
         let cosigning = status.witnesses.iter().filter(|witness| witness.size > 0 && witness.trouble.is_none()).count();
-        gauge("witnesses", "Witnesses that are asked to cosign", None, status.witnesses.len() as u64)?;
-        gauge("witnesses_cosigning", "Those that do", None, cosigning as u64)?;
-        gauge("ledger_witnessed_entries", "Entries that most of them have seen", None, status.ledger.witnessed_size)?;
+        gauge("witnesses", "Configured witnesses", None, status.witnesses.len() as u64)?;
+        gauge("witnesses_cosigning", "Witnesses that are cosigning", None, cosigning as u64)?;
+        gauge("ledger_witnessed_entries", "Entries that most witnesses cosigned", None, status.ledger.witnessed_size)?;
         let witnessed_cut = status.ledger.witnessed_cut_ms;
-        gauge("ledger_witnessed_cut_milliseconds", "Cut of that head, unix milliseconds", None, witnessed_cut)?;
+        gauge("ledger_witnessed_cut_milliseconds", "Witnessed cut, unix milliseconds", None, witnessed_cut)?;
         gauge("watchers", "Clients that watch for changes", None, status.watchers)?;
         gauge("started_milliseconds", "Start of the node, unix milliseconds", None, status.started_ms)?;
-        gauge("disk_free", "Free bytes where the data lies", Some(&Unit::Bytes), space.disk_free)?;
+        gauge("disk_free", "Free bytes on the disk of the data directory", Some(&Unit::Bytes), space.disk_free)?;
         gauge("disk_reserve", "Free bytes below which writes are refused", Some(&Unit::Bytes), space.disk_reserve)?;
         gauge("state", "Bytes of the stored state", Some(&Unit::Bytes), space.state_len)?;
         gauge("memory_budget", "The memory budget", Some(&Unit::Bytes), self.0.config().memory_len)?;
-        gauge("memory_pool", "Its part for uploads and downloads", Some(&Unit::Bytes), memory.plan().pool_len as u64)?;
-        gauge("memory_reserved", "Bytes of that part in use", Some(&Unit::Bytes), memory.reserved_len())?;
+        gauge("memory_pool", "Memory budget for transfers", Some(&Unit::Bytes), memory.plan().pool_len as u64)?;
+        gauge("memory_reserved", "Memory in use for transfers", Some(&Unit::Bytes), memory.reserved_len())?;
         gauge("overlay", "Bytes executed and not yet sealed", Some(&Unit::Bytes), space.overlay_len)?;
         gauge("object_cache", "Bytes of the object cache", Some(&Unit::Bytes), space.cache_len)
     }

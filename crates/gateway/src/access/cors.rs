@@ -147,7 +147,7 @@ fn rule(rule: &CORSRule) -> Result<Rule, String> {
         ));
     }
     if let Some(name) = exposed.iter().find(|name| HeaderName::from_bytes(name.as_bytes()).is_err()) {
-        return Err(format!("ExposeHeader \"{name}\" is no name of a header."));
+        return Err(format!("ExposeHeader \"{name}\" is not a valid header name."));
     }
     let headers = rule.allowed_headers.iter().flatten();
     Ok(Rule {

@@ -100,7 +100,7 @@ impl Rules {
                     tracing::error!(
                         bucket,
                         reason,
-                        "the policy of a bucket cannot be read, so nobody may do anything with it; put it anew"
+                        "a bucket policy cannot be read, and denies everything; put the policy again"
                     );
                     Policy::closed()
                 },

@@ -142,7 +142,7 @@ impl ChunkDecoder {
                 State::Close => {
                     if let Some(line) = self.take_line(input, 2)? {
                         if !line.is_empty() {
-                            return Err(BodyFault::Framing("a chunk is longer than it says"));
+                            return Err(BodyFault::Framing("a chunk is longer than its declared length"));
                         }
                         if let Some(signatures) = &mut self.signatures {
                             signatures.close_chunk()?;
@@ -205,7 +205,7 @@ impl ChunkDecoder {
         let line = core::str::from_utf8(line).map_err(|_| BodyFault::Framing("a chunk header is not text"))?;
         let (len, extension) = line.split_once(';').unwrap_or((line, ""));
         if len.is_empty() || len.len() > 16 || !len.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(BodyFault::Framing("a chunk length is no hexadecimal number"));
+            return Err(BodyFault::Framing("a chunk length is not a hexadecimal number"));
         }
         let len = u64::from_str_radix(len, 16).map_err(|_| BodyFault::Framing("a chunk length is too large"))?;
         if let Some(signatures) = &mut self.signatures {

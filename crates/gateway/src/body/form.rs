@@ -15,7 +15,7 @@ const PART_HEAD_LEN_MAX: usize = 4096;
 pub(crate) enum FormError {
     #[error("The body of your POST request is not well-formed multipart/form-data.")]
     Malformed,
-    #[error("The fields before the file are more than {FORM_FIELDS_MAX}, or longer than {FORM_FIELDS_LEN_MAX} bytes.")]
+    #[error("The fields before the file exceed the limit of {FORM_FIELDS_MAX} fields or {FORM_FIELDS_LEN_MAX} bytes.")]
     TooLong,
     #[error("POST requires exactly one file upload per request.")]
     NoFile,

@@ -70,7 +70,7 @@ impl fmt::Display for BodyFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Incomplete { declared, came } => {
-                write!(f, "You declared a body of {declared} bytes, and {came} came.")
+                write!(f, "You declared a body of {declared} bytes, but sent {came}.")
             }
             Self::Stalled => f.write_str(
                 "Your socket connection to the server was not read from or written to within the timeout period.",

@@ -144,7 +144,7 @@ fn resolve(form: Form, bucket: &str) -> S3Result<Vec<(String, String)>> {
             None => fields.push((name, value)),
             Some((_, first)) if name == "bucket" && *first == value => {}
             Some(_) if name == "bucket" => {
-                return Err(s3_error!(AccessDenied, "The field bucket names another bucket than the URL."));
+                return Err(s3_error!(AccessDenied, "The bucket field names a different bucket than the URL."));
             }
             Some(_) if name == "key" => {
                 return Err(s3_error!(InvalidArgument, "POST only supports one key per request."));

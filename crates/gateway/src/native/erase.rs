@@ -95,8 +95,8 @@ fn refused(refusal: &Refusal) -> S3Error {
         Refusal::TooManyRows => error::custom(
             "TooManyVersions",
             StatusCode::CONFLICT,
-            "The object has more versions or parts than are erased at once. Delete versions first, and then erase it: what \
-             the ledger tells of them goes as well.",
+            "The object has more versions or parts than can be erased at once. Delete versions first, and then erase \
+             it: the ledger's details of those versions are erased as well.",
         ),
         refusal => error::refusal(refusal),
     }

@@ -85,10 +85,10 @@ impl NativeRoutes {
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let mut fields: serde_json::Map<String, serde_json::Value> =
-            document(context, ("change of members", NOTE_LEN_MAX))?;
+            document(context, ("membership change", NOTE_LEN_MAX))?;
         let force = fields.remove("force").is_some_and(|force| force == true);
         let wanted: Wanted = serde_json::from_value(fields.into())
-            .map_err(|error| s3_error!(InvalidArgument, "The body is no change of members: {error}"))?;
+            .map_err(|error| s3_error!(InvalidArgument, "The body is not a valid membership change: {error}"))?;
         let change = match wanted {
             Wanted::Add(node) => Change::Add(self.node_named(&node)?),
             Wanted::Remove(node) => Change::Remove(self.node_named(&node)?),
@@ -111,14 +111,13 @@ impl NativeRoutes {
         let mut named = rows.iter().filter(|row| row.node.label == name).map(|row| row.node.member.replica);
         match (named.next(), named.next()) {
             (Some(node), None) => Ok(node),
-            (Some(_), Some(_)) => Err(s3_error!(
-                InvalidArgument,
-                "Several nodes are called {name}: give the number of the one that is meant."
-            )),
+            (Some(_), Some(_)) => {
+                Err(s3_error!(InvalidArgument, "Several nodes are called {name}: give the node's number instead."))
+            }
             (None, _) => Err(error::custom(
                 "NoSuchNode",
                 StatusCode::NOT_FOUND,
-                "The directory of the cluster names no such node; `entangle cluster nodes` lists them.",
+                "The cluster has no such node; `entangle cluster nodes` lists them.",
             )),
         }
     }

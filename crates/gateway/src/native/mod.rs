@@ -329,7 +329,7 @@ fn no_such_route() -> S3Error {
 }
 
 fn not_in_ledger() -> S3Error {
-    error::custom("NotInLedger", StatusCode::NOT_FOUND, "The ledger does not hold this (yet).")
+    error::custom("NotInLedger", StatusCode::NOT_FOUND, "The ledger does not contain this yet.")
 }
 
 fn proof(error: &ProofError) -> S3Error {
@@ -377,7 +377,7 @@ fn document<T: serde::de::DeserializeOwned>(context: &RequestContext, (what, len
         return Err(s3_error!(MaxMessageLengthExceeded));
     }
     let body = if body.is_empty() { b"null" } else { body.as_ref() };
-    serde_json::from_slice(body).map_err(|error| s3_error!(InvalidArgument, "The body is no {what}: {error}"))
+    serde_json::from_slice(body).map_err(|error| s3_error!(InvalidArgument, "The body is not a valid {what}: {error}"))
 }
 
 #[cfg(test)]

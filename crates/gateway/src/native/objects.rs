@@ -126,7 +126,10 @@ fn address(object: &str, query: &str) -> S3Result<Uri> {
         } else if PARAMETERS.contains(&&*name) {
             parameters.append_pair(&name, &value);
         } else if !name.to_ascii_lowercase().starts_with("x-amz-") {
-            return Err(s3_error!(InvalidArgument, "There is no parameter {name} here; S3's own address has more."));
+            return Err(s3_error!(
+                InvalidArgument,
+                "There is no parameter {name} on this route; the S3 API supports more parameters."
+            ));
         }
     }
     if !is_bucket_name(bucket) {

@@ -55,7 +55,8 @@ impl NativeRoutes {
         if bucket.is_empty() || !(1..=REQUEST_ID_LEN_MAX).contains(&id.len()) {
             return Err(s3_error!(
                 InvalidArgument,
-                "Say what was written, and under which request id (at most {REQUEST_ID_LEN_MAX} bytes): ?bucket=NAME&key=KEY&id=ID."
+                "Name the object that was written, and the request id (at most {REQUEST_ID_LEN_MAX} bytes): \
+                 ?bucket=NAME&key=KEY&id=ID."
             ));
         }
         let principal = keys::principal(request);

@@ -115,7 +115,7 @@ impl NativeRoutes {
     /// Until the log is past an order key.
     async fn wait_for(&self, order: OrderKey) -> S3Result<()> {
         let included = tokio::time::timeout(SEAL_TIMEOUT, self.frontend.node.included(order)).await;
-        included.map_err(|_| s3_error!(ServiceUnavailable, "The ledger has not come to this order key yet; try again."))
+        included.map_err(|_| s3_error!(ServiceUnavailable, "The ledger has not reached this order key yet; try again."))
     }
 }
 

@@ -80,7 +80,7 @@ impl<'de> Visitor<'de> for Texts {
     type Value = Self;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "at most {USER_METADATA_LEN_MAX} bytes of texts by name")
+        write!(out, "a map of names to strings, of at most {USER_METADATA_LEN_MAX} bytes")
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
@@ -194,9 +194,10 @@ fn refuse_headers_of_objects(headers: &HeaderMap) -> S3Result<()> {
             || ["x-amz-meta-", "x-amz-object-lock-"].iter().any(|start| name.starts_with(start))
     };
     match headers.keys().find(|name| is_of_object(name.as_str())) {
-        Some(name) => {
-            Err(s3_error!(InvalidArgument, "The header {name} is about one object; a transaction has none such."))
-        }
+        Some(name) => Err(s3_error!(
+            InvalidArgument,
+            "The header {name} applies to a single object, and cannot be used with a transaction."
+        )),
         None => Ok(()),
     }
 }
@@ -210,7 +211,7 @@ fn compare(wanted: WantedCompare) -> S3Result<Compare> {
         }
         (Some(true), None) => condition.if_match = Some(EtagMatch::Any),
         (Some(false), None) => condition.if_none_match = Some(EtagMatch::Any),
-        (Some(false), Some(_)) => return Err(s3_error!(InvalidArgument, "What does not exist has no ETag.")),
+        (Some(false), Some(_)) => return Err(s3_error!(InvalidArgument, "An object that does not exist has no ETag.")),
         (None, None) if order.is_none() => {
             return Err(s3_error!(InvalidArgument, "A compare needs `exists`, `etag` or `order`."));
         }
@@ -219,7 +220,7 @@ fn compare(wanted: WantedCompare) -> S3Result<Compare> {
     if let Some(order) = order {
         let order = OrderKey::from_hex(&order);
         condition.if_version =
-            Some(order.ok_or_else(|| s3_error!(InvalidArgument, "`order` is no x-entangle-order of a write."))?);
+            Some(order.ok_or_else(|| s3_error!(InvalidArgument, "`order` is not the x-entangle-order of a write."))?);
     }
     Ok(Compare { bucket, key, condition })
 }
@@ -244,24 +245,24 @@ fn put(wanted: WantedPut) -> S3Result<PutObject> {
         (Some(_), Some(_)) => return Err(s3_error!(InvalidArgument, "A put has either `text` or `base64`.")),
         (text, None) => Bytes::from(text.unwrap_or_default()),
         (None, Some(base64)) => {
-            Bytes::from(BASE64.decode(base64).map_err(|_| s3_error!(InvalidArgument, "`base64` is no Base64."))?)
+            Bytes::from(BASE64.decode(base64).map_err(|_| s3_error!(InvalidArgument, "`base64` is not valid Base64."))?)
         }
     };
     let (content_type, metadata) = (wanted.content_type, wanted.metadata.0);
     // Both are given back in headers.
     if content_type.as_ref().is_some_and(|text| text.is_empty() || HeaderValue::from_str(text).is_err()) {
-        return Err(s3_error!(InvalidArgument, "`content_type` cannot stand in a header."));
+        return Err(s3_error!(InvalidArgument, "`content_type` is not a valid header value."));
     }
     let mut user = Vec::with_capacity(metadata.len());
     for (name, value) in metadata {
         if HeaderName::try_from(format!("x-amz-meta-{name}")).is_err() || value.contains(char::is_control) {
-            return Err(s3_error!(InvalidArgument, "`metadata` has a name or a value that cannot stand in a header."));
+            return Err(s3_error!(InvalidArgument, "`metadata` has a name or a value that is not valid in a header."));
         }
         user.push((name.to_ascii_lowercase(), value));
     }
     user.sort_unstable();
     if user.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-        return Err(s3_error!(InvalidArgument, "`metadata` has one name twice; upper and lower case are the same."));
+        return Err(s3_error!(InvalidArgument, "`metadata` has a duplicate name; names are case-insensitive."));
     }
     Ok(PutObject {
         bucket: wanted.bucket,

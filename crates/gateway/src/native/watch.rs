@@ -99,7 +99,7 @@ impl NativeRoutes {
             }
         }
         if bucket.is_empty() {
-            return Err(s3_error!(InvalidArgument, "Say which bucket to watch: ?bucket=NAME."));
+            return Err(s3_error!(InvalidArgument, "Name the bucket to watch: ?bucket=NAME."));
         }
         // Who connects again sends the address of the first time, and how far it came since.
         if let Some(last) = request.headers.get("last-event-id").filter(|last| !last.is_empty()) {
@@ -157,7 +157,7 @@ fn events(asked: Asked, stopped: Receiver<bool>) -> impl Stream<Item = Bytes> + 
             Ok(changes) if changes.is_empty() => heartbeat(&asked.watch),
             Ok(changes) => changes.iter().map(|change| event(&asked.watch, change)).collect(),
             Err(error) => {
-                tracing::info!(%error, "a watch ends");
+                tracing::info!(%error, "a watch ended");
                 return None;
             }
         };

@@ -76,7 +76,7 @@ impl NativeRoutes {
         context: &RequestContext,
         request: S3Request<Body>,
     ) -> S3Result<S3Response<Body>> {
-        let wanted: Wanted = document(context, ("policy of a zone", NOTE_LEN_MAX))?;
+        let wanted: Wanted = document(context, ("key range policy", NOTE_LEN_MAX))?;
         let holders = match wanted.leases {
             Leases::Nobody => Holders::Nobody,
             Leases::Everyone => Holders::Everyone,

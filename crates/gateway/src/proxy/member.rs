@@ -73,7 +73,7 @@ impl ForwardedRequests {
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.edge.send_replace(None);
         if tokio::time::timeout(timeout, self.in_flight.closed()).await.is_err() {
-            tracing::warn!("requests from gateways did not end within the drain timeout and are cut off");
+            tracing::warn!("requests from gateways did not finish within the drain timeout and are cut off");
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) fn canned(header: &HeaderValue) -> S3Result<CannedAcl> {
         b"public-read" => Ok(CannedAcl::PublicRead),
         b"public-read-write" => Ok(CannedAcl::PublicReadWrite),
         b"authenticated-read" => Ok(CannedAcl::AuthenticatedRead),
-        _ => Err(s3_error!(InvalidArgument, "x-amz-acl is no canned ACL")),
+        _ => Err(s3_error!(InvalidArgument, "x-amz-acl is not a canned ACL")),
     }
 }
 
@@ -95,7 +95,7 @@ impl Frontend {
             (Some(_), Some(_)) => {
                 return Err(s3_error!(
                     UnexpectedContent,
-                    "An ACL stands in the header x-amz-acl or in the body, not in both"
+                    "Specify an ACL in the header x-amz-acl or in the body, not in both"
                 ));
             }
             (None, None) => {

@@ -54,10 +54,7 @@ fn check(algorithm: &[u8]) -> S3Result<()> {
 }
 
 fn no_other_keys() -> S3Error {
-    s3_error!(
-        NotImplemented,
-        "Keys of a key management service are not implemented; the cluster has its own: ask for AES256"
-    )
+    s3_error!(NotImplemented, "KMS keys are not implemented; request AES256, which uses the cluster's own key")
 }
 
 /// Whether a configuration is the one that there is: AES256 for everything.

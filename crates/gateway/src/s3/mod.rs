@@ -282,7 +282,7 @@ impl Frontend {
 
 /// The rules changed each time that a write was judged.
 fn judged_in_vain() -> S3Error {
-    s3_error!(ServiceUnavailable, "Who may do what with the bucket changes all the time; try again.")
+    s3_error!(ServiceUnavailable, "The bucket's access settings keep changing; try again.")
 }
 
 /// What lets the state machine know a retry.
@@ -372,7 +372,7 @@ fn order_header(order: OrderKey) -> HeaderMap {
 
 /// An outcome that the operation cannot have: a defect, not the client's doing.
 pub(crate) fn unexpected(outcome: &Outcome) -> S3Error {
-    tracing::error!(?outcome, "an operation had an outcome that it cannot have");
+    tracing::error!(?outcome, "an operation had an unexpected outcome");
     s3_error!(InternalError)
 }
 

@@ -101,7 +101,7 @@ impl Frontend {
         let input = request.input;
         let given = input.public_access_block_configuration;
         if given == PublicAccessBlockConfiguration::default() {
-            return Err(s3_error!(MalformedXML, "The configuration names none of the four switches"));
+            return Err(s3_error!(MalformedXML, "The configuration names none of the four settings"));
         }
         // What is left out is off, and is shown so.
         let whole = Block::of(&given).configuration();

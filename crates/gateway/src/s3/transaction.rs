@@ -89,7 +89,8 @@ impl Frontend {
         }
         Err(s3_error!(
             InvalidRequest,
-            "Operation {index} copies what the transaction itself changes in a bucket without encryption to one that demands it; put it there instead."
+            "Operation {index} copies an object that this transaction changes from a bucket without encryption to \
+             one that requires it; put the object there instead."
         ))
     }
 }
@@ -102,7 +103,7 @@ pub(crate) fn abortion(aborted: &Aborted) -> S3Error {
         }
         // Here it would be the same another time.
         (_, Refusal::TooManyRows) => {
-            s3_error!(InvalidRequest, "The transaction changes too much at once; make several.")
+            s3_error!(InvalidRequest, "The transaction changes too much at once; split it into several.")
         }
         (_, refusal) => error::refusal(refusal),
     }
@@ -126,7 +127,7 @@ fn check(op: &Transact) -> S3Result<()> {
         return Err(s3_error!(InvalidArgument, "A transaction has at least one operation."));
     }
     if op.keys().map(|(bucket, _)| bucket).collect::<BTreeSet<_>>().len() > JUDGED_MAX {
-        return Err(s3_error!(InvalidArgument, "A transaction is about at most {JUDGED_MAX} buckets."));
+        return Err(s3_error!(InvalidArgument, "A transaction may use at most {JUDGED_MAX} buckets."));
     }
     let bodies = op.operations.iter().map(|operation| match operation {
         Operation::Put(PutObject { body: Body::Inline(bytes), .. }) => bytes.len(),

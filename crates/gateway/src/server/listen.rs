@@ -61,7 +61,7 @@ impl Port {
             let (stream, peer, permit) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(port = self.name, %error, "no connection could be accepted");
+                    tracing::warn!(port = self.name, %error, "cannot accept a connection");
                     sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -85,7 +85,7 @@ impl Port {
             reloading.abort();
         }
         if timeout(self.drain, graceful.shutdown()).await.is_err() {
-            tracing::warn!(port = self.name, "requests did not end within the drain time-out and are cut off");
+            tracing::warn!(port = self.name, "requests did not finish within the drain timeout and are cut off");
         }
         tasks.shutdown().await;
     }

@@ -175,7 +175,7 @@ impl Gateway {
         };
         let told = async move {
             shutdown.await;
-            tracing::info!("the gateway stops");
+            tracing::info!("the gateway is stopping");
             stop.send_replace(true);
             forwarded.drain(drain).await;
         };

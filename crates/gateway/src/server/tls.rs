@@ -55,7 +55,7 @@ impl Tls {
         match server_config(&self.files) {
             Ok(config) => {
                 self.current.store(Arc::new(config));
-                tracing::info!(cert = %self.files.cert.display(), "the certificate was read again");
+                tracing::info!(cert = %self.files.cert.display(), "reloaded the certificate");
             }
             Err((path, reason)) => {
                 tracing::error!(path = %path.display(), %reason, "the new certificate or key cannot be used; the old one stays");

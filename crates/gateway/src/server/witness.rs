@@ -85,12 +85,14 @@ async fn answer_to(witness: Arc<Witness>, request: Request<Incoming>) -> Respons
             let origin = origin.to_owned();
             match judge(move || witness.checkpoint(&origin)).await {
                 Ok(Some(checkpoint)) => answer(StatusCode::OK, TEXT, checkpoint),
-                Ok(None) => answer(StatusCode::NOT_FOUND, TEXT, "This witness has cosigned no head of such a log.\n"),
+                Ok(None) => {
+                    answer(StatusCode::NOT_FOUND, TEXT, "This witness has cosigned no checkpoint of this log.\n")
+                }
                 Err(refusal) => refused(&refusal),
             }
         }
-        (_, Some(_)) => answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "It can only be read.\n"),
-        _ if path == "/add-checkpoint" => answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Heads are posted.\n"),
+        (_, Some(_)) => answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "This route is read-only.\n"),
+        _ if path == "/add-checkpoint" => answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Send checkpoints with POST.\n"),
         _ => answer(StatusCode::NOT_FOUND, TEXT, "A witness has /add-checkpoint and /<origin hash>/checkpoint.\n"),
     }
 }
@@ -100,9 +102,13 @@ async fn add(witness: Arc<Witness>, request: Request<Incoming>) -> Response<Full
     let body = match tokio::time::timeout(BODY_IDLE_TIMEOUT, body).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            return answer(StatusCode::PAYLOAD_TOO_LARGE, TEXT, "No head and no proof are that long.\n");
+            return answer(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                TEXT,
+                "The request is too long for a checkpoint and its proof.\n",
+            );
         }
-        Ok(Err(_)) => return answer(StatusCode::BAD_REQUEST, TEXT, "The request broke off.\n"),
+        Ok(Err(_)) => return answer(StatusCode::BAD_REQUEST, TEXT, "The request was interrupted.\n"),
         Err(_) => return answer(StatusCode::REQUEST_TIMEOUT, TEXT, "The request took too long.\n"),
     };
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -116,13 +122,13 @@ async fn add(witness: Arc<Witness>, request: Request<Incoming>) -> Response<Full
 async fn judge<T: Send + 'static>(
     judgement: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
-    tokio::task::spawn_blocking(judgement).await.unwrap_or_else(|_| {
-        Err(Refusal::Failed("the witness panicked, which is a fault in it; its log says more".to_owned()))
-    })
+    tokio::task::spawn_blocking(judgement)
+        .await
+        .unwrap_or_else(|_| Err(Refusal::Failed("the witness panicked, which is a bug; see its log".to_owned())))
 }
 
 fn refused(refusal: &Refusal) -> Response<Full<Bytes>> {
-    tracing::debug!(%refusal, "a head was not cosigned");
+    tracing::debug!(%refusal, "a checkpoint was not cosigned");
     let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = match refusal {
         Refusal::Size(size) => answer(status, SIZE_CONTENT_TYPE, format!("{size}\n")),

@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for AnyJson {
         let mut record: Vec<(String, Json)> = Vec::new();
         while let Some((name, value)) = fields.next_entry::<String, Json>()? {
             if record.iter().any(|(known, _)| *known == name) {
-                return Err(A::Error::custom(format_args!("`{name}` stands there twice")));
+                return Err(A::Error::custom(format_args!("`{name}` appears twice")));
             }
             record.push((name, value));
         }

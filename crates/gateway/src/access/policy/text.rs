@@ -43,8 +43,10 @@ impl Policy {
     }
 
     fn parse(text: &str, bucket: Option<&str>) -> Read<Self> {
-        let value: Json = serde_json::from_str(text)
-            .map_err(|error| PolicyError { place: "Policy".to_owned(), reason: format!("it is no JSON: {error}") })?;
+        let value: Json = serde_json::from_str(text).map_err(|error| PolicyError {
+            place: "Policy".to_owned(),
+            reason: format!("it is not valid JSON: {error}"),
+        })?;
         let root = Node { value: &value, place: "Policy" };
         let mut statements = Vec::new();
         for (name, place, value) in root.fields()? {
@@ -85,13 +87,13 @@ impl<'j> Node<'j, '_> {
     fn text(self) -> Read<&'j str> {
         match self.value {
             Json::Text(text) => Ok(text),
-            _ => Err(self.wrong("it is no text")),
+            _ => Err(self.wrong("it is not a string")),
         }
     }
 
     /// The fields of a record: name, place, value.
     fn fields(self) -> Read<Vec<(&'j str, String, &'j Json)>> {
-        let Json::Record(fields) = self.value else { return Err(self.wrong("it is no object of fields")) };
+        let Json::Record(fields) = self.value else { return Err(self.wrong("it is not a JSON object")) };
         let below = |name: &str| match self.place {
             "Policy" => name.to_owned(),
             place => format!("{place}.{name}"),
@@ -203,7 +205,7 @@ fn useless(
     // Multipart uploads and locks take an access key in AWS too, and the policies of `mc anonymous set` name them.
     let is_configuration = |action: Action| action.target() == Target::Configuration;
     if effect == Effect::Allow && *principal == Principal::Everyone && found.iter().all(is_configuration) {
-        return Some(format!("{text} cannot be allowed to everyone: it takes an access key"));
+        return Some(format!("{text} cannot be allowed to everyone: it requires an access key"));
     }
     let applies = |action: Action| match action.target() {
         Target::Configuration | Target::Bucket => reach.bucket,
@@ -255,7 +257,7 @@ fn read_principal(node: Node<'_, '_>, is_extended: &mut bool) -> Read<Principal>
     match (everyone, keys.is_empty()) {
         (true, _) => Ok(Principal::Everyone),
         (false, false) => Ok(Principal::Keys(keys)),
-        (false, true) => Err(node.wrong("it names nobody")),
+        (false, true) => Err(node.wrong("it names no principal")),
     }
 }
 
@@ -283,7 +285,7 @@ fn read_resources(node: Node<'_, '_>, bucket: Option<&str>, inverted: bool) -> R
             && !pattern.matches(bucket)
             && !pattern.matches_beyond(&format!("{bucket}/"))
         {
-            return Err(wrong(format!("{text} is nothing in the bucket {bucket}")));
+            return Err(wrong(format!("{text} is not in the bucket {bucket}")));
         }
         patterns.push(pattern);
     }
@@ -369,7 +371,8 @@ fn scalars<T>(node: Node<'_, '_>, convert: impl Fn(&str) -> T) -> Read<Vec<T>> {
 
 fn networks(node: Node<'_, '_>) -> Read<Vec<Network>> {
     let read = |(place, text): (String, &str)| {
-        let reason = || format!("{text} is no range of addresses that begins with its first, as 192.0.2.0/24 does");
+        let reason =
+            || format!("{text} is not a CIDR range that begins with its network address, such as 192.0.2.0/24");
         Network::parse(text).ok_or_else(|| Node::wrong_at(&place, reason()))
     };
     node.texts()?.into_iter().map(read).collect()
