@@ -49,7 +49,7 @@ pub enum BlockError {
     #[error("a block holds at least one fact")]
     Empty,
     /// A fact that does not stand above the one before it.
-    #[error("the fact at {0} does not stand above the one before it")]
+    #[error("the fact at {0} is not ordered after the previous one")]
     Order(OrderKey),
     /// A fact outside the cut.
     #[error("the fact at {0} lies outside the cut")]

@@ -41,7 +41,7 @@ pub enum HandoverError {
     #[error("receipt {0}: {1}")]
     Verify(usize, VerifyError),
     /// A section that shows something else, or under another checkpoint than the first.
-    #[error("section {0} does not show what belongs there: an epoch first, then its members, under one checkpoint")]
+    #[error("section {0} has the wrong content: expected an epoch, then its members, under one checkpoint")]
     Misplaced(usize),
     /// The policy that is trusted names no epoch, or another log.
     #[error("the policy is not that of an epoch of this log")]
@@ -50,13 +50,13 @@ pub enum HandoverError {
     #[error("it is of epoch {0}, which is not later than that of the policy")]
     Old(Epoch),
     /// A member without a key, or with two.
-    #[error("it shows no key of replica {0}, or another one than is known")]
+    #[error("it shows no key of replica {0}, or a different one than is known")]
     Key(ReplicaId),
     /// Too few of the members that are trusted have signed.
     #[error("too few members of epoch {0} have signed it")]
     Quorum(Epoch),
     /// The members make no policy.
-    #[error("its members make no policy: {0}")]
+    #[error("its members do not form a valid policy: {0}")]
     Policy(#[from] PolicyError),
 }
 

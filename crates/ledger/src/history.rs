@@ -53,10 +53,10 @@ pub enum HistoryError {
     #[error("receipt {0} does not prove what it follows")]
     Undisclosed(usize),
     /// It is of another object than the first.
-    #[error("receipt {0} is of another object")]
+    #[error("receipt {0} is for another object")]
     Name(usize),
     /// It is not the change that the one before it in the file follows.
-    #[error("receipt {0} is not of the change that came before")]
+    #[error("receipt {0} is not for the preceding change")]
     Gap(usize),
 }
 
@@ -112,14 +112,14 @@ impl History {
     pub fn lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.changes.iter().map(Verified::sentence).collect();
         lines.push(match (self.before, self.changes.last()) {
-            (Some(before), _) => format!("It goes on with the change at order key {}.", before.to_hex()),
+            (Some(before), _) => format!("The history continues with the change at order key {}.", before.to_hex()),
             (None, Some(first)) if looks_for_one_before(&first.entry) => {
                 format!(
                     "Before {} there was no object under this key, or none any more.",
                     Utc(first.entry.order.timestamp)
                 )
             }
-            (None, Some(_)) => "What was there before is not shown: this kind of change does not tell.".to_owned(),
+            (None, Some(_)) => "The earlier history is not shown: this kind of change does not record it.".to_owned(),
             (None, None) => String::new(),
         });
         lines

@@ -49,7 +49,7 @@ pub enum Unproved {
     #[error(transparent)]
     Proof(#[from] VerifyError),
     /// The proofs are not of two entries side by side with the order key between them.
-    #[error("the entries that are proved do not stand side by side around the order key")]
+    #[error("the proved entries are not adjacent around the order key")]
     Neighbours,
 }
 
@@ -117,8 +117,8 @@ impl Place {
             Self::Free(order, accepted) => {
                 let head = &accepted.checkpoint;
                 format!(
-                    "Nothing stands at order key {}, and nothing ever will: this is shown by its neighbours in the log {}, of which {} signed \
-                     the head of {} entries.",
+                    "No entry exists at order key {}, and none ever will: this is shown by its neighbours in the log \
+                     {}, of which {} signed the checkpoint of {} entries.",
                     order.to_hex(),
                     head.origin,
                     Signers(&accepted.cosigned),

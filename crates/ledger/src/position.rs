@@ -25,7 +25,7 @@ pub struct Tokens {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PositionError {
     /// It is none at all.
-    #[error("it is no position")]
+    #[error("it is not a position")]
     Malformed,
     /// It was written by a newer build.
     #[error("its version {0} is not known to this build")]

@@ -32,10 +32,10 @@ pub enum SectionError {
     #[error("it is not UTF-8 text")]
     Characters,
     /// Another first line.
-    #[error("the first line is not {0}: it is no such file, or one of another version")]
+    #[error("the first line is not {0}: it is another kind of file, or another version")]
     Header(&'static str),
     /// A line outside the sections that is no comment, or a section without an end.
-    #[error("line {0}: it belongs to no section, or the section is cut short")]
+    #[error("line {0}: it belongs to no section, or the section is truncated")]
     Line(usize),
     /// Too many sections, or none.
     #[error("it has {0} sections")]

@@ -26,7 +26,7 @@ pub enum DefectKind {
     #[error("malformed: {0}")]
     Entry(#[from] EntryError),
     /// It does not stand above the entry before it.
-    #[error("its order key does not stand above that of the entry before")]
+    #[error("its order key is not greater than that of the previous entry")]
     Order,
     /// It stands at or below the cut of a block that is already closed.
     #[error("its timestamp lies in a block that is already closed")]
@@ -38,10 +38,10 @@ pub enum DefectKind {
     #[error("its epoch {0} is below that of the entry before")]
     Epoch(Epoch),
     /// The first entry is not the first configuration, or another one claims to be.
-    #[error("the first configuration stands at entry 0 and only there")]
+    #[error("the first configuration must be at entry 0 and only there")]
     Genesis,
     /// A block entry without entries before it, or whose counts are not those of its block.
-    #[error("the block entry does not count what its block holds")]
+    #[error("the count in the block entry does not match its block")]
     Block,
     /// The side record is malformed.
     #[error("malformed side record: {0}")]
@@ -53,7 +53,7 @@ pub enum DefectKind {
     #[error("the first {0} entries do not lead to the root that was signed")]
     Root(u64),
     /// The log is shorter than a head says.
-    #[error("the log ends here, but a head of {0} entries was signed")]
+    #[error("the log ends here, but a checkpoint of {0} entries was signed")]
     Short(u64),
     /// Entries after the last block entry.
     #[error("the last block is not closed")]

@@ -92,7 +92,7 @@ pub fn size_from_answer(answer: &[u8]) -> Option<u64> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AnswerError {
     /// It holds something else than signature lines.
-    #[error("its answer is no list of signature lines: {0}")]
+    #[error("its response is not a list of signature lines: {0}")]
     Lines(#[from] NoteError),
     /// None of the lines is by the key that was expected.
     #[error("none of its signatures is by {0}")]

@@ -54,7 +54,7 @@ pub enum EvidenceError {
     #[error(transparent)]
     Section(#[from] SectionError),
     /// A section that holds something else than what is signed.
-    #[error("section {0} is none that evidence is made of")]
+    #[error("section {0} is not a kind of evidence")]
     Label(usize),
     /// A malformed checkpoint.
     #[error("malformed checkpoint: {0}")]
@@ -89,10 +89,10 @@ pub enum PartError {
     #[error(transparent)]
     Signature(#[from] SignatureError),
     /// No key of the policy has signed it.
-    #[error("nobody whom the policy knows has signed it")]
+    #[error("no signer in the policy has signed it")]
     Unsigned,
     /// An entry or a record is not under the head that was signed.
-    #[error("it speaks of something that is not under the signed head")]
+    #[error("it refers to something that the signed checkpoint does not cover")]
     Inclusion,
     /// The commit receipt does not hold.
     #[error(transparent)]
@@ -103,12 +103,12 @@ pub enum PartError {
 #[derive(Debug, thiserror::Error)]
 pub enum Acquittal {
     /// A part does not hold, so nothing is believed.
-    #[error("part {0} does not count: {1}")]
+    #[error("part {0} is not valid: {1}")]
     Part(usize, PartError),
     /// Two sides contradict each other, and nobody has signed both.
     #[error(
-        "{} and {} contradict each other, but nobody has signed both: one of the sides is wrong, and it takes something else that was signed to \
-         tell which",
+        "{} and {} contradict each other, but nobody has signed both: one side is wrong, and more signed statements \
+         are needed to tell which",
         .0.join(", "), .1.join(", ")
     )]
     Opposed(Vec<String>, Vec<String>),

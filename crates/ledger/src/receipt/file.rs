@@ -39,10 +39,10 @@ pub enum FileError {
     #[error("the first line is not {HEADER}: not a receipt file, or one of another version")]
     Header,
     /// A line that does not belong where it stands, or a section that is missing or cut short.
-    #[error("line {0}: not the shape of a receipt file")]
+    #[error("line {0}: not in the format of a receipt file")]
     Line(usize),
     /// The receipt is not base64.
-    #[error("its base64 does not decode: it is no receipt, or a part of it is missing")]
+    #[error("its base64 cannot be decoded: it is not a receipt, or it is incomplete")]
     Base64,
     /// The receipt is malformed.
     #[error(transparent)]

@@ -21,14 +21,16 @@ impl Verified {
         let when = Utc(entry.order.timestamp);
         match level {
             Level::Commit { vouched_by, stated_by, has_quorum, .. } => format!(
-                "{what} was committed at {when} as {}, by the word of {stated_by}. A command of this id stands in the signed journals of {}{}. \
-                 That a majority agrees on what it did is shown by the receipt of inclusion, which any node gives.",
+                "{what} was committed at {when} as {}, according to {stated_by}. A command with this id is in the \
+                 signed journals of {}{}. The receipt of inclusion, which any node returns, shows that a majority \
+                 agrees on its result.",
                 place(entry.order),
                 vouched_by.join(", "),
                 if *has_quorum { "" } else { FEWER },
             ),
             Level::Included { origin, index, size, cosigned } => format!(
-                "{what} was committed at {when} as {}: it is entry {index} of the log {origin}, of which {} signed the head of {size} entries.",
+                "{what} was committed at {when} as {}: it is entry {index} of the log {origin}, of which {} signed \
+                 the checkpoint of {size} entries.",
                 place(entry.order),
                 Signers(cosigned),
             ),
