@@ -143,7 +143,7 @@ type SentAway = (Option<ReplicaId>, Refusal);
 async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: SocketAddr) -> Result<(), SentAway> {
     let own = shared.identity();
     let shown = transport::peer_certificate(connection)
-        .ok_or_else(|| (None, Refusal::ours(RefusalKind::Certificate, "no certificate was shown")))?;
+        .ok_or_else(|| (None, Refusal::ours(RefusalKind::Certificate, "no certificate was presented")))?;
     let member = identity::member(&own, &shown, &shared.config.clock)
         .map_err(|fault| (None, Refusal::ours(RefusalKind::Certificate, fault.to_string())))?;
     let peer = member.replica;
@@ -158,12 +158,12 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
     let (send, receive) = connection.accept_bi().await.map_err(|error| broken(&error.into()))?;
     let (_, bytes) = frames(receive).expect(&[Kind::Hello]).await.map_err(|error| broken(&error))?;
     let hello =
-        Hello::decode(&bytes).ok_or_else(|| refuse(RefusalKind::Garbage, "a greeting that is too short".to_owned()))?;
+        Hello::decode(&bytes).ok_or_else(|| refuse(RefusalKind::Garbage, "the greeting is too short".to_owned()))?;
     let terms = shared.config.qkd.terms(shared.qkd_policy(peer, &member.name));
     let version =
         check(&hello, terms.versions(shared.config.versions)).map_err(|reason| refuse(RefusalKind::Version, reason))?;
     if (hello.cluster, hello.from, hello.to) != (own.cluster(), peer, own.replica()) {
-        return Err(refuse(RefusalKind::Garbage, "the greeting does not fit the certificates".to_owned()));
+        return Err(refuse(RefusalKind::Garbage, "the greeting does not match the certificates".to_owned()));
     }
     if relay::peer_at(address).is_some_and(|origin| origin != peer) {
         return Err(refuse(RefusalKind::Garbage, "the relay names another origin than the certificate".to_owned()));
@@ -209,14 +209,14 @@ impl Shared {
         let now_s = self.config.clock.now_s();
         let (token, expires_s) = authority.know(&request.ticket, &request.name, now_s)?;
         let Some(porter) = &self.config.porter else {
-            return Err((RefusalKind::NoAuthority, "this node takes no newcomers in".to_owned()));
+            return Err((RefusalKind::NoAuthority, "this node does not admit new nodes".to_owned()));
         };
         let (name, introduction) = (request.name.clone(), request.introduction.clone());
         let newcomer =
             Newcomer { token, expires_s, key: key.0, authority: authority.pin(), name, address, introduction };
         let admitted = porter.judge(&newcomer)?;
         if admitted.welcome.len() > MESH_WELCOME_LEN_MAX {
-            tracing::error!(len = admitted.welcome.len(), "what newcomers are told is too long");
+            tracing::error!(len = admitted.welcome.len(), "the response to a joining node is too long");
             return Err((RefusalKind::Other, "an internal failure".to_owned()));
         }
         let certificate = authority.admit(key, admitted.replica, &request.name, now_s)?;
@@ -231,15 +231,15 @@ async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: 
     let authority = shared.authority();
     let authority = authority.ok_or_else(|| refuse(RefusalKind::NoAuthority, RefusalKind::NoAuthority.to_string()))?;
     let key = identity::newcomer_key(connection)
-        .ok_or_else(|| refuse(RefusalKind::Certificate, "a newcomer needs an Ed25519 key".to_owned()))?;
+        .ok_or_else(|| refuse(RefusalKind::Certificate, "a joining node needs an Ed25519 key".to_owned()))?;
     let (send, receive) = connection.accept_bi().await.map_err(|error| broken(error.into()))?;
     let (_, bytes) = frames(receive).expect(&[Kind::Join]).await.map_err(broken)?;
     let request = JoinRequest::decode(bytes)
-        .ok_or_else(|| refuse(RefusalKind::Garbage, "a join request that cannot be read".to_owned()))?;
+        .ok_or_else(|| refuse(RefusalKind::Garbage, "the join request is malformed".to_owned()))?;
     let mut stream = Outgoing::new(send);
     let admitted = if shared.config.versions.common(request.versions).is_none() {
         let (ours, theirs) = (shared.config.versions, request.versions);
-        let reason = format!("this cluster speaks version {ours} of the mesh protocol, the newcomer version {theirs}");
+        let reason = format!("this cluster speaks version {ours} of the mesh protocol, the new node version {theirs}");
         Err((RefusalKind::Version, reason))
     } else {
         // the disk is asked: not on a thread that serves the network
@@ -261,7 +261,7 @@ async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: 
     };
     let sent = stream.write(Kind::Joined, answer.encode()).await.and_then(|()| stream.finish());
     if let Ok(replica) = outcome {
-        tracing::info!(%replica, name = request.name, %address, "a newcomer was let in");
+        tracing::info!(%replica, name = request.name, %address, "admitted a joining node");
         let (name, introduction) = (request.name, request.introduction);
         // told apart from this connection, whose time is short, whatever the user is doing
         let event = Event::Joined { replica, name, address, introduction };

@@ -140,7 +140,7 @@ async fn attempt(
         Ok(Err(DialError::Needless)) => return Some(shared.link(peer).is_some()),
         Ok(Err(DialError::Refused(refusal))) => shared.refused(Some(peer), address, refusal),
         Ok(Err(DialError::Unreachable(reason))) => shared.trouble(peer, format!("{label}: {reason}")),
-        Err(_) => shared.trouble(peer, format!("{label}: no answer")),
+        Err(_) => shared.trouble(peer, format!("{label}: no response")),
     }
     None
 }
@@ -180,7 +180,7 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
     };
     let agreed = welcome.from == peer && hello.versions.min <= welcome.version;
     if !agreed || welcome.version > shared.config.versions.max {
-        let refusal = Refusal::ours(RefusalKind::Garbage, "the answer to the greeting does not fit it");
+        let refusal = Refusal::ours(RefusalKind::Garbage, "the response does not match the greeting");
         connection.close(refusal.kind.wire_code(), refusal.reason.as_bytes());
         return Err(DialError::Refused(refusal));
     }
@@ -211,7 +211,7 @@ fn judge(shared: &Shared, connection: &quinn::Connection) -> Result<Member, Dial
         return Err(refused(RefusalKind::Version, "no protocol was agreed on".to_owned()));
     }
     let shown = transport::peer_certificate(connection)
-        .ok_or_else(|| refused(RefusalKind::Certificate, "no certificate was shown".to_owned()))?;
+        .ok_or_else(|| refused(RefusalKind::Certificate, "no certificate was presented".to_owned()))?;
     identity::member(&shared.identity(), &shown, &shared.config.clock)
         .map_err(|fault| refused(RefusalKind::Certificate, fault.to_string()))
 }

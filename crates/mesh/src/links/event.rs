@@ -87,13 +87,13 @@ pub enum Event {
 #[non_exhaustive]
 pub enum DownReason {
     /// Nothing came for the idle time-out, or the peer lost its memory of the connection.
-    #[error("nothing was heard from the peer: {0}")]
+    #[error("the peer stopped responding: {0}")]
     Lost(String),
     /// One side closed it, for a reason.
     #[error(transparent)]
     Refused(Refusal),
     /// A new connection took its place: the peer was restarted, or both had dialled.
-    #[error("a new connection took its place")]
+    #[error("a new connection replaced it")]
     Replaced,
     /// The peer is no longer among those of [`super::Endpoint::set_peers`].
     #[error("it is no longer a peer")]

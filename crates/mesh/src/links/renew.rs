@@ -78,7 +78,7 @@ async fn ask_peers(shared: &Shared) -> Result<CertificateDer<'static>, String> {
         match tokio::time::timeout(shared.config.handshake_timeout, ask(&link)).await {
             Ok(Ok(certificate)) => return Ok(certificate),
             Ok(Err(reason)) => reasons.push(format!("replica {}: {reason}", link.peer())),
-            Err(_) => reasons.push(format!("replica {}: no answer", link.peer())),
+            Err(_) => reasons.push(format!("replica {}: no response", link.peer())),
         }
     }
     Err(if reasons.is_empty() { "no link is up to ask for it".to_owned() } else { reasons.join("; ") })
@@ -122,11 +122,11 @@ impl Shared {
     pub(super) fn renew_for(&self, inner: &Inner) -> Result<Bytes, Bytes> {
         let refuse = |reason: &str| Bytes::copy_from_slice(transport::cut(reason).as_bytes());
         let Some(authority) = self.authority() else {
-            return Err(refuse("this node does not keep the cluster's authority"));
+            return Err(refuse("this node does not have the cluster's CA"));
         };
         let now_s = self.config.clock.now_s();
         let connection = inner.connection().map_err(|error| refuse(&error.to_string()))?;
-        let shown = transport::peer_certificate(&connection).ok_or_else(|| refuse("no certificate was shown"))?;
+        let shown = transport::peer_certificate(&connection).ok_or_else(|| refuse("no certificate was presented"))?;
         // what was shown in the handshake may have been renewed since, and have expired: the link knows
         if now_s > inner.certificate_expires_s.load(Ordering::Relaxed) {
             return Err(refuse("the certificate has expired: join again"));

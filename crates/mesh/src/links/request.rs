@@ -18,13 +18,13 @@ pub enum RequestError {
     #[error(transparent)]
     Send(#[from] SendError),
     /// The peer says that it cannot answer.
-    #[error("the peer cannot answer: {0}")]
+    #[error("the peer cannot respond: {0}")]
     Failed(String),
     /// The peer dropped the request, or the link went down before the end.
-    #[error("the answer broke off")]
+    #[error("the response was interrupted")]
     BrokenOff,
     /// The answer is longer than whoever collects it allows.
-    #[error("the answer is longer than {max} bytes")]
+    #[error("the response is longer than {max} bytes")]
     TooLong {
         /// What was allowed.
         max: usize,

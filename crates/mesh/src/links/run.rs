@@ -186,7 +186,7 @@ impl Life {
                 let _ = self.connection.send_datagram(Datagram::Echo(number).encode());
             }
             Some(Datagram::Echo(number)) => self.inner.record.lock().echoed(number, now),
-            None => self.inner.refuse_garbage(&"a datagram that is no probe"),
+            None => self.inner.refuse_garbage(&"a datagram is not a probe"),
         }
     }
 

@@ -15,7 +15,7 @@ pub(super) enum StreamError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     /// The other side gave up on this stream.
-    #[error("the peer gave up on a stream")]
+    #[error("the peer abandoned a stream")]
     GivenUp,
     /// What came is not what the protocol allows.
     #[error(transparent)]

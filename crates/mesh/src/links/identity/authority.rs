@@ -74,7 +74,7 @@ impl Authority {
     /// When there is none, or others may read it.
     pub fn open(folder: &Path) -> Result<Self, IdentityError> {
         let (key_path, certificate_path) = (folder.join(KEY_FILE), folder.join(CERTIFICATE_FILE));
-        let missing = |path: &Path| files::wrong(path, "is missing: this node does not keep the cluster's authority");
+        let missing = |path: &Path| files::wrong(path, "is missing: this node does not have the cluster's CA");
         let seed = files::read_key(&key_path, KEY_HEADER)?.ok_or_else(|| missing(&key_path))?;
         let [certificate] = files::read_pem::<1>(&certificate_path)?.ok_or_else(|| missing(&certificate_path))?;
         let key = Key::from_seed(seed);
@@ -91,7 +91,7 @@ impl Authority {
     pub fn adopt(folder: &Path, seed: &Zeroizing<[u8; 32]>, of: &Identity) -> Result<Self, IdentityError> {
         let (key, certificate) = (Key::from_seed(seed.clone()), of.authority().clone());
         if certificate::key_of(&certificate) != Some(key.public()) {
-            return Err(IdentityError::Unusable("the key is not that of the cluster's authority".to_owned()));
+            return Err(IdentityError::Unusable("the key is not the cluster's CA key".to_owned()));
         }
         files::make_folder(folder)?;
         files::write_key(&folder.join(KEY_FILE), KEY_HEADER, key.seed())?;
@@ -217,8 +217,8 @@ impl Authority {
         now_s: u64,
     ) -> Result<CertificateDer<'static>, (RefusalKind, String)> {
         self.sign(key, replica, name, now_s).map_err(|error| {
-            tracing::error!(%error, "a certificate cannot be made");
-            (RefusalKind::Other, "the authority cannot make a certificate; see the node's log".to_owned())
+            tracing::error!(%error, "cannot issue a certificate");
+            (RefusalKind::Other, "the CA cannot issue a certificate; see the node's log".to_owned())
         })
     }
 }

@@ -41,13 +41,13 @@ pub(in crate::links) enum CertificateFault {
     Expired(u64),
     #[error("the certificate is valid only in {0} s: one of the clocks is wrong")]
     NotYetValid(u64),
-    #[error("the certificate is of cluster {theirs}, this is cluster {ours}")]
+    #[error("the certificate belongs to cluster {theirs}, but this is cluster {ours}")]
     Foreign { theirs: ClusterId, ours: ClusterId },
-    #[error("the certificate names this cluster, but was not signed by its authority")]
+    #[error("the certificate names this cluster, but was not signed by its CA")]
     OtherAuthority,
-    #[error("a newcomer without a certificate, where only members are expected")]
+    #[error("a joining node without a certificate, where only members are expected")]
     Newcomer,
-    #[error("the certificate is none of a mesh that this build understands: {0}")]
+    #[error("the certificate is not a mesh certificate that this build supports: {0}")]
     Unknown(String),
 }
 
@@ -213,5 +213,5 @@ fn period(now_s: u64, lifetime_s: u64) -> Result<(OffsetDateTime, OffsetDateTime
 
 #[allow(clippy::needless_pass_by_value, reason = "the shape that map_err wants")]
 fn unusable(error: rcgen::Error) -> IdentityError {
-    IdentityError::Unusable(format!("a certificate cannot be made: {error}"))
+    IdentityError::Unusable(format!("cannot issue a certificate: {error}"))
 }

@@ -69,7 +69,7 @@ pub(super) fn write_key(path: &Path, header: &str, seed: &[u8; 32]) -> Result<()
 pub(super) fn read_key(path: &Path, header: &str) -> Result<Option<Zeroizing<[u8; 32]>>, IdentityError> {
     let Some(text) = read(path)? else { return Ok(None) };
     if !::files::is_private(&fs::metadata(path).map_err(|source| io(path, source))?) {
-        let how = format!("may be read by others than its owner; run: chmod 600 '{}'", path.display());
+        let how = format!("is readable by other users; run: chmod 600 '{}'", path.display());
         return Err(wrong(path, how));
     }
     let mut seed = Zeroizing::new([0; 32]);

@@ -131,7 +131,7 @@ pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock)
         match newcomer.try_addresses().await {
             Ok((answer, address)) => return newcomer.accept(answer, address),
             Err(JoinError::Refused(refused)) if refused.kind == RefusalKind::Busy && begun.elapsed() < BUSY_WAIT => {
-                tracing::info!(reason = refused.reason, "the cluster cannot take this node in yet; asking again");
+                tracing::info!(reason = refused.reason, "the cluster cannot admit this node yet; trying again");
                 tokio::time::sleep(BUSY_PAUSE).await;
             }
             Err(error) => return Err(error),
@@ -172,7 +172,7 @@ impl Newcomer<'_> {
                     }
                     Ok(Err(Trouble::Refused(refused))) => refusal = Some(refused),
                     Ok(Err(Trouble::Other(trouble))) => troubles.push(format!("{address}: {trouble}")),
-                    Err(_) => troubles.push(format!("{address}: no answer")),
+                    Err(_) => troubles.push(format!("{address}: no response")),
                 }
             }
         }
@@ -196,7 +196,7 @@ impl Newcomer<'_> {
         let answer = self.exchange(&connection).await;
         let answer = match (answer, connection.close_reason()) {
             (None, Some(error)) => Err(Trouble::from(&error)),
-            (None, None) => Err(Trouble::Other("the answer broke off".to_owned())),
+            (None, None) => Err(Trouble::Other("the response was interrupted".to_owned())),
             (Some(JoinAnswer::Refused(kind, reason)), _) => {
                 Err(Trouble::Refused(Refusal { kind, reason, by_peer: true }))
             }
@@ -228,7 +228,7 @@ impl Newcomer<'_> {
 
     fn accept(self, answer: JoinAnswer, address: SocketAddr) -> Result<Welcome, JoinError> {
         let JoinAnswer::Admitted { certificate, authority, welcome } = answer else {
-            return Err(JoinError::Unreachable("the answer was none".to_owned()));
+            return Err(JoinError::Unreachable("the response is invalid".to_owned()));
         };
         let authority = CertificateDer::from(authority.to_vec());
         let is_pinned = certificate::key_of(&authority).is_some_and(|key| certificate::pin(key) == self.token.pin);
@@ -237,7 +237,7 @@ impl Newcomer<'_> {
                 let fits = is_pinned && identity.cluster() == self.token.cluster && identity.name() == self.name;
                 if fits { Ok(identity) } else { Err(IdentityError::Unusable("it is not for this node".to_owned())) }
             })
-            .map_err(|error| JoinError::Unusable(format!("the cluster gave a certificate that is no good: {error}")))?;
+            .map_err(|error| JoinError::Unusable(format!("the cluster returned an invalid certificate: {error}")))?;
         Ok(Welcome { identity, welcome, address })
     }
 }

@@ -57,7 +57,7 @@ pub enum IdentityError {
         source: std::io::Error,
     },
     /// A file is there that must not be overwritten.
-    #[error("{path} is there already; it is not overwritten")]
+    #[error("{path} already exists; it is not overwritten")]
     Exists {
         /// The file.
         path: PathBuf,
@@ -96,6 +96,6 @@ pub enum JoinError {
     #[error(transparent)]
     Refused(Refusal),
     /// No address of the token answered.
-    #[error("none of the token's addresses let this node in: {0}")]
+    #[error("none of the token's addresses admitted this node: {0}")]
     Unreachable(String),
 }

@@ -88,7 +88,7 @@ impl Identity {
         let same =
             (member.key, member.replica, &member.name) == (self.member.key, self.member.replica, &self.member.name);
         if !same {
-            return Err(IdentityError::Unusable("the renewed certificate is of another node".to_owned()));
+            return Err(IdentityError::Unusable("the renewed certificate belongs to another node".to_owned()));
         }
         let renewed = Self { certificate, member, ..self.clone() };
         if let Some(folder) = &renewed.folder {
@@ -171,10 +171,9 @@ fn read_own(
     authority: &CertificateDer<'static>,
 ) -> Result<Member, IdentityError> {
     let wrong = |reason: String| IdentityError::Unusable(reason);
-    let anchor =
-        certificate::anchor(authority).ok_or_else(|| wrong("the authority's certificate cannot be read".to_owned()))?;
+    let anchor = certificate::anchor(authority).ok_or_else(|| wrong("the CA certificate cannot be read".to_owned()))?;
     let cluster = certificate::authority_cluster(authority)
-        .ok_or_else(|| wrong("the authority's certificate names no cluster".to_owned()))?;
+        .ok_or_else(|| wrong("the CA certificate names no cluster".to_owned()))?;
     let valid_from_s = certificate::valid_from(certificate)
         .ok_or_else(|| wrong("the certificate's validity cannot be read".to_owned()))?;
     certificate::judge(certificate, &anchor, cluster, valid_from_s, KeyUsage::client_auth())

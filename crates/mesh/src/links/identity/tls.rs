@@ -173,7 +173,7 @@ pub(in crate::links) fn member(
     clock: &Clock,
 ) -> Result<Member, CertificateFault> {
     let authority = certificate::anchor(identity.authority())
-        .ok_or_else(|| CertificateFault::Unknown("our own authority's certificate cannot be read".to_owned()))?;
+        .ok_or_else(|| CertificateFault::Unknown("this cluster's CA certificate cannot be read".to_owned()))?;
     let other = identity.other_authority().and_then(certificate::anchor);
     judge_under((&authority, other.as_ref()), certificate, identity.cluster(), clock.now_s(), KeyUsage::client_auth())
 }

@@ -147,7 +147,7 @@ pub enum TokenError {
     #[error("this is not a join token: it does not begin with `{PREFIX}`")]
     NotAToken,
     /// A character, the length or the checksum is wrong.
-    #[error("the join token is damaged: copy all of it, once more")]
+    #[error("the join token is damaged: copy it again in full")]
     Damaged,
     /// A later version.
     #[error("the join token has version {0}, which this build does not know")]
