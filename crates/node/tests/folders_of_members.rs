@@ -70,7 +70,8 @@ async fn those_of_members_are_verified_with_what_others_hold() {
         assert!(report.entries > 50 && report.objects >= 37 && report.journal_records > 0, "{report:?}");
         assert_eq!(report.bodies + report.bodies_elsewhere, 37, "{report:?}");
         held += report.bodies - 12;
-        let says = report.notes.iter().any(|note| note.place == "vault" && note.what.contains("not here"));
+        let says =
+            report.notes.iter().any(|note| note.place == "vault" && note.what.contains("missing or incomplete here"));
         assert_eq!(says, report.bodies_elsewhere > 0, "{report:?}");
     }
     assert!(held >= 2 * 25, "each large body is with two members or more: {held}");

@@ -60,7 +60,7 @@ async fn one_node_becomes_three_and_the_first_is_replaced_under_load() {
     let mut group = Group::start_with(4, 1, 0, Duration::from_millis(1)).await;
     create_bucket(group.node(1), "photos").await;
     put(group.node(1), "photos", "first", b"of all").await;
-    assert!(group.node(2).ready().unwrap_err().to_string().contains("no member"));
+    assert!(group.node(2).ready().unwrap_err().to_string().contains("not a member"));
     let unknown = group.node(1).change(Change::Add(ReplicaId(2))).await;
     assert!(matches!(unknown, Err(ChangeError::Unknown(ReplicaId(2)))), "{unknown:?}");
     for node in 2..=4 {

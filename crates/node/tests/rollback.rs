@@ -101,7 +101,7 @@ fn mix(to: &Path, new: &Path, old: &Path, parts: &[&str]) {
 }
 
 fn says_what_to_do(error: &str) -> bool {
-    error.contains("backup") || error.contains("put back those")
+    error.contains("backup") || error.contains("put the current ones back")
 }
 
 /// All combinations of some parts, but for none.

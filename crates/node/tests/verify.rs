@@ -71,7 +71,7 @@ async fn a_start_with_the_keys_of_another_node_leaves_no_trace() {
         Node::start(config(data)).unwrap().shutdown().await;
     }
     let refused = Node::start(NodeConfig { keys: keys(&other), ..config(&data) }).err().unwrap();
-    assert!(refused.to_string().contains("put the keys folder back"), "{refused}");
+    assert!(refused.to_string().contains("restore the keys directory"), "{refused}");
     sound(&data);
 }
 

@@ -25,7 +25,7 @@ const ANSWER_LEN_MAX: usize = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum AutopilotError {
     /// The node runs the Raft engine.
-    #[error("the autopilot needs the engine dace")]
+    #[error("the autopilot requires `--engine dace`")]
     Engine,
     /// There is no pilot.
     #[error("the autopilot runs only in a cluster of two or more members, and when its mode is not off")]

@@ -61,12 +61,12 @@ async fn hand_over(peers: &Peers, event: Event) {
         }
         Event::Urgent { peer, bytes } => {
             if let Err(error) = peers.urgent(peer, &bytes) {
-                tracing::warn!(%peer, %error, "a peer said what makes no sense");
+                tracing::warn!(%peer, %error, "a peer sent an invalid message");
             }
         }
         Event::Journal { peer, bytes } => {
             if let Err(error) = peers.frame(peer, &bytes).await {
-                tracing::warn!(%peer, %error, "a peer said what makes no sense");
+                tracing::warn!(%peer, %error, "a peer sent an invalid message");
             }
         }
         Event::Request { peer, bytes, mut responder } => {
@@ -122,9 +122,13 @@ fn note(event: &Event, told: &mut Told) {
         Event::Refused { peer: Some(peer), address, refusal } if refusal.kind == RefusalKind::NotAPeer => {
             match refusal.by_peer {
                 _ if !told.is_news(refusal, Ok(*peer), Instant::now()) => {}
-                true => tracing::info!(%peer, %address, "another node does not know this one yet; trying again"),
+                true => tracing::info!(%peer, %address, "a peer does not know this node yet; trying again"),
                 false => {
-                    tracing::info!(%peer, %address, "a node of this cluster that is not known here yet asks for a link");
+                    tracing::info!(
+                        %peer,
+                        %address,
+                        "refused a link from a node of this cluster that is not known here yet"
+                    );
                 }
             }
         }
@@ -132,7 +136,7 @@ fn note(event: &Event, told: &mut Told) {
             if told.is_news(refusal, peer.ok_or(address.ip()), Instant::now()) =>
         {
             let advice = advice(refusal.kind);
-            tracing::warn!(?peer, %address, %refusal, "two nodes would not talk to each other: {advice}");
+            tracing::warn!(?peer, %address, %refusal, "a link between two nodes was refused: {advice}");
         }
         Event::Joined { replica, name, address, .. } => tracing::info!(%replica, name, %address, "a node has joined"),
         Event::Renewed { expires_s } => tracing::info!(expires_s, "the certificate of this node was renewed"),
@@ -144,21 +148,21 @@ fn note(event: &Event, told: &mut Told) {
 fn advice(kind: RefusalKind) -> &'static str {
     match kind {
         RefusalKind::Expired => {
-            "set the clocks of both machines right; if they are, start the node whose certificate it is again, it renews it then"
+            "correct the clocks of both machines; if they are correct, restart the node that owns the certificate, \
+             which renews it"
         }
         RefusalKind::ForeignCluster => {
-            "that node is of another cluster, or is nothing of ours; find out who it is, and give a node that is to be of this \
-             cluster an empty folder and a token of it"
+            "the peer belongs to another cluster or is not an Entangle node; identify it, and if it should be in \
+             this cluster, give it an empty directory and a join token"
         }
         RefusalKind::Certificate => {
-            "it is not the node that is known under that number or address: find out who it is, or which node gives an address for \
-             itself that is another's (`entangle cluster nodes` lists them, `--mesh-advertise` sets them)"
+            "the peer is not the node that is known under that number or address: identify it, or find the node that \
+             advertises the address of another (`entangle cluster nodes` lists addresses, `--mesh-advertise` sets \
+             them)"
         }
-        RefusalKind::Version => "run the same build of `entangle` at both, the newer one",
-        RefusalKind::Garbage => {
-            "find out who it is: it does not speak the language of this mesh, or its packets were changed"
-        }
-        _ => "it is tried again; `entangle status` shows the link",
+        RefusalKind::Version => "run the newer build of `entangle` on both nodes",
+        RefusalKind::Garbage => "identify the peer: it does not speak the mesh protocol, or its packets were altered",
+        _ => "the node will try again; `entangle status` shows the link",
     }
 }
 

@@ -74,7 +74,7 @@ impl Node {
     pub async fn put_zone(&self, principal: &str, zone: PutZone) -> Result<Outcome, ChangeError> {
         if self.group().host.config.engine != Engine::Dace {
             return Err(ChangeError::Consensus(
-                "zones are of the engine dace: with `--engine raft` one member leads".to_owned(),
+                "key ranges (zones) require `--engine dace`: with `--engine raft` one member leads".to_owned(),
             ));
         }
         let membership = self.membership();

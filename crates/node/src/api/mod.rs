@@ -103,7 +103,7 @@ impl Node {
             group.host.release_folder();
         });
         if ended.await.is_err() {
-            tracing::error!("the node did not end in order");
+            tracing::error!("the node did not shut down cleanly");
         }
     }
 

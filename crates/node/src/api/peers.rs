@@ -84,7 +84,7 @@ impl Peers {
         if bytes.first() == Some(&crate::group::raft::VERSION) {
             let Some(engine) = &self.raft.engine else {
                 return Err(FrameError::Malformed(
-                    "it runs the engine raft, and this node dace; all need the same".to_owned(),
+                    "it runs the raft engine, and this node dace; all need the same".to_owned(),
                 ));
             };
             return if let Some(engine) = engine.upgrade() { engine.hear(peer, bytes).await } else { Ok(()) };

@@ -83,7 +83,7 @@ pub(super) async fn fetch(link: &dyn Link, chunk: WireChunk) -> Result<Bytes, Re
     let hashed = bytes.clone();
     let digest = tokio::task::spawn_blocking(move || *blake3::hash(&hashed).as_bytes()).await;
     if len != expected.len as usize || digest.ok() != Some(expected.digest) {
-        return Err(RequestFailed("the chunk that came is another one".to_owned()));
+        return Err(RequestFailed("received a different chunk than was requested".to_owned()));
     }
     Ok(bytes)
 }

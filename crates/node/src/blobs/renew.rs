@@ -71,7 +71,7 @@ impl Placed {
 
 /// Writes whose bodies were placed in an earlier epoch did not finish in time.
 #[derive(Debug, thiserror::Error)]
-#[error("large objects are being written that former members have placed")]
+#[error("large objects that former members stored are still being written")]
 pub(crate) struct WritesInFlight;
 
 impl Blobs {

@@ -126,7 +126,7 @@ impl BodyWriter {
             self.land().await?;
         }
         if self.chunks.len() != self.launched as usize {
-            return Err(WriteError::Body("a chunk of it was not written".to_owned()));
+            return Err(WriteError::Body("a chunk was not written".to_owned()));
         }
         // The client is waiting now, so the copy is only completed if the command might come too late without it.
         if self.age() > self.blobs.host.config.placement_renewal * 11 / 6 {
@@ -172,7 +172,7 @@ impl BodyWriter {
         (self.id, self.placed_at) = (successor.id, successor.placed_at);
         self.blobs.placed.forget(old.id);
         if let Err(error) = self.blobs.vault.delete(&old).await {
-            tracing::debug!(%error, "a replaced placement was not removed; the collector will");
+            tracing::debug!(%error, "a replaced placement was not removed; garbage collection will remove it");
         }
         Ok(())
     }
@@ -250,7 +250,7 @@ impl Drop for BodyWriter {
                     chunks.extend(chunk.await.ok().map(|chunk| (index, chunk)));
                 }
                 if let Err(error) = blobs.vault.delete_chunks(id, placed_at, chunks).await {
-                    tracing::debug!(%error, "an abandoned body was not removed; the collector will");
+                    tracing::debug!(%error, "an abandoned body was not removed; garbage collection will remove it");
                 }
             });
         }

@@ -11,28 +11,33 @@ use super::WriteError;
 pub enum ChangeError {
     /// The directory of the cluster has no such node.
     #[error(
-        "node {0} is not known to this cluster: let it join first (`entangle cluster token`), or look at `entangle status` for its number"
+        "node {0} is not known to this cluster: let it join first (`entangle cluster token`), or look up its number \
+         with `entangle status`"
     )]
     Unknown(ReplicaId),
     /// It was a member, and its number is not used again: others have counted what it said.
     #[error(
-        "node {0} was a member before, and a node comes back as a new one only: remove its data folder and its keys folder, and join with a new token"
+        "node {0} was a member before, and can only return as a new node: remove its data directory and its keys \
+         directory, and join with a new token"
     )]
     Spent(ReplicaId),
     /// It is a member already.
     #[error("node {0} is a member already")]
     Member(ReplicaId),
     /// It is no member.
-    #[error("node {0} is no member; `entangle status` names those that are")]
+    #[error("node {0} is not a member; `entangle status` lists the members")]
     NoMember(ReplicaId),
     /// A smaller cluster might not tolerate the member that is about to be stopped.
     #[error("member {0} is in maintenance; wait for it, or run `entangle cluster maintenance end`")]
     InMaintenance(ReplicaId),
     /// It is the last one.
-    #[error("node {0} is the only member: without it the data would be gone; add another one first")]
+    #[error("node {0} is the only member, and removing it would lose the data; add another member first")]
     Last(ReplicaId),
     /// A group of so many survives no such number of failures.
-    #[error("a group of {members} members survives at most {most} failures, and from three members on at least one")]
+    #[error(
+        "a cluster of {members} members tolerates at most {most} failures, and at least one if it has three or more \
+         members"
+    )]
     Faults {
         /// Members.
         members: usize,
@@ -41,7 +46,8 @@ pub enum ChangeError {
     },
     /// A member could not execute what the others do.
     #[error(
-        "node {node} has version {has} of the logic and the group executes by version {needed}: start a newer build of `entangle` there first"
+        "node {node} supports cluster version {has}, but the cluster runs version {needed}: start a newer build of \
+         `entangle` there first"
     )]
     Outdated {
         /// The node.
@@ -53,7 +59,8 @@ pub enum ChangeError {
     },
     /// The group cannot execute this yet.
     #[error(
-        "the group executes by version {has} of the logic, and this needs version {needed}: once all members run this build, turn it on with `entangle cluster upgrade`"
+        "this requires cluster version {needed} (current: {has}): once all members run this build, run `entangle \
+         cluster upgrade`"
     )]
     Unready {
         /// What it executes by.
@@ -62,19 +69,21 @@ pub enum ChangeError {
         needed: u32,
     },
     /// Nothing would change.
-    #[error("the group executes by version {0} of the logic already, which is the newest that all members have")]
+    #[error("the cluster version is already {0}, the newest that all members support")]
     Upgraded(u32),
     /// The core refused it.
     #[error("{0}")]
     Consensus(String),
     /// It is not there.
     #[error(
-        "node {0} cannot be reached from here: see that it runs, and that its mesh and this node's reach each other (`entangle status` shows the link)"
+        "node {0} cannot be reached from here: check that it is running, and that the two nodes reach each other's \
+         mesh port (`entangle status` shows the link)"
     )]
     Absent(ReplicaId),
     /// Bodies of large objects would be lost.
     #[error(
-        "{held} of the members that stay have all bodies of large objects, and {needed} must before one may leave: {reason}; see that they run, reach one another and have room, and try again"
+        "{held} of the remaining members have all bodies of large objects, and {needed} are required before a member \
+         may leave: {reason}; check that they are running, reach one another and have free space, and try again"
     )]
     Bodies {
         /// Members that have them.
@@ -86,17 +95,21 @@ pub enum ChangeError {
     },
     /// These objects would lack copies.
     #[error(
-        "large objects cannot be given enough copies on the remaining members: {0}; repair or delete them, or go on without them with --force"
+        "large objects cannot be given enough copies on the remaining members: {0}; repair or delete them, or \
+         continue without them with --force"
     )]
     Objects(String),
     /// The change took place, and some objects lack copies.
     #[error(
-        "the new epoch has begun, but large objects lack copies on its members: {0}; check the members' free space, and run `entangle scrub`"
+        "the new epoch has started, but large objects lack copies on its members: {0}; check the members' free \
+         space, and run `entangle scrub`"
     )]
     Unsecured(String),
     /// It could not fetch the state that it needs as a member.
     #[error(
-        "node {node} must have the state before it becomes a member, and nothing more of it came there for a while, after {fetched} bytes: {reason}; see that it has room and reaches the members (its log says more), and try again: it goes on where it was"
+        "node {node} needs a snapshot before it becomes a member, and the transfer stalled after {fetched} bytes: \
+         {reason}; check that it has free space and reaches the members (see its log), and try again: the transfer \
+         resumes"
     )]
     Stalled {
         /// The node.
@@ -108,7 +121,8 @@ pub enum ChangeError {
     },
     /// It is still fetching the state.
     #[error(
-        "node {node} is still fetching the state that it needs as a member ({fetched} bytes so far), and nothing has changed yet; it goes on: ask for the same change again later"
+        "node {node} is still fetching the snapshot that it needs as a member ({fetched} bytes so far), and nothing \
+         has changed yet; the transfer continues: request the same change again later"
     )]
     Learning {
         /// The node.
@@ -117,11 +131,12 @@ pub enum ChangeError {
         fetched: u64,
     },
     /// The change before this one is not over yet.
-    #[error("{0}; see that the members of the present epoch run and reach one another, and try again")]
+    #[error("{0}; check that the members of the current epoch are running and reach one another, and try again")]
     Unfinished(String),
     /// Another change came first.
     #[error(
-        "another change of the members came first, and epoch {0} began with that: look at `entangle status`, and ask again if it is still wanted"
+        "another membership change came first and started epoch {0}: check `entangle status`, and try again if this \
+         change is still needed"
     )]
     Overtaken(u32),
     /// The node takes no work.
@@ -136,7 +151,7 @@ impl From<ReconfigError> for ChangeError {
     fn from(error: ReconfigError) -> Self {
         let advice = match &error {
             ReconfigError::Connected { .. } => {
-                "; see that the nodes of the new group run and that this one reaches them"
+                "; check that the members of the new epoch are running and that this node reaches them"
             }
             ReconfigError::Unfinished(_) => return Self::Unfinished(error.to_string()),
             ReconfigError::Malformed(_) => "",

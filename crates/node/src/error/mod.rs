@@ -16,7 +16,10 @@ pub use stop::StopReason;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The folder could not be read or written.
-    #[error("{path}: {source}; check that the folder exists, that there is room and that this user may write to it")]
+    #[error(
+        "{path}: {source}; check that the directory exists, that the disk has free space and that this user may \
+         write to it"
+    )]
     Io {
         /// What was touched.
         path: PathBuf,
@@ -31,7 +34,8 @@ pub enum StartError {
     },
     /// The folder was written by another version of the format.
     #[error(
-        "{path} has data format {found}, this build reads {expected}; start it with the build that wrote it, or restore a backup into a new folder"
+        "{path} has data format {found}, this build reads {expected}; start it with the build that wrote it, or \
+         restore a backup into a new directory"
     )]
     Format {
         /// The `format` file.
@@ -43,21 +47,23 @@ pub enum StartError {
     },
     /// Another process has the folder open.
     #[error(
-        "{path} is in use by another process; stop that one first, or give this one its own --data and --keys folders"
+        "{path} is in use by another process; stop that one first, or give this one its own --data and --keys \
+         directories"
     )]
     InUse {
         /// The file that it has locked: in the data folder `lock`, in the keys folder `node.key`.
         path: PathBuf,
     },
     /// The folder holds something else.
-    #[error("{path} is not empty and is no Entangle data folder; give --data an empty or a new folder")]
+    #[error("{path} is not empty and is not an Entangle data directory; give --data an empty or a new directory")]
     NotOurs {
         /// The folder.
         path: PathBuf,
     },
     /// A key file is missing although data exists that was made with it.
     #[error(
-        "{path} is missing, but the data folder was made with it; put the keys folder back (or name it with --keys), without it this data can neither be served nor signed for"
+        "{path} is missing, but the data directory was created with it; restore the keys directory (or name it with \
+         --keys), because this data cannot be served or signed without it"
     )]
     KeyMissing {
         /// The key file.
@@ -73,7 +79,8 @@ pub enum StartError {
     },
     /// A newer build has written it, with members that all have that.
     #[error(
-        "the group executes commands by version {needed} of the logic and this build knows up to {known}; start the newer build that ran here before"
+        "the cluster version is {needed}, and this build supports up to {known}; start the newer build that ran here \
+         before"
     )]
     Logic {
         /// What the group executes by.
@@ -83,8 +90,8 @@ pub enum StartError {
     },
     /// The folder was filled with another engine.
     #[error(
-        "{path} was filled with the engine {engine}; serve it with `--engine {engine}`, or give --data a new folder (backups, checks and \
-         rescues are of the engine dace alone)"
+        "{path} was written by the {engine} engine; serve it with `--engine {engine}`, or give --data a new \
+         directory (backup, verification and rescue require the dace engine)"
     )]
     Engine {
         /// The folder.
@@ -93,19 +100,19 @@ pub enum StartError {
         engine: &'static str,
     },
     /// This build does not have the engine that is asked for.
-    #[error("this build does not have the engine raft: build it with `--features raft`, or start without `--engine`")]
+    #[error("this build does not have the raft engine: build it with `--features raft`, or start without `--engine`")]
     NoEngine,
     /// The journal was refused.
-    #[error("the journal was refused: {0}")]
+    #[error("the journal cannot be used: {0}")]
     Journal(String),
     /// The state was refused.
-    #[error("the state was refused: {0}")]
+    #[error("the state cannot be used: {0}")]
     State(String),
     /// The ledger was refused.
-    #[error("the ledger was refused: {0}")]
+    #[error("the ledger cannot be used: {0}")]
     Ledger(String),
     /// The vault was refused.
-    #[error("the vault was refused: {0}")]
+    #[error("the vault cannot be used: {0}")]
     Vault(String),
     /// The consensus core refused its configuration or its journal.
     #[error("the consensus core could not be restored: {0}")]
@@ -131,7 +138,8 @@ pub enum WriteError {
     NotReady(String),
     /// Too few members of the group can be reached. Nothing was proposed.
     #[error(
-        "{reachable} of {members} members can be reached, and {needed} are needed; look after the others or the links to them"
+        "{reachable} of {members} members can be reached, and {needed} are needed; check the other nodes and the \
+         network"
     )]
     NoQuorum {
         /// Members that can be reached, this one among them.
@@ -143,7 +151,8 @@ pub enum WriteError {
     },
     /// The members do not all have, or do not use yet, the build that knows this. Nothing was proposed.
     #[error(
-        "the group goes by version {has} of the logic and this needs {needed}; run the present build at all members, then `entangle cluster upgrade`"
+        "this requires cluster version {needed} (current: {has}); run this build on all members, then `entangle \
+         cluster upgrade`"
     )]
     Outdated {
         /// What the group goes by.
@@ -152,25 +161,25 @@ pub enum WriteError {
         needed: u32,
     },
     /// The answer is to wait for witnesses, and none are asked. Nothing was proposed.
-    #[error("no witness is asked to cosign this ledger; name some with --witness, or do not wait for them")]
+    #[error("no witness is configured to cosign this ledger; name some with --witness, or do not wait for them")]
     NoWitnesses,
     /// The engine `raft` would never complete an erasure. Nothing was proposed.
     #[error("nothing can be erased with `--engine raft`; delete the object instead")]
     NoErasure,
     /// The node is shutting down. Nothing was proposed.
-    #[error("the node is stopping; send the request to another one, or again when it is back")]
+    #[error("the node is stopping; send the request to another node, or try again when it is back")]
     Stopping,
     /// The node has stopped working; its log says why. The outcome is unknown if the write was sent before.
     #[error("the node has failed: {0}; whether the write took place is unknown until it is back")]
     Failed(String),
     /// The write took place, and the proof that its answer was to wait for has not come in time.
     #[error(
-        "the write is done, and only its proof is late; do not write again: fetch the receipt later, and see `entangle status` for what \
-         keeps the members or the witnesses from signing"
+        "the write is committed, but its proof is late; do not write again: fetch the receipt later, and see \
+         `entangle status` for why the members or the witnesses are not signing"
     )]
     Unproved,
     /// No answer in time. The outcome is unknown.
-    #[error("no answer in time; whether the write took place is unknown, ask for it later")]
+    #[error("the request timed out; whether the write took place is unknown, so look up its outcome later")]
     TimedOut,
     /// The request is larger than a command may be. Nothing was proposed.
     #[error("the request makes a command of {len} bytes, over the limit of {max}")]
@@ -242,7 +251,7 @@ pub enum ProofError {
     #[error("not a tile path: {0}")]
     Path(String),
     /// No such tile, entry or object at the newest signed head.
-    #[error("the ledger holds no such thing yet")]
+    #[error("the ledger does not contain this yet")]
     NotFound,
     /// The log could not be read.
     #[error("the ledger could not be read: {0}")]
@@ -252,7 +261,7 @@ pub enum ProofError {
 impl ProofError {
     pub(crate) fn damaged(what: &str) -> Self {
         Self::Read(format!(
-            "{what}: its files were changed or are damaged; check this node's folder with `entangle ledger verify`"
+            "{what}: its files were changed or are damaged; check this node's directory with `entangle ledger verify`"
         ))
     }
 }

@@ -9,11 +9,12 @@ use types::ReplicaId;
 pub enum StopReason {
     /// The node was removed from its group. This is not a failure.
     #[error(
-        "this node was removed from its group, and nothing of it is needed any more: it may be switched off, and its data folder deleted"
+        "this node was removed from its cluster and is no longer needed: it may be shut down, and its data directory \
+         deleted"
     )]
     Removed,
     /// Another member permanently rejects this node, because its journal was rolled back or replaced. A restart does not help.
-    #[error("replica {by} refuses this one for good: {reason}")]
+    #[error("replica {by} refuses this node permanently: {reason}")]
     Refused {
         /// The member that rejects this node.
         by: ReplicaId,
@@ -21,17 +22,15 @@ pub enum StopReason {
         reason: String,
     },
     /// The group moved to a cluster version that this build does not support.
-    #[error(
-        "the group goes on with a newer version of the logic than this build has: start the newer build here; nothing is lost"
-    )]
+    #[error("the cluster version is newer than this build supports: start the newer build here; nothing is lost")]
     Outdated,
     /// The group was bootstrapped with other members or keys than this node is configured with.
-    #[error("the group was founded with other members or keys than this node was told of")]
+    #[error("the cluster was bootstrapped with different members or keys than this node was given")]
     OtherGenesis,
     /// A quorum signed a different ledger root than this node.
     #[error(
-        "at size {size} of the ledger a majority of the members have signed another root than this node: what it has executed is not what \
-         they have; keep its folder for examination and replace this node"
+        "at ledger size {size}, a majority of the members signed a different root than this node, so its state has \
+         diverged; keep its data directory for examination and replace this node"
     )]
     Diverged {
         /// The ledger size at which the roots differ.
@@ -50,7 +49,7 @@ pub enum StopReason {
     #[error("{0}")]
     Consensus(String),
     /// The sealer thread exited. If it reported its own reason first, that reason is kept.
-    #[error("the sealer has ended")]
+    #[error("the sealer thread has exited")]
     SealerEnded,
     /// The loop or the sealer thread panicked.
     #[error("one of its threads panicked")]

@@ -178,7 +178,7 @@ impl Group {
     /// Counts a peer's signatures on heads. Stops the node if a quorum has signed a different ledger.
     pub(crate) fn hear_heads(&self, from: ReplicaId, signed: &[SignedHead]) {
         if let Err(reason) = self.ledger.hear_heads(from, signed).map_err(StopReason::from) {
-            tracing::error!(%reason, "the node stops");
+            tracing::error!(%reason, "the node is stopping");
             self.fail(reason);
             self.inbox.tell(Event::SealingFailed);
         }

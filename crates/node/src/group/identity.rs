@@ -55,14 +55,16 @@ pub(crate) fn cluster_id(folder: &DataFolder, create: bool, given: Option<Cluste
     let wrong = |reason: &str| StartError::Key { path: path.clone(), reason: reason.to_owned() };
     let bytes = match fs::read(&path) {
         Err(missing) if missing.kind() == ErrorKind::NotFound => {
-            return Err(wrong("it is missing; put it back from a backup of this folder"));
+            return Err(wrong("it is missing; restore it from a backup of this directory"));
         }
         read => read.map_err(io)?,
     };
     let digits = bytes.trim_ascii_end();
     let mut id = [0; 16];
     if digits.len() != 32 || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return Err(wrong("it does not hold a cluster id of 32 hex digits; put it back from a backup of this folder"));
+        return Err(wrong(
+            "it does not hold a cluster id of 32 hex digits; restore it from a backup of this directory",
+        ));
     }
     for (byte, at) in id.iter_mut().zip((0..32).step_by(2)) {
         let pair = core::str::from_utf8(&digits[at..at + 2]).expect("checked to be hex digits");
@@ -70,8 +72,8 @@ pub(crate) fn cluster_id(folder: &DataFolder, create: bool, given: Option<Cluste
     }
     match given {
         Some(given) if given.0 != id => Err(wrong(&format!(
-            "the folder is of another cluster than {given}, which this node is told to be a member of; give it the \
-             folder of that cluster, or a new one"
+            "the directory does not belong to cluster {given}, of which this node is a member; use the data \
+             directory of that cluster, or a new one"
         ))),
         _ => Ok(ClusterId(id)),
     }

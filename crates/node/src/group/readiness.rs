@@ -131,10 +131,10 @@ pub(crate) fn refusal(readiness: Readiness) -> Option<WriteError> {
     let not_ready = |reason: &str| Some(WriteError::NotReady(reason.to_owned()));
     match readiness {
         Readiness::Alone | Readiness::Ready => None,
-        Readiness::NotMember => not_ready("it is no member of its group: add it with `entangle cluster add`"),
+        Readiness::NotMember => not_ready("it is not a member of its cluster: add it with `entangle cluster add`"),
         Readiness::NoQuorum { reachable, members, needed } => Some(WriteError::NoQuorum { reachable, members, needed }),
-        Readiness::Opening => not_ready("the other members have not vouched for its journal yet"),
-        Readiness::CatchingUp => not_ready("it has not caught up with its group"),
+        Readiness::Opening => not_ready("it is waiting for peers to confirm that its journal was not rolled back"),
+        Readiness::CatchingUp => not_ready("it has not caught up with its cluster"),
     }
 }
 

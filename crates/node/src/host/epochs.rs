@@ -90,7 +90,7 @@ impl EpochFolders {
             let membership = Membership::from_bytes(&bytes).filter(|of| of.epoch == Epoch(number));
             found.push(membership.ok_or_else(|| {
                 StartError::Journal(format!(
-                    "{} does not hold epoch {number}; put it back from a copy of this folder, or replace this node",
+                    "{} does not hold epoch {number}; restore it from a copy of this directory, or replace this node",
                     path.display()
                 ))
             })?);

@@ -49,7 +49,7 @@ impl DataFolder {
         let fresh = files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))?;
         let format = root.join("format");
         if fresh && !create {
-            return Err(io(root, std::io::Error::new(ErrorKind::NotFound, "there is no data folder")));
+            return Err(io(root, std::io::Error::new(ErrorKind::NotFound, "there is no data directory")));
         }
         if fresh {
             fs::create_dir_all(root).map_err(|source| io(root, source))?;
@@ -188,7 +188,7 @@ impl StateFolder {
             Err(missing) if missing.kind() == ErrorKind::NotFound => 0,
             text => text.map_err(|source| io(&path, source))?.trim_end().parse().map_err(|_| {
                 StartError::State(format!(
-                    "{} does not hold a number; put it back from a copy of this folder",
+                    "{} does not hold a number; restore it from a copy of this directory",
                     path.display()
                 ))
             })?,

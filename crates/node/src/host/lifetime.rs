@@ -77,7 +77,7 @@ impl Lifetime {
         }
         let jobs_ended = async { tokio::time::timeout(JOBS_TIMEOUT, self.jobs.write()).await.is_ok() };
         if !runtime.block_on(jobs_ended) {
-            tracing::warn!("what works in the background has not ended");
+            tracing::warn!("background tasks have not exited");
         }
     }
 }

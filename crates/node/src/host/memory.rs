@@ -24,7 +24,7 @@ const CONNECTIONS_MAX: u64 = 4096;
 const POOL_LEN_MIN: u64 = 32 * MIB;
 /// How long a request waits for memory before it gets `SlowDown`.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-const EXHAUSTED: WriteError = WriteError::SlowDown("its memory budget is used up");
+const EXHAUSTED: WriteError = WriteError::SlowDown("its memory budget is exhausted");
 
 /// How a budget is divided.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

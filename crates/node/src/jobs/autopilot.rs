@@ -148,7 +148,9 @@ fn decide(
     match fallback.filter(|_| before != now.fallback) {
         // This is the normal state of a cluster within one region, and comes and goes with the requests.
         Some(Fallback::OutOfRange) => tracing::debug!("the autopilot's model was not trained for this cluster"),
-        Some(reason) => tracing::warn!(reason = reason.name(), "the autopilot's optimizer stands in for its model"),
+        Some(reason) => {
+            tracing::warn!(reason = reason.name(), "the autopilot falls back from its model to the optimizer")
+        }
         None => {}
     }
     changes

@@ -120,7 +120,7 @@ impl Sweep {
         let rules = match group.state.read(|rows| query::lifecycles(rows)) {
             Ok(rules) => rules,
             Err(error) => {
-                tracing::warn!(%error, "the lifecycles of the buckets could not be read; it will be tried again");
+                tracing::warn!(%error, "cannot read the lifecycle rules of the buckets; trying again later");
                 return false;
             }
         };
@@ -225,9 +225,9 @@ async fn abort(group: &Group, bucket: &str, key: String, upload: OrderKey, tally
 fn report(tally: &Tally, stopped: Option<&Stop>) {
     let Tally { visited, removed, aborted, refused } = tally;
     match stopped {
-        Some(Stop::Read(error)) => tracing::warn!(%error, "the lifecycle pass broke off; it will be tried again"),
+        Some(Stop::Read(error)) => tracing::warn!(%error, "the lifecycle pass failed; it will run again"),
         Some(Stop::Write(error)) => {
-            tracing::info!(%error, visited, removed, aborted, refused, "lifecycle pass put off");
+            tracing::info!(%error, visited, removed, aborted, refused, "lifecycle pass postponed");
         }
         Some(Stop::NothingDue) => {
             tracing::info!(
@@ -235,7 +235,8 @@ fn report(tally: &Tally, stopped: Option<&Stop>) {
                 removed,
                 aborted,
                 refused,
-                "lifecycle pass ended: what seemed due is not, or not any more; is the clock of this node ahead?"
+                "lifecycle pass stopped: an action that seemed due is not due; check whether this node's clock is \
+                 ahead"
             );
         }
         None if removed + aborted + refused > 0 => {

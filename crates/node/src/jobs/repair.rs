@@ -70,7 +70,8 @@ async fn detach(group: &Group, has_vaults: bool) {
             return;
         }
         tracing::info!(
-            "this cluster was restored or rescued: it copies its bodies out of the old vault folders, and only reads those"
+            "this cluster was restored or rescued: it copies its bodies out of the old vault directories, and only \
+             reads those"
         );
     }
     match std::fs::remove_file(group.host.config.data.join(RESTORED)) {
@@ -144,7 +145,7 @@ async fn pass(group: &Group) -> bool {
         () = progress => return false,
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a repair pass did not end; it will run again");
+        tracing::debug!(%error, "a repair pass did not finish; it will run again");
         return false;
     }
     let Findings { report, objects, .. } = findings.lock().clone();

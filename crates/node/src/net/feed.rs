@@ -56,7 +56,7 @@ pub(crate) enum FeedError {
     Closed(#[from] LinkClosed),
     #[error("cannot read the local journal for a peer: {0}")]
     Read(#[from] ReadError),
-    #[error("the task that reads the local journal ended: {0}")]
+    #[error("the task that reads the local journal exited: {0}")]
     Task(#[from] tokio::task::JoinError),
     #[error(transparent)]
     Behind(#[from] FeedBehind),

@@ -228,7 +228,7 @@ pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, Frame
 /// Why a request returned no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AskError {
-    #[error("it does not answer")]
+    #[error("it does not respond")]
     TimedOut,
     #[error("it is unreachable")]
     Unreachable,

@@ -57,7 +57,9 @@ pub enum ApplyError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The journal holds a command that this build cannot decode.
-    #[error("command {id} of the journal cannot be decoded ({reason}); start this folder with the build that wrote it")]
+    #[error(
+        "command {id} of the journal cannot be decoded ({reason}); serve this directory with the build that wrote it"
+    )]
     Undecodable {
         /// The command.
         id: CommandId,

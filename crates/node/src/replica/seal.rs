@@ -80,16 +80,18 @@ pub enum SealError {
     #[error("the block at {0} cannot be formed: {1}")]
     Block(Timestamp, block::BlockError),
     /// The marker of the state cannot be used.
-    #[error("the seal marker of the state cannot be used: {0}; restore a backup into a new folder")]
+    #[error("the seal marker of the state cannot be used: {0}; restore a backup into a new directory")]
     Marker(String),
     /// The ledger was turned off for a benchmark here, or is to be turned off where there is one.
     #[error(
-        "a folder is filled either with a ledger or, for a benchmark, without: this one {0}; give --data a new folder"
+        "a data directory is written either with a ledger or, for a benchmark, without: this one {0}; give --data a \
+         new directory"
     )]
     Mixed(&'static str),
     /// The log's files hold less than the marker says, and no rows stand in for the rest.
     #[error(
-        "the ledger files hold {files} entries and the state {rows_from}: entries are missing; restore a backup into a new folder"
+        "the ledger files hold {files} entries and the state {rows_from}: entries are missing; restore a backup into \
+         a new directory"
     )]
     Missing {
         /// Entries in the files.
@@ -98,21 +100,23 @@ pub enum SealError {
         rows_from: u64,
     },
     /// The tree of the log's files is not the one that the state was sealed with.
-    #[error("the ledger files do not give the root that was sealed at size {size}; restore a backup into a new folder")]
+    #[error(
+        "the ledger files do not match the root that was sealed at size {size}; restore a backup into a new directory"
+    )]
     Root {
         /// The size.
         size: u64,
     },
     /// This node has signed another log than the one that is here.
     #[error(
-        "at size {0} the ledger does not have the root that this node signed before; keep the folder for examination, and replace this node or \
-         restore a backup into a new folder"
+        "at size {0} the ledger does not have the root that this node signed before; keep the directory for \
+         examination, and replace this node or restore a backup into a new directory"
     )]
     Head(u64),
     /// This node has executed something that is not in the log that is here.
     #[error(
-        "the ledger of the other members does not have what this node has executed at order key {}; keep the folder for examination and \
-         replace this node", .0.to_hex()
+        "the ledger of the other members differs from what this node executed at order key {}; keep the directory \
+         for examination and replace this node", .0.to_hex()
     )]
     Answer(OrderKey),
     /// Entries of the log could not be read.

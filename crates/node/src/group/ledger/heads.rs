@@ -210,7 +210,7 @@ impl Heads {
         let line = line(key, &said.signature);
         if key.check(&text, &line).is_err() {
             if self.doubted.insert(from) {
-                tracing::warn!(peer = %from, size = said.size, "what a peer signs of the ledger does not hold, and does not count");
+                tracing::warn!(peer = %from, size = said.size, "ignoring an invalid ledger signature from a peer");
             }
             // It is looked up anew: the directory may name another one by now.
             self.keys.remove(&from);

@@ -113,7 +113,7 @@ impl Ledger {
         match self.log.hashes(above, index..index + 1) {
             Ok(above) if above == root => Ok(()),
             Ok(_) => Err(ProofError::damaged(&format!(
-                "a tile of level {} has another root than stands above it",
+                "the root of a tile at level {} does not match the level above",
                 above - 1
             ))),
             Err(error) => Err(ProofError::Read(error.to_string())),

@@ -18,9 +18,9 @@ pub(super) enum RaftFailure {
     Malformed(&'static str),
     #[error("there is no leader")]
     NoLeader,
-    #[error("the answer is to another question")]
+    #[error("the response does not match the request")]
     WrongResponse,
-    #[error("the epoch that began has no entry")]
+    #[error("the new epoch has no entry")]
     NoEntry,
     #[error("the link is closed")]
     LinkClosed,

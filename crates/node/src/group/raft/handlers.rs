@@ -158,7 +158,7 @@ impl Engine {
     async fn fetch(self: &Arc<Self>, leader: ReplicaId, vote: Ballot) -> Result<Ballot, RaftFailure> {
         let group: Arc<Group> = self.group.upgrade().ok_or(RaftFailure::Stopping)?;
         let link = group.links.link_to(leader).ok_or(RaftFailure::LinkClosed)?;
-        tracing::info!(%leader, "the state of the leader is needed");
+        tracing::info!(%leader, "a snapshot from the leader is needed");
         let incoming = group.transfer.fetcher.fetch(vec![link], Timestamp::ZERO).await?;
         let named = self.calls.ask(leader, Call::Stored(incoming.cut), NAMED_WITHIN).await;
         let (at, members): (Place, _) = match named? {

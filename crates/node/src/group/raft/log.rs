@@ -83,7 +83,7 @@ impl Restored {
         let (below, base) = match journal.base(GROUP) {
             None => (0, None),
             Some(base) => {
-                let read = Base::from_bytes(&base.bytes).ok_or_else(|| refused(&"its base does not decode"))?;
+                let read = Base::from_bytes(&base.bytes).ok_or_else(|| refused(&"its base cannot be decoded"))?;
                 (base.below, Some(read))
             }
         };
@@ -128,7 +128,7 @@ impl Restored {
         let stored_at = if cut == Timestamp::ZERO { None } else { shelf.place_of(cut) };
         if cut > Timestamp::ZERO && stored_at.is_none() {
             return Err(refused(&format_args!(
-                "it does not know the entry at {cut}, up to which the stored state was made: its end was lost or cut off"
+                "it lacks the entry at {cut}, which the stored state includes: its end was lost or truncated"
             )));
         }
         let inner = Inner {
@@ -358,7 +358,7 @@ impl Log {
             inner.waits.push_back((inner.position, Waits::Told(told)));
             self.write(inner)?;
         }
-        durable.await.map_err(|_| io::Error::other("the journal has ended"))
+        durable.await.map_err(|_| io::Error::other("the journal is closed"))
     }
 
     /// That state takes the place of the one here now: blocks of what is below it are not sealed any more.
@@ -390,7 +390,7 @@ impl Log {
         // It waits for the disk, and nobody waits for it: after a crash more is there than must be.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = writer.trim(GROUP, store::journal::Base { below, bytes: base }) {
-                tracing::warn!(%error, "the journal was not trimmed; it is tried again with the next stored state");
+                tracing::warn!(%error, "the journal was not trimmed; trying again when the state is next synced");
             }
         });
     }
@@ -436,7 +436,7 @@ fn read_cold(reader: &Reader, positions: &[u64], len_max: usize) -> io::Result<V
         }
         len += record.header.body_len as usize;
         let Said::Entry(entry) = record::read(record).map_err(|error| failed(&error))? else {
-            return Err(failed(&"an entry of the log is not where it was written"));
+            return Err(failed(&"a log entry is missing from its position"));
         };
         found.push(entry);
         if wanted.peek().is_none() || len >= len_max {
@@ -505,7 +505,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.0.vote(*vote)?.await.map_err(|_| io::Error::other("the journal has ended"))
+        self.0.vote(*vote)?.await.map_err(|_| io::Error::other("the journal is closed"))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>

@@ -96,7 +96,7 @@ impl Machine {
         let executed = executed.map_err(StopReason::state)?;
         self.unsealed.push(executed.clone());
         if let Some(membership) = changed {
-            tracing::info!(epoch = membership.epoch.0, members = ?membership.members, "an epoch begins");
+            tracing::info!(epoch = membership.epoch.0, members = ?membership.members, "new epoch started");
             group.set_membership(membership);
             // The loop publishes the readiness for the new epoch.
             group.inbox.tell(Event::Look);
@@ -192,12 +192,12 @@ impl Machine {
         self.proposals.lose();
         self.answer(&mut Vec::new(), cut);
         group.host.metrics.installed();
-        tracing::info!(%cut, "the state of another member was installed");
+        tracing::info!(%cut, "installed a snapshot from another member");
         Ok(())
     }
 
     fn fail(&self, reason: StopReason) -> io::Error {
-        tracing::error!(%reason, "the node stops");
+        tracing::error!(%reason, "the node is stopping");
         self.group.fail(reason.clone());
         io::Error::other(reason)
     }
@@ -224,7 +224,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Fetched) -> io::Result<()> {
         let (Some(incoming), Some(at)) = (snapshot, meta.last_log_id) else {
-            return Err(self.fail(StopReason::state("a state without rows was to be installed")));
+            return Err(self.fail(StopReason::state("cannot install a snapshot without rows")));
         };
         let installed = Installed { cut: incoming.cut, at, members: meta.last_membership.clone() };
         self.log.announce(&installed).await?;

@@ -36,7 +36,7 @@ const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(600);
 pub(super) enum CallFailed {
     #[error("there is no link to this member")]
     Unlinked,
-    #[error("the link broke, or the member did not answer in time")]
+    #[error("the link broke, or the member did not respond in time")]
     Lost,
 }
 
@@ -118,7 +118,7 @@ impl From<CallFailed> for RPCError<Types> {
 fn none_of_it(answer: Answer) -> NetworkError<Types> {
     match answer {
         Answer::Refused(reason) => NetworkError::from_string(reason),
-        _ => NetworkError::from_string("the answer is to another question"),
+        _ => NetworkError::from_string("the response does not match the request"),
     }
 }
 

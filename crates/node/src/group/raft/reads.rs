@@ -35,14 +35,14 @@ impl Engine {
                     Ok(index) => break index,
                     Err(reason) => {
                         self.running()?;
-                        tracing::debug!(%reason, "a read has to ask again");
+                        tracing::debug!(%reason, "retrying a read");
                         tokio::time::sleep(LEADERLESS).await;
                     }
                 }
             };
             self.wait_for(|applied| applied.next > index).await
         };
-        let late = || WriteError::NotReady("no leader answered in time".to_owned());
+        let late = || WriteError::NotReady("no leader responded in time".to_owned());
         tokio::time::timeout(within, caught_up).await.unwrap_or_else(|_| Err(late()))
     }
 

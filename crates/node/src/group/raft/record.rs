@@ -27,7 +27,7 @@ const INSTALLED: u16 = 5;
 
 /// Why a record is none of this log's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("record {position} of the journal is none of the engine raft: {reason}")]
+#[error("journal record {position} is not a record of the raft engine: {reason}")]
 pub(super) struct ForeignRecord {
     position: u64,
     reason: &'static str,
@@ -103,7 +103,7 @@ impl TryFrom<Voters> for Members {
     fn try_from(Voters(sets, nodes): Voters) -> Result<Self, Self::Error> {
         let sets: Vec<BTreeSet<u32>> = sets.into_iter().map(|set| set.into_iter().collect()).collect();
         let nodes: BTreeMap<u32, EmptyNode> = nodes.into_iter().map(|node| (node, EmptyNode::new())).collect();
-        Self::new(sets, nodes).map_err(|_| "a voter is no node")
+        Self::new(sets, nodes).map_err(|_| "a voter is not a valid node")
     }
 }
 
@@ -220,12 +220,12 @@ pub(super) fn read(record: StoredRecord) -> Result<Said, ForeignRecord> {
         StoredBody::Erased => return Err(foreign("its body was erased")),
     };
     if body.len() != body_len as usize {
-        return Err(foreign("its body has another length"));
+        return Err(foreign("its body has the wrong length"));
     }
     let payload = match (kind, flags) {
         (RecordKind::Open, _) => return Ok(Said::Open(id.incarnation)),
         (RecordKind::Vote, 0 | 1) => {
-            let node = u32::try_from(aux).map_err(|_| foreign("a vote for no node"))?;
+            let node = u32::try_from(aux).map_err(|_| foreign("a vote for an invalid node"))?;
             return Ok(Said::Vote(Ballot(ballot, node, flags == 1).into()));
         }
         (RecordKind::Entry, BLANK) => EntryPayload::Blank,
@@ -234,16 +234,16 @@ pub(super) fn read(record: StoredRecord) -> Result<Said, ForeignRecord> {
             EntryPayload::Normal(Order { id, timestamp, closes, salt, body, body_hash, decoded: None })
         }
         (RecordKind::Entry, INSTALLS | INSTALLED) => {
-            let said = decode(&body).ok_or_else(|| foreign("its members do not decode"))?;
+            let said = decode(&body).ok_or_else(|| foreign("its members cannot be decoded"))?;
             let members = stored_members(said).map_err(foreign)?;
             let state = Installed { cut: timestamp, at: Place(ballot, aux).into(), members };
             return Ok(if flags == INSTALLED { Said::Installed(state) } else { Said::Installs(state) });
         }
         (RecordKind::Entry, MEMBERS) => {
-            let voters: Voters = decode(&body).ok_or_else(|| foreign("its members do not decode"))?;
+            let voters: Voters = decode(&body).ok_or_else(|| foreign("its members cannot be decoded"))?;
             EntryPayload::Membership(voters.try_into().map_err(foreign)?)
         }
-        _ => return Err(foreign("another kind")),
+        _ => return Err(foreign("unexpected record kind")),
     };
     Ok(Said::Entry(Entry { log_id: Place(ballot, aux).into(), payload }))
 }

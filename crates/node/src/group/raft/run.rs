@@ -256,7 +256,10 @@ impl Loop {
             Heard::Frame(frame, _) => {
                 // Heads of the ledger were taken out before; all else is of the other engine.
                 if let PeerFrame::Claims { .. } = *frame {
-                    tracing::warn!(peer = %from, "a member runs the engine dace, and this one runs raft: start all with the same --engine");
+                    tracing::warn!(
+                        peer = %from,
+                        "a member runs the dace engine, and this node runs raft: start all with the same --engine"
+                    );
                 }
                 return;
             }
@@ -453,7 +456,7 @@ impl Loop {
     }
 
     fn let_lead(&self, heir: ReplicaId) {
-        tracing::info!(%heir, "this node lets another one lead");
+        tracing::info!(%heir, "this node is transferring leadership");
         let engine = self.engine.clone();
         self.engine.runtime.spawn(async move {
             // An error says that openraft has ended, which is noticed elsewhere.

@@ -63,12 +63,12 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     let Stored { state, log, overlay, sealer } = stored;
     if unused && sealer.cut() > types::Timestamp::ZERO {
         return Err(StartError::Journal(
-            "there is a state and no journal of either engine; mount the disk that has it".to_owned(),
+            "the state exists, but no journal of either engine does; mount the disk that has the journal".to_owned(),
         ));
     }
     tracing::warn!(
-        "the engine raft is for measurements: there is no backup, rescue or erasure with it, and a member that starts from an \
-         older copy of its folder is not noticed"
+        "the raft engine is for benchmarks: it has no backup, rescue or erasure, and does not detect a member that \
+         starts from an older copy of its data directory"
     );
     DirBuilder::new().recursive(true).mode(0o700).create(folder.raft()).map_err(io)?;
     let founded = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
@@ -76,7 +76,7 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     let opened = Journal::open(open_disk(folder.raft())?, options, keys.node.clone());
     let (mut journal, report) = opened?;
     if let Some(torn) = &report.torn {
-        tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
+        tracing::info!(file = %torn.file, offset = torn.offset, "removed a torn, unacknowledged flush left by a crash");
     }
     let restored = Restored::open(&mut journal, founded.replica, sealer.cut())?;
     let present = stored_membership(state.as_ref()).map_err(|error| StartError::State(error.to_string()))?;

@@ -122,7 +122,7 @@ impl Reads {
             Ok(Ok(answer)) => answer,
             // The loop dropped the sender: it ended before it could answer.
             Ok(Err(_)) => Err(self.host.stop_error()),
-            Err(_) => Err(WriteError::NotReady("no majority of the members answered in time".to_owned())),
+            Err(_) => Err(WriteError::NotReady("a majority of the members did not respond in time".to_owned())),
         }
     }
 }

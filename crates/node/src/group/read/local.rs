@@ -96,7 +96,9 @@ fn pieces(view: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result
         (SegmentAt::Inline(key), None) => inline(view, &key, &segment.digest).map(Piece::Inline),
         (SegmentAt::Inline(key), Some(sealed_key)) => {
             let plain = cluster.decrypt(&sealed_key, inline(view, &key, &segment.digest)?);
-            plain.map(Piece::Inline).map_err(|error| ReadError(format!("an encrypted body does not open: {error}")))
+            plain
+                .map(Piece::Inline)
+                .map_err(|error| ReadError(format!("an encrypted body cannot be decrypted: {error}")))
         }
     };
     query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect()
@@ -108,6 +110,7 @@ fn inline(view: &dyn StateRead, key: &[u8; BODY_KEY_LEN], digest: &[u8; 32]) -> 
     if blake3::hash(&bytes).as_bytes() == digest {
         return Ok(bytes);
     }
-    let what = "the stored bytes of an object are not those that were written: check this node's folder with `entangle ledger verify`";
+    let what = "the stored bytes of an object differ from those that were written: check this node's data directory \
+                with `entangle ledger verify`";
     Err(ReadError(what.to_owned()))
 }

@@ -92,7 +92,7 @@ impl Reads {
         };
         let within = self.host.config.write_timeout;
         tokio::time::timeout(within, reached).await.unwrap_or_else(|_| {
-            let reason = format!("it has not reached the position that was asked for within {} s", within.as_secs());
+            let reason = format!("it has not reached the requested position within {} s", within.as_secs());
             Err(WriteError::NotReady(reason))
         })
     }

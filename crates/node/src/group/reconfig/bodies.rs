@@ -29,7 +29,7 @@ const AT_A_TIME: usize = 4;
 pub(crate) enum HoldError {
     #[error("node {0} cannot be reached")]
     Unreachable(ReplicaId),
-    #[error("no node that can be reached has a chunk of a body")]
+    #[error("a chunk of a body is on no reachable node")]
     Unavailable,
     #[error(transparent)]
     Node(#[from] WriteError),

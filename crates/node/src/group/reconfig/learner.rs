@@ -36,7 +36,7 @@ pub(super) async fn await_learned(host: &Host, links: &Links, node: ReplicaId) -
         };
         let reason = match ask(link.as_ref()).await {
             Ok(Learned { is_done: true, fetched, .. }) => {
-                tracing::info!(%node, bytes = fetched, "a node that is to become a member has the state");
+                tracing::info!(%node, bytes = fetched, "a new member has received its snapshot");
                 return Ok(());
             }
             Ok(Learned { fetched: so_far, trouble, .. }) => {
@@ -48,7 +48,7 @@ pub(super) async fn await_learned(host: &Host, links: &Links, node: ReplicaId) -
             Err(error) => Some(error.to_string()),
         };
         if progress.elapsed() >= STALLED_AFTER {
-            let reason = reason.unwrap_or_else(|| "nothing comes from the members".to_owned());
+            let reason = reason.unwrap_or_else(|| "no data arrives from the members".to_owned());
             return Err(ChangeError::Stalled { node, fetched, reason });
         }
         if began.elapsed() >= LEARN_TIMEOUT {

@@ -211,7 +211,7 @@ async fn secure_epoch(group: &Group, membership: &Membership) -> Result<(), Chan
 fn waive(force: bool, secured: Result<(), ChangeError>) -> Result<(), ChangeError> {
     match secured {
         Err(error @ (ChangeError::Objects(_) | ChangeError::Unsecured(_) | ChangeError::Bodies { .. })) => {
-            tracing::warn!(%error, force, "objects stand in the way of a membership change");
+            tracing::warn!(%error, force, "objects are blocking a membership change");
             if force { Ok(()) } else { Err(error) }
         }
         other => other,

@@ -35,7 +35,7 @@ pub(crate) enum ServeError {
     InFlight(#[from] WritesInFlight),
     #[error("it has not caught up with the cluster")]
     Behind,
-    #[error("the request is not one of repair")]
+    #[error("the request is not a repair request")]
     Unexpected,
 }
 

@@ -119,7 +119,12 @@ impl Loop {
             Effect::ReadReady(reader, path) => self.serve_read(reader, path),
             Effect::ReadRejected(reader, why) => _ = reader.answer.send(Err(error_of(why))),
             Effect::Membership(membership) => {
-                tracing::info!(epoch = membership.epoch.0, members = ?membership.members, f = membership.f, "an epoch begins");
+                tracing::info!(
+                    epoch = membership.epoch.0,
+                    members = ?membership.members,
+                    f = membership.f,
+                    "new epoch started"
+                );
                 self.group.set_membership(membership);
             }
             Effect::Availability(now) => self.group.readiness.publish(now.readiness, now.quorum_lost_ns),
@@ -150,7 +155,7 @@ impl Loop {
         let trimmed =
             self.journals.by_epoch.get(&epoch).map(|journal| journal.writer.trim(self.group.identity.group, base));
         if let Some(Err(error)) = trimmed {
-            tracing::warn!(%error, "the journal was not trimmed; it is tried again in 30 s");
+            tracing::warn!(%error, "the journal was not trimmed; trying again in 30 s");
             self.driver.handle_trim_failed(epoch);
         }
         Ok(())
@@ -223,7 +228,7 @@ fn error_of(rejection: Rejection) -> WriteError {
         Rejection::Core(error) => error.into(),
         Rejection::Unavailable(readiness) => refusal(readiness).unwrap_or(WriteError::TimedOut),
         Rejection::MembersChanged => WriteError::NotReady("the members have changed".to_owned()),
-        Rejection::Contended => WriteError::SlowDown("what is to be listed changes without a pause"),
+        Rejection::Contended => WriteError::SlowDown("the listed keys keep changing"),
     }
 }
 

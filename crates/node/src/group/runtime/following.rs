@@ -13,7 +13,8 @@ pub(super) struct Followers(Vec<Following>);
 impl Followers {
     pub(super) fn add(&mut self, following: Following) {
         if self.0.len() >= FOLLOWERS_MAX {
-            return Submitted::Follow(following).refuse(WriteError::SlowDown("too many reads wait for a position"));
+            return Submitted::Follow(following)
+                .refuse(WriteError::SlowDown("too many reads are waiting for a position"));
         }
         self.0.push(following);
     }

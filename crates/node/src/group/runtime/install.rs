@@ -22,7 +22,7 @@ impl Loop {
         let group = self.group.clone();
         self.transport.runtime.spawn(async move {
             let fetched = group.transfer.fetcher.fetch(links, cut).await.inspect_err(|error| {
-                tracing::warn!(%error, "the state of another member could not be fetched; trying again");
+                tracing::warn!(%error, "cannot fetch a snapshot from another member; trying again");
             });
             group.inbox.tell(Event::Fetched(fetched.ok().map(Box::new)));
         });
@@ -47,7 +47,7 @@ impl Loop {
         self.drain(None)?;
         drop(replacing);
         group.host.metrics.installed();
-        tracing::info!(%cut, "the state of another member was installed");
+        tracing::info!(%cut, "installed a snapshot from another member");
         Ok(())
     }
 

@@ -82,7 +82,7 @@ pub(crate) fn open(
     let disk = RealDisk::open(&path).map_err(|source| StartError::Io { path, source })?;
     let (journal, report) = Journal::open(Arc::new(disk), options, signer)?;
     if let Some(torn) = &report.torn {
-        tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
+        tracing::info!(file = %torn.file, offset = torn.offset, "removed a torn, unacknowledged flush left by a crash");
     }
     Ok(journal)
 }

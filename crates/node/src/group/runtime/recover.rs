@@ -115,7 +115,11 @@ pub(crate) fn recover(
     for (membership, disk) in firsts.into_iter().chain(later) {
         let (journal, report) = Journal::open(disk, options, keys.node.clone())?;
         if let Some(torn) = &report.torn {
-            tracing::info!(file = %torn.file, offset = torn.offset, "removed a flush that a crash cut short; it was never acknowledged");
+            tracing::info!(
+                file = %torn.file,
+                offset = torn.offset,
+                "removed a torn, unacknowledged flush left by a crash"
+            );
         }
         journals.insert(membership.epoch, (membership, journal));
     }
@@ -194,7 +198,7 @@ fn is_founder(group: &GroupConfig, keys: &Keys) -> Result<bool, StartError> {
     match own {
         Some(own) if own.key == keys.node.public_key() => Ok(true),
         Some(_) => Err(StartError::Core(format!(
-            "the group names another key for replica {}; start it with the keys folder that was made for it",
+            "the cluster has a different key for replica {}; start it with the keys directory that was created for it",
             group.replica
         ))),
         None => Ok(false),
@@ -229,8 +233,8 @@ impl Recovered {
         match sealed.filter(|id| id.replica == self.group.replica) {
             Some(id) if (id.incarnation, id.counter) > (status.incarnation, status.counter) => {
                 Err(StartError::Journal(format!(
-                    "it ends before command {id}, which was executed and acknowledged: its end was lost or cut off; \
-                     keep the folder for examination and restore a backup into a new one"
+                    "it ends before command {id}, which was executed and acknowledged: its end was lost or \
+                     truncated; keep the directory for examination and restore a backup into a new one"
                 )))
             }
             _ => Ok(()),
@@ -247,7 +251,7 @@ impl Recovered {
                     Replayed::Said(record) => self.replica.restore_record(epoch, from_stored(record)),
                     Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
                         let kept =
-                            kept_command(&kept.bytes).ok_or_else(|| journal(&"a kept command does not decode"))?;
+                            kept_command(&kept.bytes).ok_or_else(|| journal(&"a stored command cannot be decoded"))?;
                         self.replica.consensus().restore_kept(epoch, &kept)
                     }
                     Replayed::Kept(_) => continue,
@@ -282,7 +286,8 @@ impl Recovered {
         let found = catalog::query::genesis(&self.layered()).map_err(|error| StartError::State(error.to_string()))?;
         match found {
             Some(found) if found.genesis != self.genesis => Err(StartError::Ledger(
-                "it begins with other members or keys; put the keys folder back that this data folder was made with"
+                "it starts with different members or keys; restore the keys directory that this data directory was \
+                 created with"
                     .to_owned(),
             )),
             found => Ok(found.is_some()),
@@ -295,15 +300,15 @@ impl Recovered {
         let durable = self.log.durable_len();
         if durable > head.size {
             return Err(StartError::Ledger(format!(
-                "its files hold {durable} entries, and journal and state give {}: these are older copies than the \
-                 ledger; put back those that were there, or restore a backup into a new folder",
+                "its files hold {durable} entries, but the journal and the state account for {}: they are older \
+                 copies than the ledger; put the current ones back, or restore a backup into a new directory",
                 head.size
             )));
         }
         match self.kept_head() {
             Some(kept) if kept.size > head.size => Err(StartError::Ledger(format!(
-                "it holds {} entries, and this node has signed {}: this is an older copy, or files of it are gone; \
-                 restore a backup into a new folder",
+                "it holds {} entries, and this node has signed {}: it is an older copy, or files are missing; \
+                 restore a backup into a new directory",
                 head.size, kept.size
             ))),
             _ => Ok(()),

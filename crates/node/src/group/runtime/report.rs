@@ -12,17 +12,22 @@ const NS_PER_MS: u64 = 1_000_000;
 pub(super) fn log(metrics: &Metrics, observation: &Observation) {
     match observation {
         Observation::Started { is_unanimous: false } => {
-            tracing::warn!("not all members could vouch for this replica's journal; those that did are enough");
+            tracing::warn!("not all members confirmed that this replica's journal was not rolled back, but enough did");
         }
         Observation::Suspected { peer, has_link, silence_ns } => {
             metrics.suspected();
-            tracing::info!(%peer, has_link, silence_ms = silence_ns / NS_PER_MS, "a peer is silent: it is suspected");
+            tracing::info!(
+                %peer,
+                has_link,
+                silence_ms = silence_ns / NS_PER_MS,
+                "a peer is not responding and is suspected"
+            );
         }
         Observation::Trusted { peer, was_alive } => {
             if *was_alive {
                 metrics.suspected_falsely();
             }
-            tracing::info!(%peer, was_there = was_alive, "a peer is heard again");
+            tracing::info!(%peer, was_there = was_alive, "a suspected peer is responding again");
         }
         Observation::PeerRefused { peer, reason } => tracing::warn!(%peer, %reason, "a peer is refused"),
         Observation::StreamFailed { peer, error: StreamError::Behind(behind), .. } => {
@@ -33,13 +38,13 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         }
         Observation::Disagreement { peer, is_resolved: false } => tracing::error!(
             %peer,
-            "ignoring a peer that reports other members for an epoch than this node knows; one of the two has a damaged \
-             data directory, or one of another cluster; compare `entangle cluster nodes` on both"
+            "ignoring a peer that reports different members for an epoch than this node; one of the two has a \
+             damaged data directory, or one from another cluster; compare `entangle cluster nodes` on both"
         ),
         Observation::Disagreement { peer, is_resolved: true } => {
             tracing::info!(%peer, "a peer reports the same members as this node again");
         }
-        Observation::SnapshotNeeded { cut } => tracing::info!(%cut, "the state of another member is needed"),
+        Observation::SnapshotNeeded { cut } => tracing::info!(%cut, "a snapshot from another member is needed"),
         Observation::LeaseRefused { zone, error } => {
             tracing::warn!(?zone, %error, "cannot request the lease of a key range");
         }

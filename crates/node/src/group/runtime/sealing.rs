@@ -93,12 +93,12 @@ impl Sealing {
     pub(crate) fn run(mut self) {
         let outcome = self.serve();
         if let Err(reason) = outcome {
-            tracing::error!(%reason, "the ledger stops");
+            tracing::error!(%reason, "the ledger has stopped");
             self.group.fail(reason);
             self.inbox.tell(Event::SealingFailed);
         }
         if let Err(error) = self.sealer.checkpoint() {
-            tracing::warn!(%error, "the last checkpoint failed; the journal stands in for it");
+            tracing::warn!(%error, "the last checkpoint failed; the next start recovers from the journal");
         }
     }
 
@@ -170,7 +170,7 @@ impl Sealing {
         group.ledger.log.sync().map_err(StopReason::ledger)?;
         folder
             .take_over()
-            .map_err(|error| StopReason::State(format!("the state of another member cannot take over: {error}")))?;
+            .map_err(|error| StopReason::State(format!("cannot install the snapshot from another member: {error}")))?;
         crate::faults::pass("state_taken_over");
         self.sealer = sealer;
         let head = self.sealer.head();
@@ -192,7 +192,7 @@ impl Sealing {
         }
         folder
             .take_over()
-            .map_err(|error| StopReason::State(format!("the copy of the state cannot take over: {error}")))?;
+            .map_err(|error| StopReason::State(format!("cannot switch to the copy of the state: {error}")))?;
         self.sealer.go_on_in(state);
         Ok(true)
     }

@@ -70,8 +70,8 @@ pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
 pub(crate) fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) -> Result<Vault, StartError> {
     let refused = |error: store::vault::VaultError| {
         StartError::Vault(format!(
-            "{error}; it holds the bodies of large objects: mount or put back the folder that was there, or restore a \
-             backup into a new data folder"
+            "{error}; it holds the bodies of large objects: mount or put back the original directory, or restore a \
+             backup into a new data directory"
         ))
     };
     if !create {
@@ -92,8 +92,8 @@ pub(crate) fn opens_secrets(rows: &Layered<'_, FjallState>, keys: &Keys, folder:
     }
     Err(StartError::Key {
         path: folder.to_owned(),
-        reason: "the cluster key in it opens none of the stored access keys; put the keys folder back that this data \
-                 folder was made with"
+        reason: "its cluster key decrypts none of the stored access keys; restore the keys directory that this data \
+             directory was created with"
             .to_owned(),
     })
 }

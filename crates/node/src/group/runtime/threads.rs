@@ -27,7 +27,7 @@ pub(crate) fn spawn_thread(
 pub(crate) fn end_loop(group: &Group, served: Result<(), StopReason>) -> WriteError {
     if let Err(reason) = served {
         if reason != StopReason::Removed {
-            tracing::error!(%reason, "the node stops");
+            tracing::error!(%reason, "the node is stopping");
         }
         group.fail(reason);
     }

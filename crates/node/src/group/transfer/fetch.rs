@@ -91,9 +91,9 @@ pub(crate) enum FetchError {
     Nobody,
     #[error(transparent)]
     Request(#[from] RequestFailed),
-    #[error("it is of cut {0}, and a later one is needed")]
+    #[error("the snapshot is at cut {0}, and a later one is needed")]
     Old(Timestamp),
-    #[error("what came is not what it says it is: {0}")]
+    #[error("the received snapshot is invalid: {0}")]
     Unsound(String),
     #[error("it cannot be stored here: {0}")]
     Store(String),
@@ -139,7 +139,7 @@ impl Fetcher {
                     if matches!(error, FetchError::Unsound(_) | FetchError::Store(_)) {
                         *staged = None;
                     }
-                    tracing::debug!(%error, "a member did not give its state");
+                    tracing::debug!(%error, "a member did not send its snapshot");
                     last = error;
                 }
             }
@@ -207,14 +207,14 @@ impl Fetcher {
             });
             scanned.map_err(not_stored)?;
             if found.to_bytes()[..] != digest[..] {
-                return Err(unsound("its rows do not give the digest that it was sealed with"));
+                return Err(unsound("its rows do not match the digest that it was sealed with"));
             }
             let batch = StateBatch { writes: Vec::new(), applied: here.to_bytes() };
             state.apply(batch).and_then(|()| state.sync()).map_err(not_stored)
         };
         blocking(finish).await.map_err(not_stored)??;
         let fetched = self.host.metrics.fetched_state_bytes() - before;
-        tracing::info!(cut = %staged.cut, bytes = fetched, "the state of another member was fetched");
+        tracing::info!(cut = %staged.cut, bytes = fetched, "fetched a snapshot from another member");
         Ok(())
     }
 
@@ -332,7 +332,7 @@ impl Source<'_> {
                 // Whoever signs a log vouches for this, too, and whoever sends it may lie.
                 let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
                 if last.replace(order).is_some_and(|last| order <= last) {
-                    return Err(unsound(format!("entry {next} does not stand above the one before it")));
+                    return Err(unsound(format!("entry {next} is not ordered after the previous entry")));
                 }
                 let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
                 writes.push(Write { table: Table::Ledger, key: row_key(next), value: Some(row_value(&row)) });

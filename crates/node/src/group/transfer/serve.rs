@@ -91,7 +91,7 @@ struct Held {
 pub(crate) enum ServeError {
     #[error("too many snapshots are being fetched from this node")]
     TooMany,
-    #[error("no such snapshot is held any more")]
+    #[error("the snapshot is no longer available")]
     Expired,
     #[error("nothing is stored here yet")]
     Empty,

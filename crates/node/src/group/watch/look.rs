@@ -43,7 +43,7 @@ pub(crate) enum LookError {
     Log(#[from] LogError),
     #[error("entry {index} of the ledger: {reason}")]
     Entry { index: u64, reason: String },
-    #[error("entry {0} of the ledger is not there")]
+    #[error("entry {0} of the ledger is missing")]
     Missing(u64),
 }
 

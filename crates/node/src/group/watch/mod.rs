@@ -55,19 +55,19 @@ pub enum WatchFrom {
 #[derive(Debug, thiserror::Error)]
 pub enum WatchError {
     /// There are as many as there may be.
-    #[error("as many watch already as may; try again later, or at another node")]
+    #[error("watcher limit reached; try again later, or at another node")]
     TooMany,
     /// The position is none of this log.
     #[error("the position cannot be used: {0}")]
     Position(#[from] PositionError),
     /// The position is of a history that the log does not have: the cluster was restored from an older backup.
     #[error(
-        "the ledger has another history than at this position: the cluster was restored from an older backup; watch from now or from the \
-         beginning"
+        "the ledger has a different history at this position: the cluster was restored from an older backup; watch \
+         from now or from the beginning"
     )]
     OtherHistory,
     /// The node has no ledger.
-    #[error("this node runs without a ledger, for a measurement: there is nothing to watch")]
+    #[error("this node runs without a ledger, for a benchmark: there is nothing to watch")]
     NoLedger,
     /// The node does not take work.
     #[error(transparent)]
@@ -175,7 +175,7 @@ impl Watchers {
         let has_all = published.wait_for(|head| head.size > 0 && head.cut >= executed);
         match tokio::time::timeout(SEAL_TIMEOUT, has_all).await {
             Ok(Ok(head)) => Ok(tail::position_of(*head)),
-            _ => Err(WriteError::NotReady("its ledger has not caught up with its group".to_owned())),
+            _ => Err(WriteError::NotReady("its ledger has not caught up with its cluster".to_owned())),
         }
     }
 }

@@ -231,7 +231,7 @@ async fn follow(tail: Arc<Tail>, log: Arc<LogFiles>, mut published: watch::Recei
         });
         if let Ok(Err(reason)) = read.await {
             let reason: LookError = reason;
-            tracing::error!(%reason, "the ledger cannot be followed: watchers are not served any more");
+            tracing::error!(%reason, "cannot follow the ledger; watchers are no longer served");
             return tail.close();
         }
         // An error: the node is gone.

@@ -95,7 +95,7 @@ impl Writes {
         let counted = self.overlay.backlog().admit(entries, self.host.config.unsealed_max);
         counted
             .filter(|_| self.overlay.len() <= self.host.memory.plan().overlay_len)
-            .ok_or(WriteError::SlowDown("changes wait to be sealed"))
+            .ok_or(WriteError::SlowDown("too many changes are waiting to be sealed"))
     }
 
     /// Whether every member can execute what needs this version of the logic. What is proposed now is of this epoch or a later one, and

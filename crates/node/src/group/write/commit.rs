@@ -16,7 +16,7 @@ impl Writes {
             // The loop dropped the sender: it ended before it could answer.
             Ok(Err(_)) => Err(match self.host.running() {
                 Err(WriteError::Failed(reason)) => WriteError::Failed(reason),
-                _ => WriteError::Failed("it stopped before the answer".to_owned()),
+                _ => WriteError::Failed("it stopped before responding".to_owned()),
             }),
             Err(_) => Err(WriteError::TimedOut),
         }

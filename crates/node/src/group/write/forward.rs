@@ -80,7 +80,7 @@ impl Writes {
                 Ok(Some(Written { outcome: *outcome, order, receipt: receipt.map(Vec::from), refused: None }))
             }
             Forwarded::Declined(reason) => {
-                tracing::debug!(%home, %reason, "the home of a zone did not take a write");
+                tracing::debug!(%home, %reason, "the home of a key range did not accept a write");
                 Ok(None)
             }
             Forwarded::Unknown(_) => Err(WriteError::TimedOut),

@@ -69,7 +69,7 @@ impl Writes {
         let body = accepted.submission.body.clone();
         let written = self.write_accepted(accepted, wait, began).await?;
         bodies.renew().await.map_err(|error| {
-            tracing::warn!(%error, "a large object is written, and the new members do not all have it");
+            tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
         })?;
         if written.outcome == Outcome::Refused(Refusal::AccessChanged) {

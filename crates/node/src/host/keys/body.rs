@@ -88,13 +88,13 @@ impl BodyKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BodyKeyError {
     /// Not a sealed key of a version that this build knows.
-    #[error("its key is sealed in a form that this build does not know; run the newer build that wrote it")]
+    #[error("its key is encrypted in a format that this build does not know; run the newer build that wrote it")]
     Version,
     /// Sealed under another cluster key.
-    #[error("its key is sealed under another cluster key; put the keys folder back that belongs to this data")]
+    #[error("its key is encrypted with another cluster key; restore the keys directory that belongs to this data")]
     OtherCluster,
     /// Sealed for other bytes, or changed since.
-    #[error("its key is sealed for other bytes: one of them was changed or exchanged")]
+    #[error("its key does not match its bytes: one of them was changed or swapped")]
     OtherBytes,
 }
 

@@ -141,7 +141,7 @@ fn unusable(path: &Path, reason: &str) -> StartError {
 fn open_key(path: &PathBuf, header: &str, create: bool) -> Result<Zeroizing<[u8; 32]>, StartError> {
     match fs::metadata(path) {
         Ok(found) if !files::is_private(&found) => {
-            Err(unusable(path, &format!("may be read by others than its owner; run: chmod 600 '{}'", path.display())))
+            Err(unusable(path, &format!("is readable by other users; run: chmod 600 '{}'", path.display())))
         }
         Ok(_) => read_key(path, header),
         Err(missing) if missing.kind() == ErrorKind::NotFound && create => {

@@ -56,7 +56,7 @@ impl RotatedKeys {
             found => found.map_err(|source| io(&path, source))?,
         };
         if !files::is_private(&found) {
-            let reason = format!("may be read by others than its owner; run: chmod 600 '{}'", path.display());
+            let reason = format!("is readable by other users; run: chmod 600 '{}'", path.display());
             return Err(unusable(&path, &reason));
         }
         let text = files::read_text(&path).map_err(|source| io(&path, source))?;
@@ -151,7 +151,7 @@ impl RotatedKeys {
 pub(crate) enum ApplyError {
     #[error(transparent)]
     File(#[from] StartError),
-    #[error("the mesh does not take the new CA key: {0}")]
+    #[error("the mesh does not accept the new CA key: {0}")]
     Mesh(Box<dyn std::error::Error + Send + Sync>),
 }
 

@@ -47,10 +47,10 @@ impl fmt::Debug for Secret {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UnsealError {
     /// Not a sealed secret of a version that this build knows.
-    #[error("the sealed secret is of an unknown version")]
+    #[error("the encrypted secret has an unknown version")]
     Version,
     /// Sealed under another key, for another access key, or changed since.
-    #[error("the sealed secret does not open under this cluster key")]
+    #[error("the secret cannot be decrypted with this cluster key")]
     Opaque,
 }
 

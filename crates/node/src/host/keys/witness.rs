@@ -39,7 +39,7 @@ impl WitnessKeys {
         context.update(seed);
         let ml_dsa_seed = Zeroizing::new(context.finish().as_ref().to_vec());
         let pair = PqdsaKeyPair::from_seed(&ML_DSA_44_SIGNING, &ml_dsa_seed)
-            .map_err(|_| unusable(path, "makes no ML-DSA-44 key; restore it from a copy"))?;
+            .map_err(|_| unusable(path, "does not yield an ML-DSA-44 key; restore it from a copy"))?;
         Ok(Self { ed25519: NodeKey::from_seed(seed, path)?, ml_dsa: MlDsaKey(pair) })
     }
 }

@@ -16,31 +16,31 @@ use crate::net::requests::AskError;
 /// Why a step of an erasure did not complete. The step is tried again later.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EraseError {
-    #[error("what came of a request for several keys is kept for 15 minutes, for retries")]
+    #[error("the outcome of a multi-key request is kept for 15 minutes, for retries")]
     RetryWindow,
-    #[error("the state of another member was installed: it is written anew, too")]
+    #[error("a snapshot from another member was installed, and must be rewritten too")]
     SnapshotInstalled,
     #[error("the ledger is not stored yet")]
     LedgerNotDurable,
-    #[error("the journals are not trimmed yet: too few members have stored what was done")]
+    #[error("the journals are not trimmed yet: too few members have stored the result")]
     JournalsNotTrimmed,
-    #[error("the vault could not be swept")]
+    #[error("garbage collection of the vault failed")]
     NotSwept,
     #[error("{0}")]
     External(String),
-    #[error("somebody still reads an older state")]
+    #[error("a reader still uses an older state")]
     OldStateInUse,
-    #[error("the state was not exchanged for its copy")]
+    #[error("the state was not replaced by its copy")]
     NotReplaced,
     #[error("too much was written while the state was copied")]
     TooManyChanges,
-    #[error("more is written all the time than can be copied")]
+    #[error("writes arrive faster than the state can be copied")]
     CopyOutrun,
-    #[error("it is not there")]
+    #[error("it does not exist")]
     EntryMissing,
     #[error("the node is stopping")]
     Stopping,
-    #[error("the state has no room for a copy: {0}")]
+    #[error("not enough free space for a copy of the state: {0}")]
     NoSpace(String),
     #[error("an older state cannot be removed: {0}")]
     Remove(io::Error),
@@ -76,7 +76,7 @@ impl EraseError {
 /// Why a member is not known to have finished an erasure.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unfinished {
-    #[error("it is about to begin")]
+    #[error("it is about to start")]
     NotBegun,
     #[error("{0}")]
     Waiting(String),

@@ -52,7 +52,7 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
         Ok(text) => OrderKey::from_hex(text.trim_end()).unwrap_or_default(),
         Err(error) => {
             if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "how far this node is with erasures cannot be read: it begins anew");
+                tracing::warn!(%error, "cannot read this node's erasure progress; starting over");
             }
             OrderKey::default()
         }
@@ -75,7 +75,7 @@ async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
         let mut progress = erasure.lock();
         if waits_for != progress.waits_for {
             if let Some(reason) = &waits_for {
-                tracing::info!(%reason, "what was erased is not forgotten yet");
+                tracing::info!(%reason, "erased data is not purged from this node yet");
             }
             progress.waits_for = waits_for;
         }
@@ -138,7 +138,7 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
         .map_err(|source| EraseError::Progress { path, source })?;
     erasure.lock().done = upto;
     *work = None;
-    tracing::info!(order = %upto.to_hex(), "what was erased is forgotten here");
+    tracing::info!(order = %upto.to_hex(), "erased data is purged from this node");
     Ok(())
 }
 

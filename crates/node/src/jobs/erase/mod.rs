@@ -101,7 +101,7 @@ pub(crate) async fn status(
         Told::All(all) => all,
         Told::Nothing if group.ledger.head().cut >= order.timestamp => return Ok(None),
         Told::Nothing | Told::Some => {
-            let waits = || Err("the ledger is looked through for what tells of the object".to_owned());
+            let waits = || Err("the ledger is being searched for entries about the object".to_owned());
             let members = members.into_iter().map(|replica| Standing { replica, done: waits() }).collect();
             return Ok(Some(Erasure { entries: None, members }));
         }

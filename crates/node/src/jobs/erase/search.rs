@@ -40,7 +40,7 @@ async fn run(background: Background) {
         tokio::time::sleep(EVERY).await;
         let Some(group) = background.begin() else { return };
         if let Err(reason) = pass(&group).await {
-            tracing::warn!(%reason, "what the ledger tells of an erased object was not found; it will be tried again");
+            tracing::warn!(%reason, "the ledger search for an erased object failed; it will run again");
         }
     }
 }

@@ -42,12 +42,10 @@ pub enum FormatError {
     #[error("it is not a backup of Entangle")]
     Foreign,
     /// Written in another version of the format.
-    #[error(
-        "it is of backup format {0} and this build reads format {VERSION}; restore it with the build that wrote it"
-    )]
+    #[error("it has backup format {0} and this build reads format {VERSION}; restore it with the build that wrote it")]
     Version(u32),
     /// It ends in the middle.
-    #[error("it is cut short at byte {0}; use another copy")]
+    #[error("it is truncated at byte {0}; use another copy")]
     Short(u64),
     /// Something does not check.
     #[error("it is damaged at byte {offset}: {reason}; use another copy")]
@@ -173,7 +171,7 @@ impl<R: Read> BlockReader<R> {
         let mut header = [0; BLOCK_HEADER_LEN];
         let read = fill(&mut self.input, &mut header)?;
         if self.last == Some(Kind::End) {
-            return if read == 0 { Ok(None) } else { damaged("something stands behind its end") };
+            return if read == 0 { Ok(None) } else { damaged("data follows its end") };
         }
         if read < BLOCK_HEADER_LEN {
             return Err(FormatError::Short(offset + read as u64));
@@ -182,7 +180,7 @@ impl<R: Read> BlockReader<R> {
         let [kind, zeros @ .., a, b, c, d, _, _, _, _, _, _, _, _] = fixed else { unreachable!("split at 16") };
         let len = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
         if len > BLOCK_LEN_MAX || zeros != [0; 3] || fixed[8..] != self.number.to_be_bytes() {
-            return damaged("the header of a block is not in order");
+            return damaged("a block header is invalid");
         }
         let mut payload = vec![0; len];
         let read = fill(&mut self.input, &mut payload)?;
@@ -192,12 +190,12 @@ impl<R: Read> BlockReader<R> {
         let previous = self.check;
         self.check = check_of(&previous, fixed, &payload);
         if self.check != *check {
-            return damaged("a block does not check");
+            return damaged("a block fails its checksum");
         }
-        let Some(kind) = Kind::from_u8(*kind) else { return damaged("a block is of an unknown kind") };
+        let Some(kind) = Kind::from_u8(*kind) else { return damaged("a block has an unknown kind") };
         let first = self.last.is_none();
         if (kind == Kind::Manifest) != first || self.last.is_some_and(|last| kind < last) {
-            return damaged("a block is out of turn");
+            return damaged("a block is out of order");
         }
         self.last = Some(kind);
         self.number += 1;

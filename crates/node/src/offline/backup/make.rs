@@ -106,7 +106,7 @@ impl Source {
             return Err(BackupError::Empty(folder.root().to_owned()));
         }
         if !recovered.overlay.is_empty() {
-            return Err(unsound("something was executed and could not be sealed"));
+            return Err(unsound("executed commands could not be sealed"));
         }
         let marker =
             SealMarker::from_bytes(&applied.unwrap_or_default()).map_err(|error| unsound(&error.to_string()))?;
@@ -242,7 +242,7 @@ impl Out<'_> {
         if digest.sha256() == manifest.state && source.marker.digest == digest.to_bytes() {
             return Ok(());
         }
-        Err(BackupError::Unsound("its rows do not give the state digest that they were sealed with".to_owned()))
+        Err(BackupError::Unsound("its rows do not match the state digest that they were sealed with".to_owned()))
     }
 
     fn entries(&mut self, source: &Source, manifest: &Manifest, report: Report<'_>) -> Result<(), BackupError> {
@@ -260,7 +260,7 @@ impl Out<'_> {
         self.close(Kind::Entries, true)?;
         self.counts.entries = verified.len;
         if (verified.len, verified.root) != (manifest.size, manifest.root) {
-            return Err(BackupError::Unsound("its entries do not give the root that was sealed".to_owned()));
+            return Err(BackupError::Unsound("its entries do not match the root that was sealed".to_owned()));
         }
         check_last(log, verified.len, manifest)
     }

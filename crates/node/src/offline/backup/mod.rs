@@ -59,7 +59,7 @@ pub enum BackupError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// A file could not be read or written.
-    #[error("{path}: {source}; check that there is room and that this user may read and write there")]
+    #[error("{path}: {source}; check that the disk has free space and that this user may read and write there")]
     Io {
         /// What was touched.
         path: PathBuf,
@@ -67,14 +67,14 @@ pub enum BackupError {
         source: io::Error,
     },
     /// The backup would replace something.
-    #[error("{0} is there already; name a new file for the backup")]
+    #[error("{0} already exists; name a new file for the backup")]
     Exists(PathBuf),
     /// The data folder holds nothing that was acknowledged.
     #[error("{0} holds no ledger yet; start a node on it first, there is nothing to back up")]
     Empty(PathBuf),
     /// What the data folder holds does not fit together.
     #[error(
-        "the data folder does not verify ({0}); run `entangle ledger verify --data` for all findings, no backup was made"
+        "the data directory does not verify ({0}), so no backup was made; `entangle ledger verify --data` lists why"
     )]
     Unsound(String),
     /// Its group has, or had, several members.
@@ -92,7 +92,8 @@ pub enum BackupError {
     },
     /// The backup is whole and was made under other keys.
     #[error(
-        "{path} was made with other keys ({reason}); put the keys folder in place that its node had, or name it with --keys"
+        "{path} was made with different keys ({reason}); restore the keys directory of its node, or name it with \
+         --keys"
     )]
     Keys {
         /// The file.
@@ -102,7 +103,8 @@ pub enum BackupError {
     },
     /// The backup was made by a version of the state machine that this build does not run.
     #[error(
-        "{path} holds rows of logic version {found} and this build runs version {known}; restore it with the build that made it"
+        "{path} has cluster version {found} and this build runs version {known}; restore it with the build that made \
+         it"
     )]
     Logic {
         /// The file.
@@ -113,10 +115,10 @@ pub enum BackupError {
         known: u32,
     },
     /// There is something where the data folder is to be made.
-    #[error("{0} is not empty; name a new folder, or remove what an interrupted restore has left there")]
+    #[error("{0} is not empty; name a new directory, or remove what an interrupted restore has left there")]
     NotEmpty(PathBuf),
     /// What came out is not what went in.
-    #[error("what was restored does not verify ({0}); it was removed again, use another copy of the backup")]
+    #[error("the restored data does not verify ({0}) and was removed; use another copy of the backup")]
     Unverified(String),
 }
 

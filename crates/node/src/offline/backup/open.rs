@@ -34,7 +34,7 @@ impl Backup {
         let Whole { manifest, counts, message, signature } = whole;
         let foreign = |reason: String| BackupError::Keys { path: path.to_owned(), reason };
         if !is_signed_by(&keys.node.public_key(), &message, &signature) {
-            return Err(foreign("the signature is not of this node's key".to_owned()));
+            return Err(foreign("the signature does not match this node's key".to_owned()));
         }
         if manifest.logic > catalog::LOGIC_VERSION {
             let (found, known) = (manifest.logic, catalog::LOGIC_VERSION);
@@ -92,7 +92,7 @@ fn check(file: impl Read, phase: &mut Phase<'_>) -> Result<Whole, FormatError> {
     let damaged = |reason: &str| FormatError::Damaged { offset: end.offset, reason: reason.to_owned() };
     let (stated, signature) = split_end(&end.payload).ok_or_else(|| damaged("malformed end"))?;
     if stated != counts.to_bytes() || counts.entries != manifest.size || counts.entries == 0 {
-        return Err(damaged("it does not hold as much as it says"));
+        return Err(damaged("it holds less data than it declares"));
     }
     let message = signed_message(manifest.cluster, &end.previous, &stated);
     Ok(Whole { manifest, counts, message, signature })
@@ -133,9 +133,9 @@ fn is_signed_by(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> bool {
 /// Why the checkpoint of a backup is not this node's.
 #[derive(Debug, thiserror::Error)]
 enum ForeignCheckpoint {
-    #[error("it is of a replica of a larger group")]
+    #[error("it is a backup of a member of a larger cluster")]
     LargerGroup,
-    #[error("its checkpoint speaks of another log")]
+    #[error("its checkpoint is for another log")]
     OtherLog,
     #[error("{0}")]
     Unverified(String),

@@ -108,7 +108,7 @@ pub enum RescueError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// A file could not be read or written.
-    #[error("{path}: {source}; check that there is room and that this user may read and write there")]
+    #[error("{path}: {source}; check that the disk has free space and that this user may read and write there")]
     Io {
         /// What was touched.
         path: PathBuf,
@@ -116,25 +116,25 @@ pub enum RescueError {
         source: io::Error,
     },
     /// There is something where the new folder is to be.
-    #[error("{0} is not empty; name a new folder with --data")]
+    #[error("{0} is not empty; name a new directory with --data")]
     NotEmpty(PathBuf),
     /// The node needs no others.
-    #[error("{0} is the folder of a node that is the only member of its group, and needs no rescue: serve it")]
+    #[error("{0} is the data directory of the only member of its cluster, and needs no rescue: serve it")]
     Alone(PathBuf),
     /// It is that of no member.
-    #[error("{0} is the folder of a node that is no member of its group; take that of another member")]
+    #[error("{0} is the data directory of a node that is not a member of its cluster; use that of another member")]
     NoMember(PathBuf),
     /// What it holds cannot be gone on from.
-    #[error("{0} cannot be gone on from: {1}; take the folder of another member that is left")]
+    #[error("cannot rescue from {0}: {1}; use the data directory of another surviving member")]
     Unusable(PathBuf, String),
     /// Another node was called that.
     #[error("node {0} of the cluster was called {1}: choose another name with --name")]
     Name(ReplicaId, String),
     /// Bodies of large objects are missing.
     #[error(
-        "the bytes of {count} objects are in none of these vaults, the first is {first}: name the data folders of more of the old \
-         members with --also, whatever is left of them; or go on without these bytes with --without-bodies (external vaults \
-         were not searched, and bodies in them stay readable)"
+        "the bytes of {count} objects are in none of these vaults, the first is {first}: name the data directories \
+         of more old members with --also, even incomplete ones; or continue without these bytes with \
+         --without-bodies (external vaults were not searched, and bodies in them stay readable)"
     )]
     Bodies {
         /// How many.
@@ -144,7 +144,8 @@ pub enum RescueError {
     },
     /// What came out does not verify.
     #[error(
-        "what was made does not verify ({0}); it was removed again: take the folder of another member that is left"
+        "the new data directory does not verify ({0}) and was removed; use the data directory of another surviving \
+         member"
     )]
     Unverified(String),
 }
@@ -290,7 +291,7 @@ enum Stuck {
     Write(#[from] crate::error::WriteError),
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("node {0} was called that")]
+    #[error("node {0} had that name")]
     Name(ReplicaId),
     #[error("{0}")]
     Other(&'static str),
@@ -341,10 +342,9 @@ impl Left {
         self.take_up(&decisions)?;
         let own = self.recovered.group.replica;
         let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
-        let present =
-            present.ok_or(Stuck::Other("the last change of members took this one out, and others were to go on"))?;
+        let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
         if query::genesis(&self.recovered.layered())?.is_none() {
-            return Err(Stuck::Other("it holds nothing of its group yet"));
+            return Err(Stuck::Other("it holds no data of its cluster yet"));
         }
         let (replica, taken_up) = (self.next_number()?, self.executed);
         let node = node(replica);
@@ -362,7 +362,7 @@ impl Left {
         self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
         self.drain()?;
         let began = self.changed.take().filter(|changed| changed.members == [replica]);
-        let began = began.ok_or(Stuck::Other("its group cannot change its members"))?;
+        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
         self.recovered.sealer.checkpoint()?;
         Ok(Begun { replica, epoch: began.epoch, taken_up })
     }
@@ -434,7 +434,7 @@ impl Left {
         let ever = query::epoch(&rows)?.map(|row| row.ever).unwrap_or_default();
         let founders = self.recovered.genesis.members.iter().map(|member| member.replica);
         let highest = known.chain(ever).chain(founders).max().unwrap_or_default();
-        highest.0.checked_add(1).map(ReplicaId).ok_or(Stuck::Other("the numbers of nodes are used up"))
+        highest.0.checked_add(1).map(ReplicaId).ok_or(Stuck::Other("no node numbers are left"))
     }
 
     /// Does what the replica wants. Its journals end here: what it says now is for the stand-ins alone.
@@ -459,7 +459,7 @@ impl Left {
                     Step::Changed(changed) => self.changed = Some(changed),
                     Step::Begin(membership) => entered.push(membership),
                     Step::WantSnapshot(_) => {
-                        return Err(Stuck::Other("it had not caught up with its group, whose state it lacks"));
+                        return Err(Stuck::Other("it had not caught up with its cluster, and lacks its state"));
                     }
                     _ => {}
                 }

@@ -50,8 +50,8 @@ pub(super) fn check(
     let elsewhere = bodies.found.report.bodies_elsewhere;
     if elsewhere > 0 {
         let what = format!(
-            "{elsewhere} bodies of large objects are not here, or not wholly, and were not checked: they may be on other \
-             members or in external vaults; `entangle scrub` checks them on the running cluster"
+            "{elsewhere} bodies of large objects are missing or incomplete here, and were not checked: they may be \
+             on other members or in external vaults; `entangle scrub` checks them on the running cluster"
         );
         bodies.found.note("vault", what);
     }
@@ -163,7 +163,7 @@ impl Bodies<'_> {
     fn body(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
         match body.at {
             BodyAt::Nothing if body.len == 0 => {}
-            BodyAt::Nothing => self.found.finding(name, "it has a length and no bytes"),
+            BodyAt::Nothing => self.found.finding(name, "it has a length but no bytes"),
             BodyAt::Parts(_) => self.found.finding(name, "a part has parts"),
             BodyAt::Inline => self.inline(name, body, has_md5),
             BodyAt::Placed(placement) => {
@@ -183,7 +183,7 @@ impl Bodies<'_> {
                 let mut md5 = Md5::new();
                 let is_whole = *blake3::hash(&bytes).as_bytes() == body.digest && bytes.len() as u64 == body.len;
                 if !is_whole {
-                    self.found.finding(name, "its bytes are not those that its digest names");
+                    self.found.finding(name, "its bytes do not match its digest");
                 } else if let Ok(key) = self.key(name, body) {
                     update(&mut md5, key.as_ref(), 0, &bytes);
                     self.compare(name, body, has_md5, md5);
@@ -196,7 +196,7 @@ impl Bodies<'_> {
 
     fn placed(&mut self, name: &str, body: &Described<'_>, placement: &Placement, has_md5: bool) {
         if content_digest(&placement.chunks) != body.digest || placement.len() != body.len {
-            self.found.finding(name, "its chunks are not those that its digest names");
+            self.found.finding(name, "its chunks do not match its digest");
         }
         let key = self.key(name, body);
         if !self.seen.insert(placement.id) {
@@ -261,7 +261,7 @@ impl Bodies<'_> {
             ControlFlow::Continue(())
         })?;
         if references != self.references {
-            let what = "the references to bodies in the vault are not those that objects and parts hold";
+            let what = "the references to bodies in the vault do not match those of the objects and parts";
             self.found.finding("state, table catalog", what);
         }
         match self.chunks.list() {
@@ -270,7 +270,7 @@ impl Bodies<'_> {
                 let orphans = names.iter().filter(|name| !self.seen.contains(&name.placement)).count();
                 if orphans > 0 {
                     let what =
-                        format!("{orphans} chunks belong to bodies that nothing refers to; they are swept in time");
+                        format!("{orphans} chunks belong to unreferenced bodies; garbage collection will remove them");
                     self.found.note("vault", what);
                 }
             }

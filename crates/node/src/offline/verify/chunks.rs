@@ -54,7 +54,8 @@ impl Chunks {
             }
         });
         for index in 0..count {
-            let lost = || VaultError::Io { file: "the vault".to_owned(), reason: "a task of it panicked".to_owned() };
+            let lost =
+                || VaultError::Io { file: "the vault".to_owned(), reason: "one of its tasks panicked".to_owned() };
             visit(index, receiver.recv().unwrap_or_else(|_| Err(lost())));
         }
     }

@@ -39,8 +39,8 @@ pub(super) fn of(state: &Path, keys: &Keys, cluster: ClusterId, found: &mut Foun
         // Of a lone node the start says what is wrong.
         None if members.len() == 1 => lone(),
         None => {
-            let what = "the key in the keys folder is of no node of this cluster; name the keys folder of the node whose data \
-                        this is with --keys";
+            let what = "the key in the keys directory belongs to no node of this cluster; name the keys directory of \
+                        this data's node with --keys";
             found.finding("state", what);
             None
         }

@@ -70,20 +70,22 @@ fn size_of(frontier: &[u8]) -> Option<u64> {
 /// The edge of the tree that the state was sealed with must be that of the files.
 fn check_marker(log: &LogFiles, frontier: &[u8], commands: u64, found: &mut Found) {
     let Ok(frontier) = Frontier::from_bytes(frontier) else {
-        return found.finding("state", "its seal marker holds no edge of a tree");
+        return found.finding("state", "its seal marker holds no valid tree frontier");
     };
     let size = frontier.size();
     if size == 0 && commands > 0 {
         return found
-            .finding("ledger", "this folder was written with the ledger turned off: there is nothing to verify it by");
+            .finding("ledger", "this directory was written with the ledger turned off, so it cannot be verified");
     }
     if log.len() < size {
         return found.finding("ledger", format!("it holds {} entries and the state was sealed with {size}", log.len()));
     }
     match ledger::tree::root_at(log, size) {
         Ok(root) if root == frontier.root() => {}
-        Ok(_) => found
-            .finding("ledger", format!("its first {size} entries do not give the root that the state was sealed with")),
+        Ok(_) => found.finding(
+            "ledger",
+            format!("its first {size} entries do not match the root that the state was sealed with"),
+        ),
         Err(error) => found.finding("ledger", error),
     }
 }
@@ -97,11 +99,11 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found)
         let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
         let head = handover.as_ref().and_then(|handover| handover.checkpoint().ok());
         if head.is_some_and(|head| head.checkpoint().size > log.len()) {
-            found.note(place, "is of a longer ledger than is here, as after a crash; it was not checked");
+            found.note(place, "is for a longer ledger than is stored here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handovers::holds(&it, epoch, sources.state.as_ref(), log)) {
             found.finding(
                 place,
-                "does not hold; move it away: at its next start the node fetches it from another member",
+                "is invalid; move it away, and the node fetches it from another member at its next start",
             );
         }
     }

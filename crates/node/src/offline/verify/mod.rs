@@ -91,7 +91,9 @@ pub enum VerifyError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// Something could not be read, or the working copy of the state not be written.
-    #[error("{path}: {source}; check that the disk is sound and has room for a copy of the state's own journal")]
+    #[error(
+        "{path}: {source}; check that the disk is healthy and has free space for a copy of the state's own journal"
+    )]
     Io {
         /// What was touched.
         path: PathBuf,
@@ -142,7 +144,7 @@ fn verify_parts(
     note_strangers(folder, found)?;
     for (name, part) in [("journal", folder.journal()), ("state", folder.state()), ("ledger", folder.ledger())] {
         if !part.is_dir() {
-            found.finding(name, "the folder is missing; put it back, or restore a backup into a new data folder");
+            found.finding(name, "the directory is missing; put it back, or restore a backup into a new data directory");
             return Ok(());
         }
     }
@@ -176,8 +178,8 @@ fn verify_parts(
     };
     let Some(sources) = sources else { return Ok(()) };
     if sources.log.as_ref().is_some_and(|log| log.has_torn_mark()) {
-        let what = "one of its two slots does not check: a crash cut its write short, or it was changed later; the other \
-                    one counts, and everything was checked by it";
+        let what = "one of its two slots fails its checksum: a crash interrupted the write, or it was changed later; \
+                    the other slot was used for all checks";
         found.note("ledger/mark", what);
     }
     let digest = guarded(found, "state", |found| rows::check(&sources, found, progress)).flatten();
@@ -263,8 +265,9 @@ impl Sources {
         let signed = heads.iter().map(|head| head.size).max().unwrap_or(0);
         if !recovered.has_started && signed > log.len() {
             let what = format!(
-                "the stored state and its log end at {} entries, and this member has signed heads up to {signed}: what is \
-                 between is in the journals, and a start executes it with what the others say",
+                "the stored state and its log end at {} entries, and this member has signed checkpoints up to \
+                 {signed}: the rest is in the journals, and the next start executes it together with the other \
+                 members",
                 log.len()
             );
             found.note("ledger", what);
@@ -340,7 +343,7 @@ fn guarded<T>(found: &mut Found, place: &'static str, check: impl FnOnce(&mut Fo
     match catch_unwind(AssertUnwindSafe(|| check(found))) {
         Ok(checked) => Some(checked),
         Err(_) => {
-            found.finding(place, "its files are so damaged that they cannot be read through");
+            found.finding(place, "its files are too damaged to be read completely");
             None
         }
     }
@@ -351,8 +354,8 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
     let Recovered { membership, journals, group, .. } = recovered;
     if membership.has(group.replica) && !journals.contains_key(&membership.epoch) {
         let what = format!(
-            "there is no journal of epoch {}, and this node is a member in it: it has not entered it yet, or the journal is lost; then \
-             the others refuse it when it starts",
+            "there is no journal of epoch {}, in which this node is a member: it has not entered that epoch yet, or \
+             the journal is lost and the other members will refuse the node when it starts",
             membership.epoch.0
         );
         found.note("epochs", what);

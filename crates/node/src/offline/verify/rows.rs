@@ -22,7 +22,7 @@ pub(super) fn check(sources: &Sources, found: &mut Found, progress: Report<'_>) 
     let read = scan(state, Table::Catalog, found, &mut phase, |_, key, value| digest.add(key, value));
     let digest = read.then(|| {
         if sources.marker.as_ref().is_some_and(|marker| marker.digest != digest.to_bytes()) {
-            found.finding("state, table catalog", "its rows do not give the digest that they were sealed with");
+            found.finding("state, table catalog", "its rows do not match the digest that they were sealed with");
         }
         digest.sha256()
     });
@@ -61,12 +61,12 @@ fn scan(
     let scanned = state.scan(table, b"", b"", &mut |key, value| {
         phase.add(1);
         if last.as_deref().is_some_and(|last| last >= key) {
-            found.finding(place(table, key), "it does not stand above the row before it");
+            found.finding(place(table, key), "it is not ordered after the previous row");
         }
         last = Some(key.to_vec());
         match state.get(table, key) {
             Ok(Some(got)) if got == value => {}
-            Ok(_) => found.finding(place(table, key), "read by its key it is another row than in a scan"),
+            Ok(_) => found.finding(place(table, key), "a lookup by its key and a scan return different rows"),
             Err(error) => {
                 whole = false;
                 found.finding(place(table, key), error);
@@ -89,9 +89,9 @@ fn place(table: Table, key: &[u8]) -> String {
 /// What is wrong with a row of the ledger table.
 #[derive(Debug, thiserror::Error)]
 enum LedgerRowError {
-    #[error("its key is no index")]
+    #[error("its key is not an index")]
     NoIndex,
-    #[error("it is not what the ledger files hold at its index")]
+    #[error("it does not match the ledger files at its index")]
     Differs,
     #[error(transparent)]
     Log(#[from] LogError),

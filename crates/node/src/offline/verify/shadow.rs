@@ -236,7 +236,11 @@ impl ShadowState {
 impl Drop for ShadowState {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
-            tracing::warn!(%error, path = %self.path.display(), "a copy of the state was not removed; the next start will");
+            tracing::warn!(
+                %error,
+                path = %self.path.display(),
+                "a copy of the state was not removed; the next start will remove it"
+            );
         }
     }
 }

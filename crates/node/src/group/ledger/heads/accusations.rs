@@ -72,12 +72,20 @@ impl Ledger {
                 tracing::error!(path = %path.display(), %error, evidence = %text, "evidence could not be written");
             }
             if convicts {
-                tracing::error!(peer = %of, evidence = %path.display(), "a peer has signed two ledgers of one size: check the file with \
-                    `entangle receipt verify`, and replace that node");
+                tracing::error!(
+                    peer = %of,
+                    evidence = %path.display(),
+                    "a peer has signed two different ledgers of the same size: check the file with `entangle receipt \
+                     verify`, and replace that node"
+                );
             } else {
-                tracing::error!(peer = %of, evidence = %path.display(), "a peer has signed another root of the ledger than this node: one of \
-                    the two is wrong; compare `entangle ledger verify` of both, and give this file and those of other nodes to \
-                    `entangle ledger evidence`");
+                tracing::error!(
+                    peer = %of,
+                    evidence = %path.display(),
+                    "a peer has signed a different ledger root than this node: one of the two is wrong; compare \
+                     `entangle ledger verify` on both, and pass this file and those of other nodes to `entangle \
+                     ledger evidence`"
+                );
             }
         }
     }
