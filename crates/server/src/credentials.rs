@@ -40,7 +40,7 @@ pub enum CredentialsError {
     )]
     Read(PathBuf, io::Error),
     /// Other users may read the file.
-    #[error("{0} may be read by others than its owner; run: chmod 600 '{0}'")]
+    #[error("{0} is readable by other users; run: chmod 600 '{0}'")]
     NotPrivate(PathBuf),
     /// The file has no valid key pair.
     #[error(

@@ -81,7 +81,7 @@ async fn put_given(node: &Node, given: &Credentials) -> Result<(), ServerError> 
     if node.access_key(given.access_key())?.is_some_and(|row| !row.is_permanent_administrator()) {
         tracing::warn!(
             access_key = given.access_key(),
-            "the access key of the environment is limited, and stays as it is"
+            "the access key from the environment has limited rights, and is left unchanged"
         );
         return Ok(());
     }

@@ -37,7 +37,7 @@ pub enum UrlError {
     #[error("{0}")]
     Endpoint(&'static str),
     /// The path has a query, a fragment, an escape or a space.
-    #[error("its path has other characters than letters, digits and punctuation")]
+    #[error("its path has characters other than letters, digits and punctuation")]
     Path,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn ask(node: &Node, tasks: &mut JoinSet<()>) {
         match Asker::new(node.clone(), number, witness) {
             Ok(asker) => drop(tasks.spawn(asker.run())),
             Err(trouble) => {
-                tracing::error!(witness = witness.key.name(), %trouble, "a witness cannot be asked");
+                tracing::error!(witness = witness.key.name(), %trouble, "cannot send requests to a witness");
                 node.unwitnessed(number, trouble.to_string(), false);
             }
         }
@@ -192,8 +192,8 @@ impl Asker {
                     witness,
                     %trouble,
                     %evidence,
-                    "A WITNESS REFUSES THIS LEDGER: IT CONTRADICTS WHAT IT HAS SHOWN BEFORE. Members were set back, or somebody else signs \
-                     with their keys; keep all folders for examination"
+                    "A WITNESS REFUSES THIS LEDGER: IT CONTRADICTS AN EARLIER CHECKPOINT. Members were rolled back, \
+                     or somebody else signs with their keys; keep all data directories for examination"
                 );
             } else {
                 tracing::warn!(witness, %trouble, "a witness does not cosign the ledger");
@@ -223,7 +223,7 @@ impl Asker {
                 }
                 409 => {
                     let found = size_from_answer(&answer);
-                    let found = found.ok_or_else(|| Unsigned::Trouble("its answer 409 names no size".to_owned()))?;
+                    let found = found.ok_or_else(|| Unsigned::Trouble("its 409 response names no size".to_owned()))?;
                     if let Some(cosigned) = self.cosigned.take_if(|cosigned| cosigned.checkpoint().size > found) {
                         return Err(self.has_forgotten(&cosigned, found).await);
                     }
@@ -237,7 +237,7 @@ impl Asker {
                 _ => return Err(refusal(status, &answer).into()),
             }
         }
-        Err(Unsigned::Trouble("other members ask it all the time".to_owned()))
+        Err(Unsigned::Trouble("requests from other members keep conflicting with this one".to_owned()))
     }
 
     /// The signature in an answer, if it holds and is of this time.
@@ -265,10 +265,16 @@ impl Asker {
             Err(error) => error.to_string(),
         };
         let size = cosigned.checkpoint().size;
-        tracing::warn!(witness = self.key.name(), size, found, %said, "a witness was shown that it has forgotten");
+        tracing::warn!(
+            witness = self.key.name(),
+            size,
+            found,
+            %said,
+            "a witness has forgotten a checkpoint that it cosigned"
+        );
         Unsigned::Forgotten(format!(
-            "it has cosigned {size} entries, and remembers {found}: its folder was set back, or a copy is served; it is not asked any more. \
-             Have a new witness made, and name that one with --witness"
+            "it has cosigned {size} entries, but remembers {found}: its directory was rolled back, or a copy is \
+             being served; it is no longer used. Create a new witness, and name that one with --witness"
         ))
     }
 
@@ -311,15 +317,17 @@ impl Asker {
             Ok(head) if head.checkpoint().size > size => {
                 let (seen, by) = (head.checkpoint().size, self.signers(&head));
                 let trouble =
-                    format!("it has cosigned {seen} entries{by}, of which this log has {size}: it was set back");
+                    format!("it has cosigned {seen} entries{by}, but this log has {size}: the log was rolled back");
                 Unsigned::Contradicted(trouble, Some(head))
             }
             Ok(head) => {
                 let shown = head.checkpoint().size;
-                Unsigned::Trouble(format!("it names {named} entries, and shows a head of {shown}: it is at fault"))
+                Unsigned::Trouble(format!(
+                    "it claims {named} entries, but shows a checkpoint of {shown}: the witness is faulty"
+                ))
             }
             Err(reason) => Unsigned::Contradicted(
-                format!("it names {named} entries, of which this log has {size}, and does not show them: {reason}"),
+                format!("it claims {named} entries, while this log has {size}, and does not show them: {reason}"),
                 None,
             ),
         }
@@ -341,11 +349,13 @@ impl Asker {
         let node = self.node.clone();
         let own = tokio::task::spawn_blocking(move || node.root_at(size)).await;
         if matches!(own, Ok(Ok(own)) if own == root) {
-            return Unsigned::Trouble(format!("it refuses what continues its own last head: it is at fault ({said})"));
+            return Unsigned::Trouble(format!(
+                "it refuses a checkpoint that extends its own last one: the witness is faulty ({said})"
+            ));
         }
         let by = self.signers(&head);
         Unsigned::Contradicted(
-            format!("it has cosigned another history of {size} entries{by}, and shows it"),
+            format!("it has cosigned a different history of {size} entries{by}, and shows it"),
             Some(head),
         )
     }
@@ -356,7 +366,7 @@ impl Asker {
         let policy = Policy::from_bytes(self.node.policy().as_bytes());
         let holds = |key: &VerifierKey| lines.iter().any(|line| key.is_of(line) && key.check(text, line).is_ok());
         let is_signed = policy.is_ok_and(|policy| policy.logs().iter().any(|log| holds(&log.key)));
-        if is_signed { ", signed by this cluster" } else { ", which no node that is known here has signed" }
+        if is_signed { ", signed by this cluster" } else { ", which no known node has signed" }
     }
 
     /// The last head that the witness has cosigned of this log.
@@ -380,7 +390,7 @@ fn refusal(status: u16, answer: &[u8]) -> ExchangeError {
 
 fn advice(status: u16) -> &'static str {
     match status {
-        403 => "; give it the present policy of this cluster (`entangle ledger policy`)",
+        403 => "; give it the current policy of this cluster (`entangle ledger policy`)",
         404 => "; give it the policy of this cluster (`entangle ledger policy`), and check the URL",
         _ => "",
     }

@@ -48,7 +48,7 @@ impl Admission {
         if let Some(founder) = self.record.lock().nodes.iter().find(named) {
             return Err(name_taken(&newcomer.name, founder.replica));
         }
-        let node = self.node.get().ok_or_else(|| busy("the node that was asked is starting"))?;
+        let node = self.node.get().ok_or_else(|| busy("the contacted node is starting"))?;
         node.ready().map_err(busy)?;
         let admit = AdmitNode {
             token: newcomer.token,
@@ -71,7 +71,7 @@ impl Admission {
             }
             Outcome::Refused(Refusal::NameTaken(replica)) => return Err(name_taken(&newcomer.name, replica)),
             Outcome::Refused(Refusal::Invalid(rule)) => return Err(other(rule)),
-            refused => return Err(other(format!("the group said {refused:?}"))),
+            refused => return Err(other(format!("the cluster returned {refused:?}"))),
         };
         let known = KnownNode {
             replica,
@@ -83,7 +83,7 @@ impl Admission {
         };
         let welcome = self.welcome(node, known, newcomer.authority).map_err(|error| {
             tracing::error!(%error, "a joining node could not be admitted");
-            other("the cluster's node could not write it down; see its log".to_owned())
+            other("the contacted node could not record the join; see its log".to_owned())
         })?;
         let welcome = welcome.ok_or_else(|| other("the cluster's keys were rotated; create a new token".to_owned()))?;
         self.news.send_replace(());

@@ -47,7 +47,7 @@ impl Directory {
                 Ok(self.node.ask_for_nodes().await)
             };
             if let Err(reason) = said.map_err(ClusterError::from).and_then(|said| self.learn(said)) {
-                tracing::warn!(%reason, "what the directory says of other nodes could not be taken over; trying again");
+                tracing::warn!(%reason, "cannot apply the cluster's list of nodes; trying again");
             }
             if let Err(reason) = self.apply_qkd_policies(&mut policies) {
                 tracing::warn!(%reason, "cannot apply the cluster's QKD policies; trying again");
@@ -117,7 +117,11 @@ impl Directory {
         for node in missing {
             let replica = node.member.replica;
             if let Err(error) = self.node.put_node("", node).await {
-                tracing::debug!(%replica, %error, "the directory does not have this node yet; trying again");
+                tracing::debug!(
+                    %replica,
+                    %error,
+                    "the cluster's list of nodes does not include this node yet; trying again"
+                );
                 return;
             }
         }

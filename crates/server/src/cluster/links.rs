@@ -189,7 +189,7 @@ fn note_address(record: &mut Record, own: ReplicaId, reached: Option<String>, ke
 fn warn_of_expiry(identity: &Identity, keeps_authority: bool) {
     let now_s = now_s();
     if now_s < identity.valid_from_s() {
-        tracing::warn!("this node's certificate is not valid yet by the clock of this machine: set the clock right");
+        tracing::warn!("this node's certificate is not valid yet by the clock of this machine: correct the clock");
     } else if now_s > identity.expires_s() && !keeps_authority {
         tracing::warn!(
             "this node's certificate has expired, and no other node will talk to it: if the clock of this machine is \
