@@ -24,13 +24,13 @@ pub enum OpenError {
         len: u64,
     },
     /// A file by the name of a segment that is none.
-    #[error("{file} is not a journal segment: move it away, or check that this is the right data folder")]
+    #[error("{file} is not a journal segment: move it away, or check that this is the right data directory")]
     NotASegment {
         /// The file.
         file: String,
     },
     /// Written in another version of the format.
-    #[error("{file} is of journal format {found} and this build reads format {known}: start the version that wrote it")]
+    #[error("{file} has journal format {found} and this build reads format {known}: start the version that wrote it")]
     Version {
         /// The file.
         file: String,
@@ -41,7 +41,7 @@ pub enum OpenError {
     },
     /// Of another cluster.
     #[error(
-        "{file} belongs to cluster {found} and this node to cluster {expected}: check the data folder and the keys"
+        "{file} belongs to cluster {found} and this node to cluster {expected}: check the data directory and the keys"
     )]
     Cluster {
         /// The file.
@@ -52,7 +52,7 @@ pub enum OpenError {
         expected: ClusterId,
     },
     /// Of another replica.
-    #[error("{file} belongs to replica {found} and this node is replica {expected}: check the data folder")]
+    #[error("{file} belongs to replica {found} and this node is replica {expected}: check the data directory")]
     Replica {
         /// The file.
         file: String,
@@ -62,15 +62,15 @@ pub enum OpenError {
         expected: ReplicaId,
     },
     /// A segment between others is not there.
-    #[error("{file} is missing and later segments are there: put it back, or restore the data folder from a backup")]
+    #[error("{file} is missing, but later segments exist: put it back, or restore the data directory from a backup")]
     Missing {
         /// The missing file.
         file: String,
     },
     /// Something that was once durable does not check.
     #[error(
-        "{file} is damaged at byte {offset}: {reason}. Nothing was changed. Restore the data folder from a backup, \
-         or replace this replica with a new one"
+        "{file} is damaged at byte {offset}: {reason}. Nothing was changed. Restore the data directory from a \
+         backup, or replace this replica with a new one"
     )]
     Damaged {
         /// The file.
@@ -81,7 +81,7 @@ pub enum OpenError {
         reason: String,
     },
     /// Options that no journal can have.
-    #[error("a segment of {0} bytes cannot be: it must be a multiple of 512, and 4096 at least")]
+    #[error("invalid segment size of {0} bytes: it must be a multiple of 512, and at least 4096")]
     SegmentLen(u64),
 }
 
@@ -90,7 +90,7 @@ pub enum OpenError {
 pub enum AppendError {
     /// The segment is at its end and there is no room for another. Nothing was written, the journal is sound:
     /// try again when there is space.
-    #[error("the disk is full: no room for another journal segment ({file})")]
+    #[error("the disk is full: no space for another journal segment ({file})")]
     Full {
         /// The file that could not be made.
         file: String,
@@ -122,7 +122,7 @@ pub enum AppendError {
         position: u64,
     },
     /// A write or a flush failed: nothing is known of what it left. Start again and read the journal.
-    #[error("{file}: a write to the journal failed ({source}): the node must start again")]
+    #[error("{file}: a write to the journal failed ({source}): the node must be restarted")]
     Io {
         /// The file.
         file: String,
@@ -130,7 +130,7 @@ pub enum AppendError {
         source: io::Error,
     },
     /// An earlier write or flush failed.
-    #[error("an earlier write to the journal failed: the node must start again")]
+    #[error("an earlier write to the journal failed: the node must be restarted")]
     Poisoned,
 }
 

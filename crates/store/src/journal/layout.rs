@@ -185,7 +185,7 @@ impl Frame {
     /// Decodes the bytes of a whole frame, as long as `header` says.
     pub(super) fn decode(bytes: &[u8], header: &FrameHeader, crc: &Crc) -> Result<Self, FrameError> {
         let core_end = FRAME_HEADER_LEN + header.core_len;
-        let core = bytes.get(FRAME_HEADER_LEN..core_end).ok_or(FrameError::Damaged("the frame is cut short"))?;
+        let core = bytes.get(FRAME_HEADER_LEN..core_end).ok_or(FrameError::Damaged("the frame is truncated"))?;
         if crc.of(core) != header.core_crc {
             return Err(FrameError::Damaged("the checksum of the records does not match"));
         }
@@ -207,7 +207,7 @@ impl Frame {
             return Err(FrameError::Malformed("the bodies are not as long as the headers say".to_owned()));
         }
         frame.check_slots(bytes, crc)?;
-        let padding = bytes.get(slot..header.frame_len()).ok_or(FrameError::Damaged("the frame is cut short"))?;
+        let padding = bytes.get(slot..header.frame_len()).ok_or(FrameError::Damaged("the frame is truncated"))?;
         if padding.iter().any(|byte| *byte != 0) {
             return Err(FrameError::Damaged("the padding is not zero"));
         }
@@ -215,7 +215,7 @@ impl Frame {
     }
 
     fn take_batch<'a>(&mut self, bytes: &'a [u8], slot: &mut usize) -> Result<&'a [u8], FrameError> {
-        let short = || FrameError::Malformed("a batch is cut short".to_owned());
+        let short = || FrameError::Malformed("a batch is truncated".to_owned());
         let (fixed, rest) = bytes.split_at_checked(BATCH_FIXED_LEN).ok_or_else(short)?;
         if fixed[1..8] != [0; 7] {
             return Err(LayoutError::Reserved.into());
@@ -233,7 +233,7 @@ impl Frame {
         for (header, position) in headers.as_chunks::<{ RecordHeader::LEN }>().0.iter().zip(head.position..end) {
             let header = RecordHeader::from_bytes(header)?;
             if header.position != position || header.epoch != head.epoch {
-                return Err(FrameError::Malformed("a record is not of its batch".to_owned()));
+                return Err(FrameError::Malformed("a record does not belong to its batch".to_owned()));
             }
             let len = slot_len(header.body_len as usize);
             records.push(FrameRecord { header, slot: if len == 0 { 0 } else { *slot }, erased: false });
@@ -249,8 +249,8 @@ impl Frame {
     fn check_slots(&mut self, bytes: &[u8], crc: &Crc) -> Result<(), FrameError> {
         for record in self.batches.iter_mut().flat_map(|batch| &mut batch.records).filter(|record| record.slot != 0) {
             let end = record.slot + SLOT_HEADER_LEN + record.header.body_len as usize;
-            let slot = bytes.get(record.slot..end).ok_or(FrameError::Damaged("a body is cut short"))?;
-            let padding = bytes.get(end..round_up(end, 8)).ok_or(FrameError::Damaged("a body is cut short"))?;
+            let slot = bytes.get(record.slot..end).ok_or(FrameError::Damaged("a body is truncated"))?;
+            let padding = bytes.get(end..round_up(end, 8)).ok_or(FrameError::Damaged("a body is truncated"))?;
             record.erased = slot[4..8] == ERASED;
             // Any other state word is what a crash left of an erasure that was never reported.
             let whole = record.erased || crc.of(&slot[8..]) == u32_at(slot, 0);
@@ -264,7 +264,7 @@ impl Frame {
 
 /// Decodes the kept item that starts `bytes`; returns it and what follows.
 pub(super) fn take_kept(bytes: &[u8]) -> Result<(Kept, &[u8]), FrameError> {
-    let short = || FrameError::Malformed("a kept record is cut short".to_owned());
+    let short = || FrameError::Malformed("a local record is truncated".to_owned());
     let (fixed, rest) = bytes.split_at_checked(KEPT_FIXED_LEN).ok_or_else(short)?;
     if fixed[0] != ITEM_KEPT || fixed[2..4] != [0; 2] || fixed[12..16] != [0; 4] {
         return Err(LayoutError::Reserved.into());

@@ -306,10 +306,11 @@ impl Cursor {
         let io = |source| ReadError::Io { file: place.clone(), source };
         let damaged = |reason: &str| ReadError::Damaged { file: place.clone(), offset, reason: reason.to_owned() };
         let bytes = self.window.bytes(offset, FRAME_HEADER_LEN).map_err(io)?;
-        let header = FrameHeader::decode(bytes, &self.crc).ok_or_else(|| damaged("a frame's header does not check"))?;
+        let header =
+            FrameHeader::decode(bytes, &self.crc).ok_or_else(|| damaged("a frame header fails its checksum"))?;
         let len = header.frame_len();
         if header.number != self.number || offset + len as u64 > end {
-            return Err(damaged("another frame stands there"));
+            return Err(damaged("a different frame is at this position"));
         }
         let bytes = Bytes::copy_from_slice(self.window.bytes(offset, len).map_err(io)?);
         let frame = Frame::decode(&bytes, &header, &self.crc).map_err(|error| match error {

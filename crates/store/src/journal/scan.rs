@@ -137,7 +137,7 @@ impl Walk {
                     let later = self.later_frame()?;
                     if !is_last || later.is_some() {
                         let reason = match later {
-                            Some(later) => format!("{reason}, and a sound record follows at byte {later}"),
+                            Some(later) => format!("{reason}, and a valid record follows at byte {later}"),
                             None => format!("{reason}, and a later segment follows"),
                         };
                         return Err(damage(&self.place, self.offset, reason));
@@ -167,7 +167,7 @@ impl Walk {
             };
         }
         let Some(header) = FrameHeader::decode(bytes, &self.crc) else {
-            return Err(Stop::Damaged("the header of a frame does not check".to_owned()));
+            return Err(Stop::Damaged("a frame header fails its checksum".to_owned()));
         };
         let len = header.frame_len();
         if header.number != scan.number_next {
@@ -230,7 +230,7 @@ fn pass(scan: &mut Scan, frame: Frame, end: u64) -> Result<(), String> {
     for batch in &frame.batches {
         let head = &batch.head;
         if (head.cluster, head.replica) != (scan.cluster, scan.replica) {
-            return Err("a batch is of another replica".to_owned());
+            return Err("a batch belongs to another replica".to_owned());
         }
         let stand = scan.stands.entry(head.group).or_default();
         if (head.position, head.previous) != (stand.next, stand.previous) {
@@ -264,7 +264,7 @@ fn read_header(window: &mut Window, len: u64, place: &str) -> Result<(SegmentHea
     let fail = |error| match error {
         HeaderError::Foreign => OpenError::NotASegment { file: place.to_owned() },
         HeaderError::Version(found) => OpenError::Version { file: place.to_owned(), found, known: VERSION },
-        HeaderError::Damaged => damage(place, 0, "the header of the segment does not check"),
+        HeaderError::Damaged => damage(place, 0, "the segment header fails its checksum"),
     };
     let fixed = window.bytes(0, SegmentHeader::FIXED_LEN).map_err(io)?;
     let whole_len = SegmentHeader::whole_len(fixed).map_err(fail)?;

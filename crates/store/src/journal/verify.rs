@@ -65,7 +65,7 @@ fn verify_frame(passed: &Passed<'_>, key: Option<&VerifyingKey>, verified: &mut 
         let signature = Signature::from_bytes(&batch.signature);
         let valid = key.is_some_and(|key| key.verify_strict(&head.signed_message(), &signature).is_ok());
         if !valid {
-            return Err(format!("{at}: the signature is not of this node's key"));
+            return Err(format!("{at}: the signature does not match this node's key"));
         }
         verified.batches += 1;
         verified.records += batch.records.len() as u64;

@@ -86,7 +86,7 @@ pub enum Refused {
     #[error("more than one flush of the journal can hold")]
     TooLarge(Append),
     /// The writer has failed or is stopping.
-    #[error("the journal takes no more records")]
+    #[error("the journal accepts no more records")]
     Stopped(Append),
 }
 

@@ -90,7 +90,7 @@ impl MarkFile {
                 disk.sync_dir().map_err(|source| super::failed(&disk.locate(""), source))?;
                 Ok(file)
             }
-            None => Err(file.named.damaged("neither of its slots checks")),
+            None => Err(file.named.damaged("both of its slots fail their checksums")),
         }
     }
 

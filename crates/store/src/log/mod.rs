@@ -56,7 +56,7 @@ pub enum LogError {
         file: String,
     },
     /// Written in another version of the format.
-    #[error("{file} is of format {found} and this build reads format 1: start the version that wrote it")]
+    #[error("{file} has format {found} and this build reads format 1: start the version that wrote it")]
     Version {
         /// The file.
         file: String,
@@ -64,7 +64,7 @@ pub enum LogError {
         found: u32,
     },
     /// What was durable is not there or does not check.
-    #[error("{file} is damaged: {reason}. Restore the data folder from a backup, or replace this replica")]
+    #[error("{file} is damaged: {reason}. Restore the data directory from a backup, or replace this replica")]
     Damaged {
         /// The file.
         file: String,
@@ -80,10 +80,10 @@ pub enum LogError {
         len: u64,
     },
     /// An entry other than the one already there: the log would fork.
-    #[error("entry {0} is there already and is another")]
+    #[error("entry {0} already exists with different content")]
     Conflict(u64),
     /// An index or range beyond the end, or a level that has none.
-    #[error("entries up to {end} were asked for and there are {len}")]
+    #[error("entries up to {end} were requested, but there are {len}")]
     Range {
         /// The end asked for.
         end: u64,
@@ -94,7 +94,7 @@ pub enum LogError {
     #[error("the side record of entry {0} cannot be replaced by a longer one")]
     TooLong(u64),
     /// A flush failed: nothing is known of what it left. The node must start again.
-    #[error("an earlier flush of the ledger's files failed: the node must start again")]
+    #[error("an earlier flush of the ledger's files failed: the node must be restarted")]
     Poisoned,
 }
 
@@ -238,7 +238,7 @@ impl LogFiles {
     }
 
     fn other_leaf(&self, index: u64) -> LogError {
-        let reason = format!("entry {index} has another leaf hash");
+        let reason = format!("entry {index} has a different leaf hash");
         self.level(0).map_or_else(|error| error, |hashes| hashes.damaged(&reason))
     }
 

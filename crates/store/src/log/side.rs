@@ -59,7 +59,8 @@ impl LogFiles {
     fn record_in<'a>(&self, index: u64, place: &'a [u8]) -> Result<&'a [u8], LogError> {
         let record =
             place.split_first_chunk::<4>().and_then(|(len, rest)| rest.get(..u32::from_be_bytes(*len) as usize));
-        record.ok_or_else(|| self.side.damaged(&format!("the record of entry {index} is longer than its place")))
+        record
+            .ok_or_else(|| self.side.damaged(&format!("the record of entry {index} is longer than its allotted space")))
     }
 
     /// Replaces the side record of a durable entry. See [`LogFiles::replace_sides`].
@@ -145,7 +146,7 @@ impl LogFiles {
     }
 
     fn misplaced(&self, index: u64) -> LogError {
-        self.side_index.damaged(&format!("entry {index} ends where it should not"))
+        self.side_index.damaged(&format!("entry {index} ends at the wrong offset"))
     }
 
     /// Where the side records of the first `len` entries end.

@@ -53,7 +53,7 @@ impl LogFiles {
                 let below = self.hashes(level - 1, tile)?;
                 let root = root_of_hashes(below.as_chunks::<HASH_LEN>().0.iter().copied());
                 if self.hashes(level, index..index + 1)? != root {
-                    return Err(self.level(usize::from(level))?.damaged(&format!("hash {index} is another")));
+                    return Err(self.level(usize::from(level))?.damaged(&format!("hash {index} does not match")));
                 }
             }
             level += 1;

@@ -301,7 +301,7 @@ fn failed(folder: &str, error: fjall::Error) -> StateError {
         }
         fjall::Error::Poisoned => StateError::Io {
             folder,
-            source: std::io::Error::other("an earlier write failed: the node must start again"),
+            source: std::io::Error::other("an earlier write failed: the node must be restarted"),
         },
         other => StateError::Damaged { folder, reason: other.to_string() },
     }

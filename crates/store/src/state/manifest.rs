@@ -50,7 +50,7 @@ fn check(table: &Path) -> Result<(), StateError> {
     if xxh3_128(&manifest) == u128::from_le_bytes(checksum) {
         Ok(())
     } else {
-        Err(damaged("its manifest does not check"))
+        Err(damaged("its manifest fails its checksum"))
     }
 }
 

@@ -56,7 +56,7 @@ pub enum StateError {
     #[error("{0} is in use by another process: stop that one first")]
     Locked(String),
     /// Written in another version of the format.
-    #[error("{folder} is of format {found} and this build reads format 1: start the version that wrote it")]
+    #[error("{folder} has format {found} and this build reads format 1: start the version that wrote it")]
     Version {
         /// The folder.
         folder: String,
@@ -64,7 +64,7 @@ pub enum StateError {
         found: String,
     },
     /// It does not check.
-    #[error("{folder} is damaged: {reason}. Restore the data folder from a backup, or replace this replica")]
+    #[error("{folder} is damaged: {reason}. Restore the data directory from a backup, or replace this replica")]
     Damaged {
         /// The folder.
         folder: String,

@@ -43,7 +43,7 @@ pub enum VaultError {
     #[error("{0} is missing")]
     Missing(String),
     /// A chunk is not what was placed.
-    #[error("{0} is damaged: its length or digest is not what was placed")]
+    #[error("{0} is damaged: its length or digest differs from what was written")]
     Damaged(String),
     /// The folder is of another version.
     #[error("{file} says {found:?} and this build reads vaults of version 1: start the version that wrote it")]
@@ -54,7 +54,7 @@ pub enum VaultError {
         found: String,
     },
     /// No chunk has this length.
-    #[error("a chunk of {0} bytes cannot be: 1 to {CHUNK_LEN} can")]
+    #[error("invalid chunk length of {0} bytes: it must be 1 to {CHUNK_LEN}")]
     Len(usize),
     /// The disk answered with an error.
     #[error("{file}: {reason}")]
@@ -65,7 +65,7 @@ pub enum VaultError {
         reason: String,
     },
     /// What the caller was asked during a sweep, it could not say.
-    #[error("whether a body is referred to could not be found out: {0}")]
+    #[error("cannot determine whether a body is referenced: {0}")]
     Reference(String),
 }
 
