@@ -26,7 +26,7 @@ const REFUSED: &str = "refused";
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// The file system refuses.
-    #[error("{path}: {source}; check the folder and the space on its disk")]
+    #[error("{path}: {source}; check the directory and the space on its disk")]
     Io {
         /// The file.
         path: PathBuf,
@@ -38,18 +38,21 @@ pub enum FolderError {
     InUse(PathBuf),
     /// There is a key, and no memory of what it has signed.
     #[error(
-        "{0} has the key of a witness that has signed heads, and no memory of them: it could sign what contradicts them; \
-         make a new witness in an empty folder, and have the clusters that ask this one ask that one"
+        "{0} has the key of a witness that has signed checkpoints, but no record of them, so it could contradict \
+         them; create a new witness in an empty directory, and configure the clusters to use that one"
     )]
     Forgotten(PathBuf),
     /// There are heads, and no key that has signed them.
-    #[error("{0} has signed heads, and no key; restore {KEY} from a copy, or make a new witness in an empty folder")]
+    #[error(
+        "{0} has signed checkpoints, but no key; restore {KEY} from a copy, or create a new witness in an empty \
+         directory"
+    )]
     NoKey(PathBuf),
     /// The name is none, or the witness has another one.
     #[error("{0}")]
     Name(String),
     /// The policy of a log cannot be read.
-    #[error("{path} is no policy: {reason}; put the policy of a log there (`entangle ledger policy --out {path}`)")]
+    #[error("{path} is not a policy: {reason}; put the policy of a log there (`entangle ledger policy --out {path}`)")]
     Policy {
         /// The file.
         path: PathBuf,
@@ -57,7 +60,7 @@ pub enum FolderError {
         reason: String,
     },
     /// There are too many files.
-    #[error("{path} holds more than {max} files; a witness knows so many logs at most")]
+    #[error("{path} holds more than {max} files, the limit of logs for a witness")]
     TooMany {
         /// The folder.
         path: PathBuf,
@@ -142,13 +145,14 @@ impl Folder {
             None => write_durably(&path, text.as_bytes()).map_err(|source| io_error(&path, source))?,
             Some(kept) if kept != text => {
                 return Err(FolderError::Name(format!(
-                    "{} does not hold the public keys of {KEY}; remove it, and name the witness as it was",
+                    "{} does not hold the public keys of {KEY}; remove it, and give the witness its original name",
                     path.display()
                 )));
             }
             Some(_) if wanted.is_some_and(|wanted| wanted != name) => {
                 return Err(FolderError::Name(format!(
-                    "this witness is called {name}, and its signatures are known by that; leave --name out, or make another witness"
+                    "this witness is called {name}, and its signatures carry that name; leave --name out, or create \
+                     another witness"
                 )));
             }
             Some(_) => {}
@@ -221,8 +225,8 @@ impl Folder {
 
 fn has_forgotten(head: &Path) -> String {
     format!(
-        "its folder is an old one, or a copy: it has signed {}, and does not remember it; make a new witness in an empty folder, and have \
-         the clusters that ask this one ask that one",
+        "its directory was rolled back, or is a copy: it has signed {}, but has no record of that; create a new \
+         witness in an empty directory, and configure the clusters to use that one",
         head.display()
     )
 }

@@ -25,10 +25,10 @@ pub enum Refusal {
     #[error("this witness does not know the log {0}")]
     Unknown(String),
     /// The last head that was cosigned has this size, and not the one that the request names.
-    #[error("the last head that this witness has cosigned has {0} entries")]
+    #[error("the last checkpoint that this witness has cosigned has {0} entries")]
     Size(u64),
     /// The checkpoint does not continue the last one.
-    #[error("the checkpoint does not continue the one of {old} entries that this witness has cosigned: {reason}")]
+    #[error("the checkpoint does not extend the one of {old} entries that this witness has cosigned: {reason}")]
     Inconsistent {
         /// The size of the last one.
         old: u64,
@@ -36,10 +36,10 @@ pub enum Refusal {
         reason: ProofError,
     },
     /// The log grows more often than the witness wants to write it down.
-    #[error("too many new heads of this log in one second; ask again in the next one")]
+    #[error("too many new checkpoints of this log in one second; try again in a second")]
     TooOften,
     /// The witness cannot write down, or cannot read, what it has signed.
-    #[error("this witness does not sign now: {0}")]
+    #[error("this witness cannot sign now: {0}")]
     Failed(String),
 }
 

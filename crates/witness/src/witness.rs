@@ -163,7 +163,7 @@ impl Witness {
         let origin = &new.origin;
         if last.is_none_or(|last| last.size != new.size || last.root == new.root) {
             let cosigned = last.map_or(0, |last| last.size);
-            tracing::warn!(%origin, cosigned, submitted = new.size, "a proof that a log continues what was cosigned does not hold");
+            tracing::warn!(%origin, cosigned, submitted = new.size, "a consistency proof does not verify");
             return;
         }
         let kept = self.folder.keep_refused(origin, &request.checkpoint.to_string());
@@ -187,7 +187,8 @@ fn time_after(last: Option<&Head>, now: u64) -> Result<u64, Refusal> {
     let last = last.map_or(0, |last| last.time);
     if now == 0 || now.saturating_add(SET_BACK_S_MAX) < last {
         return Err(Refusal::Failed(format!(
-            "its clock says {now} s after 1970, and it has signed at {last}; set the clock, or make a new witness if it was wrong then"
+            "its clock reads {now} s after 1970, but it last signed at {last}; correct the clock, or create a new \
+             witness if the clock was wrong then"
         )));
     }
     Ok(now.max(last))
@@ -224,7 +225,11 @@ impl Standing {
             *self = match folder.head(origin, keys) {
                 Ok(head) => Self::Known { head: head.map(|head| Arc::new(Head::of(&head, keys))), second: 0, kept: 0 },
                 Err(reason) => {
-                    tracing::error!(origin, %reason, "this witness does not know any more what it has signed, and signs nothing of this log");
+                    tracing::error!(
+                        origin,
+                        %reason,
+                        "this witness has lost the record of what it signed, and signs nothing for this log"
+                    );
                     Self::Broken(reason)
                 }
             };
@@ -232,14 +237,14 @@ impl Standing {
         match self {
             Self::Known { head, .. } => Ok(head.clone()),
             Self::Broken(reason) => Err(Refusal::Failed(reason.clone())),
-            Self::Unread => Err(Refusal::Failed("its memory was not read".to_owned())),
+            Self::Unread => Err(Refusal::Failed("its stored checkpoints were not read".to_owned())),
         }
     }
 
     /// Makes a head durable, which counts from then on.
     fn keep(&mut self, folder: &Folder, origin: &str, new: Head, note: &str, now: u64) -> Result<(), Refusal> {
         let Self::Known { head, second, kept } = self else {
-            return Err(Refusal::Failed("its memory was not read".to_owned()));
+            return Err(Refusal::Failed("its stored checkpoints were not read".to_owned()));
         };
         if *second != now {
             (*second, *kept) = (now, 0);
@@ -254,9 +259,9 @@ impl Standing {
                 Ok(())
             }
             Err(Unkept { reason, is_certain }) => {
-                tracing::error!(origin, %reason, "a head could not be made durable, and was not cosigned");
+                tracing::error!(origin, %reason, "a checkpoint could not be made durable, and was not cosigned");
                 if !is_certain {
-                    *self = Self::Broken(format!("{reason}; start it again once its disk is well"));
+                    *self = Self::Broken(format!("{reason}; restart it once its disk is repaired"));
                 }
                 Err(Refusal::Failed(reason))
             }
@@ -267,7 +272,7 @@ impl Standing {
     fn forget(&mut self, folder: &Folder, head: &SignedCheckpoint) -> Refusal {
         let origin = &head.checkpoint().origin;
         let reason = folder.keep_forgotten(origin, &head.to_string());
-        tracing::error!(origin, %reason, "THIS WITNESS HAS FORGOTTEN WHAT IT HAS SIGNED, and signs nothing of this log any more");
+        tracing::error!(origin, %reason, "THIS WITNESS HAS FORGOTTEN WHAT IT HAS SIGNED, and no longer signs this log");
         *self = Self::Broken(reason.clone());
         Refusal::Failed(reason)
     }

@@ -302,7 +302,7 @@ fn a_witness_that_was_set_back_never_signs_again() {
         let witness = open(root.path()).unwrap();
         later.checkpoint.push(cosignature_from_answer(&text, answer.as_bytes(), &witness.keys()[key]).unwrap());
         let refused = add(&witness, &later).unwrap_err();
-        assert!(refused.status() == 500 && refused.to_string().contains("make a new witness"), "{refused}");
+        assert!(refused.status() == 500 && refused.to_string().contains("create a new witness"), "{refused}");
         assert_eq!(status(&witness, &log.request(10, 15)), 500, "it is known after a restart, too");
     }
     let evidence = root.path().join("refused").read_dir().unwrap().next().unwrap().unwrap().path();
