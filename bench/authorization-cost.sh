@@ -17,41 +17,48 @@ read -r port _ < <(cluster_ports 1)
 endpoint=http://127.0.0.1:$port
 export AWS_ACCESS_KEY_ID=BENCHKEY AWS_SECRET_ACCESS_KEY=bench-secret-0123456789
 
-ENTANGLE_ACCESS_KEY=$AWS_ACCESS_KEY_ID ENTANGLE_SECRET_KEY=$AWS_SECRET_ACCESS_KEY \
-    valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file="$work/counted" \
-    "$cluster_binary" serve --data "$work/data" --s3 "127.0.0.1:$port" --admin off >"$work/n0.log" 2>&1 </dev/null &
-cluster_pids=($!)
-cluster_retry "$cluster_binary" status --endpoint "$endpoint"
+# serve [WRAPPER...]
+serve() {
+    ENTANGLE_ACCESS_KEY=$AWS_ACCESS_KEY_ID ENTANGLE_SECRET_KEY=$AWS_SECRET_ACCESS_KEY \
+        "$@" "$cluster_binary" serve --data "$work/data" --s3 "127.0.0.1:$port" --admin off >"$work/n0.log" 2>&1 </dev/null &
+    cluster_pids=($!)
+    cluster_retry "$cluster_binary" status --endpoint "$endpoint"
+}
 
 # signed KEY ARGUMENT...
 signed() {
     curl --silent --show-error --fail --fail-early --aws-sigv4 aws:amz:us-east-1:s3 --user "$1:$AWS_SECRET_ACCESS_KEY" "${@:2}" >/dev/null
 }
-sha256() { sha256sum | cut -d' ' -f1; }
-empty=(--header "x-amz-content-sha256: $(sha256 </dev/null)")
-# send METHOD PATH BODY
-send() {
-    signed BENCHKEY --request "$1" --header "x-amz-content-sha256: $(printf %s "$3" | sha256)" --data-binary "$3" "$endpoint$2"
-}
+unsigned=(--header "x-amz-content-sha256: UNSIGNED-PAYLOAD")
 
-send PUT /bench ""
-send PUT /bench/app/object "$(printf %1024s "")"
-for number in $(seq "$keys"); do
-    send POST /_entangle/v1/keys \
-        "{\"access_key\":\"app-$number\",\"secret_key\":\"$AWS_SECRET_ACCESS_KEY\",\"rights\":{\"allow\":[\"read:s3://bench/app/\"]}}"
-done
+serve
+signed BENCHKEY "${unsigned[@]}" --request PUT "$endpoint/bench"
+signed BENCHKEY "${unsigned[@]}" --request PUT --data-binary "$(printf %1024s "")" "$endpoint/bench/app/object"
+python3 - "$keys" "$endpoint" >"$work/keys" <<'END'
+import hashlib, json, os, sys
+secret = os.environ["AWS_SECRET_ACCESS_KEY"]
+for number in range(1, int(sys.argv[1]) + 1):
+    body = json.dumps({"access_key": f"app-{number}", "secret_key": secret, "rights": {"allow": ["read:s3://bench/app/"]}})
+    print("next\n" * (number > 1) + f'fail\naws-sigv4 aws:amz:us-east-1:s3\nuser "BENCHKEY:{secret}"\ndata-binary {json.dumps(body)}')
+    print(f'header "x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}"\nurl {sys.argv[2]}/_entangle/v1/keys')
+END
+curl --silent --show-error --fail-early --config "$work/keys" >/dev/null
+stop_cluster
+
+serve valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file="$work/counted"
 urls=()
 for _ in $(seq "$gets"); do urls+=("$endpoint/bench/app/object"); done
-signed app-1 "${empty[@]}" "${urls[0]}"
+signed app-1 "${unsigned[@]}" "${urls[0]}"
 callgrind_control --instr=on "${cluster_pids[0]}" >/dev/null
-signed app-1 "${empty[@]}" "${urls[@]}"
+signed app-1 "${unsigned[@]}" "${urls[@]}"
 callgrind_control --instr=off "${cluster_pids[0]}" >/dev/null
 stop_cluster
 
-# Inclusive costs count a nested function twice, so their sum is an upper bound.
+# Inclusive costs count a nested function twice, so their sum is an upper bound. The lookup of the key calls the signature check.
 callgrind_annotate --inclusive=yes --threshold=100 --auto=no "$work/counted" | tr -d , | awk -v gets="$gets" '
     /PROGRAM TOTALS/ { total = $1 }
     /gateway::(access::(authorize|principal)|auth::identities)/ { print; part += $1 }
+    /gateway::auth::v4::Claimed::verify \[/ { print; part -= $1 }
     END {
         printf "%d instructions per GET, at most %d of them for authorisation: %.2f %%\n", total / gets, part / gets, 100 * part / total
         exit !(part > 0 && part < 0.03 * total)
