@@ -1,5 +1,6 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
+mod activity;
 mod audit;
 mod autopilot;
 mod directory;

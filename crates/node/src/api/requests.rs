@@ -103,6 +103,7 @@ pub(super) async fn serve(
             Bytes::new()
         }
         Request::AskPilot(question) => encode(&super::autopilot::answer(group, question).await),
+        Request::Activity => encode(&super::activity::report(group).to_string()),
         Request::Erased => encode(&*erasure.lock()),
         Request::Store => {
             group.inbox.tell(Event::Store);

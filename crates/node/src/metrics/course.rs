@@ -1,6 +1,6 @@
 //! Write latency by step: the timestamps of one write, and the sums over all writes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// What the loop saw of a command that it has proposed and decided.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +13,20 @@ pub(crate) struct Course {
     pub(crate) stable: Option<Instant>,
     /// It was decided at a ballot above 0.
     pub(crate) is_slow: bool,
+}
+
+impl Course {
+    /// The duration of each of [`super::WRITE_STEPS`], for a write that began and ended at these times.
+    pub(super) fn steps(&self, began: Instant, ended: Instant) -> [Duration; 5] {
+        let stable = self.stable.unwrap_or(self.durable);
+        [
+            self.proposed - began,
+            self.decided - self.proposed,
+            self.durable - self.decided,
+            stable - self.durable,
+            ended - stable,
+        ]
+    }
 }
 
 /// Sums over the writes of its own clients that a member of a larger group has coordinated and decided, with the engine `dace`.
@@ -38,16 +52,15 @@ pub struct WriteSteps {
 }
 
 impl WriteSteps {
-    pub(crate) fn add(&mut self, began: Instant, course: &Course, ended: Instant) {
-        let us = |from: Instant, to: Instant| u64::try_from(to.duration_since(from).as_micros()).unwrap_or(0);
-        let stable = course.stable.unwrap_or(course.durable);
+    pub(crate) fn add(&mut self, course: &Course, steps: [Duration; 5]) {
+        let [propose, quorum, commit, stability, ack] = steps.map(|took| u64::try_from(took.as_micros()).unwrap_or(0));
         self.count += 1;
         self.slow += u64::from(course.is_slow);
         self.unstable += u64::from(course.stable.is_some());
-        self.propose_us += us(began, course.proposed);
-        self.quorum_us += us(course.proposed, course.decided);
-        self.commit_us += us(course.decided, course.durable);
-        self.stability_us += us(course.durable, stable);
-        self.ack_us += us(stable, ended);
+        self.propose_us += propose;
+        self.quorum_us += quorum;
+        self.commit_us += commit;
+        self.stability_us += stability;
+        self.ack_us += ack;
     }
 }

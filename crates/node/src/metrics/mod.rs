@@ -1,6 +1,8 @@
 //! The node's counters. The gateway exports them.
 
 pub(crate) mod course;
+mod durations;
+mod traffic;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -10,6 +12,8 @@ use parking_lot::Mutex;
 use course::Course;
 
 pub use course::WriteSteps;
+pub use durations::{Durations, WRITE_STEPS};
+pub use traffic::{Latency, Served, Traffic, TrafficReport};
 
 /// Counters since the start. All rise only.
 #[derive(Debug, Default)]
@@ -33,6 +37,10 @@ pub struct Metrics {
     expiries_refused: AtomicU64,
     contradictions: AtomicU64,
     writes: Mutex<WriteSteps>,
+    /// Histograms of flushes and write steps.
+    pub durations: Durations,
+    /// Recent client requests, which the gateway records.
+    pub traffic: Traffic,
 }
 
 /// The counters at one instant.
@@ -84,7 +92,9 @@ impl Metrics {
     }
 
     pub(crate) fn written(&self, began: Instant, course: &Course) {
-        self.writes.lock().add(began, course, Instant::now());
+        let steps = course.steps(began, Instant::now());
+        self.writes.lock().add(course, steps);
+        self.durations.add_write(steps);
     }
 
     pub(crate) fn sealed(&self, size: u64) {

@@ -61,6 +61,9 @@ pub(crate) enum Request {
     /// A question for the pilot. The response is JSON, as text; `None` if the peer is not the pilot.
     #[n(57)]
     AskPilot(#[n(0)] PilotQuestion),
+    /// The peer's readiness and recent traffic. The response is JSON, as text. From cluster version 5 on.
+    #[n(70)]
+    Activity,
     /// How far the peer is with what was erased (`Progress`).
     #[n(12)]
     Erased,

@@ -7,7 +7,8 @@ const GENERALIZED_TIME: u8 = 0x18;
 const VERSION: u8 = 0xa0;
 
 /// From when to when a certificate is valid, both in seconds since the Unix epoch; `None` where it cannot be read.
-pub(super) fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
+#[must_use]
+pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
     let (certificate, _) = element(certificate, SEQUENCE)?;
     let (mut fields, _) = element(certificate, SEQUENCE)?;
     if fields.first() == Some(&VERSION) {

@@ -168,8 +168,10 @@ impl Log {
     pub(super) fn start(self: &Arc<Self>, journal: Journal, group: &Arc<Group>) -> Result<(), StartError> {
         let options = store::journal::WriterOptions { flush_delay: group.host.config.flush_delay };
         let (log, told) = (Arc::downgrade(self), group.inbox.clone());
+        let flushes = group.host.metrics.durations.flushes.clone();
         let writer = Writer::start(journal, options, move |event| match event {
-            store::journal::Event::Flushed(flushed, _) => {
+            store::journal::Event::Flushed(flushed, timings) => {
+                flushes.observe(timings.flushing.as_secs_f64());
                 if let Some(Err(error)) = log.upgrade().map(|log| log.flushed(&flushed)) {
                     told.tell(Event::JournalFailed(error.to_string()));
                 }

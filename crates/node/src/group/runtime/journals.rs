@@ -57,10 +57,13 @@ impl Opener {
     /// Starts a journal's writer.
     pub(crate) fn start(&self, membership: Membership, journal: Journal) -> Result<EpochJournal, StartError> {
         let epoch = membership.epoch;
-        let told = self.inbox.clone();
+        let (told, flushes) = (self.inbox.clone(), self.host.metrics.durations.flushes.clone());
         let options = WriterOptions { flush_delay: self.host.config.flush_delay };
         let writer = Writer::start(journal, options, move |event| match event {
-            store::journal::Event::Flushed(flushed, _) => told.tell(Event::Durable(epoch, flushed)),
+            store::journal::Event::Flushed(flushed, timings) => {
+                told.tell(Event::Durable(epoch, flushed));
+                flushes.observe(timings.flushing.as_secs_f64());
+            }
             store::journal::Event::Stalled => tracing::error!("the disk is full; delete objects or add space"),
             store::journal::Event::Failed(error) => told.tell(Event::JournalFailed(error.to_string())),
         })
