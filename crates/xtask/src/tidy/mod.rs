@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 const SKIPPED: [&str; 7] =
     [".git", "target", "entangle-data", "entangle-data-keys", "__pycache__", "corpus", "artifacts"];
 
-/// The texts of a workspace. Files that are not UTF-8 are left out.
+/// The texts of a workspace. A file that is not UTF-8, such as an image, has an empty text.
 #[derive(Debug, Default)]
 pub struct Tree {
     /// Path from the root with `/` between names, and text; sorted by path.
@@ -94,10 +94,8 @@ impl Tree {
             let kind = entry.file_type()?;
             if kind.is_dir() && !SKIPPED.contains(&name.as_str()) {
                 self.read_folder(&entry.path(), &format!("{path}/"))?;
-            } else if kind.is_file()
-                && let Ok(text) = String::from_utf8(std::fs::read(entry.path())?)
-            {
-                self.files.push((path, text));
+            } else if kind.is_file() {
+                self.files.push((path, String::from_utf8(std::fs::read(entry.path())?).unwrap_or_default()));
             }
         }
         Ok(())
