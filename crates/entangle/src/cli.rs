@@ -155,9 +155,18 @@ pub(crate) struct ServeArgs {
     /// File that gets a line of JSON for every request
     #[arg(long, value_name = "FILE")]
     s3_access_log: Option<String>,
-    /// Listen address for health checks and metrics, or `off` [default: 127.0.0.1:9600]
+    /// Listen address for the console, health checks and metrics, or `off` [default: 127.0.0.1:9600]
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
+    /// Certificate chain (PEM) that turns on HTTPS for the admin port; reloaded when it changes
+    #[arg(long, value_name = "FILE")]
+    admin_tls_cert: Option<String>,
+    /// Private key (PEM) for that certificate
+    #[arg(long, value_name = "FILE")]
+    admin_tls_key: Option<String>,
+    /// Whether the admin port serves the web console [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    admin_console: Option<String>,
     /// Region that the node reports; clients may sign for any region [default: us-east-1]
     #[arg(long)]
     region: Option<String>,
@@ -323,6 +332,9 @@ impl ServeArgs {
             ("s3.tls_cert", &self.s3_tls_cert),
             ("s3.tls_key", &self.s3_tls_key),
             ("admin.listen", &self.admin),
+            ("admin.tls_cert", &self.admin_tls_cert),
+            ("admin.tls_key", &self.admin_tls_key),
+            ("admin.console", &self.admin_console),
             ("engine", &self.engine),
             ("raft.leader", &self.raft_leader),
             ("leases.hold", &self.leases_hold),
@@ -356,7 +368,7 @@ pub(crate) struct DemoArgs {
     /// Three or five regions, separated by commas [default: us-east4,europe-west2,asia-northeast1]
     #[arg(long, value_name = "A,B,C", value_delimiter = ',')]
     pub(crate) regions: Vec<String>,
-    /// Keep the nodes running afterwards, and print their endpoints
+    /// Keep the nodes running afterwards, and print their endpoints and consoles
     #[arg(long)]
     pub(crate) stay: bool,
     /// S3 port of the first region; the others use the next ports. 0 picks free ports

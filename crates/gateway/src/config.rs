@@ -91,8 +91,12 @@ impl Status {
 pub struct GatewayConfig {
     /// Where S3 and the native routes are served.
     pub s3: SocketAddr,
-    /// Where health, metrics and status are served, read-only; `None`: nowhere.
+    /// Where health, metrics, status and the console are served; `None`: nowhere.
     pub admin: Option<SocketAddr>,
+    /// Serve the admin port over HTTPS.
+    pub admin_tls: Option<TlsConfig>,
+    /// Whether the admin port serves the web console.
+    pub console: bool,
     /// Serve the S3 port over HTTPS.
     pub tls: Option<TlsConfig>,
     /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
@@ -143,6 +147,8 @@ impl GatewayConfig {
         Self {
             s3,
             admin: None,
+            admin_tls: None,
+            console: true,
             tls: None,
             domains: Vec::new(),
             region: "us-east-1".to_owned(),

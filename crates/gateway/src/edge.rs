@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::access::{Circumstances, circumstances};
 use crate::access_log::AccessLog;
-use crate::auth::{self, Authenticator, requires_v4};
+use crate::auth::{self, Authenticator, SignedIn, requires_v4};
 use crate::body::{BodyFault, Documents, Inbound, Payload};
 use crate::context::{Peer, RequestContext, RequestIds};
 use crate::host::Domains;
@@ -128,17 +128,22 @@ impl Pipeline {
             return Box::pin(self.origins.preflight(head)).await.map(Plan::Respond);
         }
         let (mut address, mut query) = (Address::of(head, &self.domains), Query::of(&head.uri));
-        if let Some(response) = health::probe(&self.frontend.node, head, &address, &query) {
+        let signed_in = head.extensions.remove::<SignedIn>();
+        if signed_in.is_none()
+            && let Some(response) = health::probe(&self.frontend.node, head, &address, &query)
+        {
             context.set_operation("Health");
             return Ok(Plan::Respond(response));
         }
         let forwarded = head.extensions.get::<Forwarded>();
         let secure = forwarded.map_or(self.frontend.is_secure, |forwarded| forwarded.is_secure);
-        if sts::is_addressed(head, &address, &query) {
+        if signed_in.is_none() && sts::is_addressed(head, &address, &query) {
             return Box::pin(self.call_sts(head, &query, context)).await.map(Plan::Respond);
         }
         let mut plan = Plan::Call;
-        if let Some(parser) = form::parser(head, &address, &query)? {
+        if let Some(SignedIn { signer, caller }) = signed_in {
+            context.set_signer(Some((signer, caller)));
+        } else if let Some(parser) = form::parser(head, &address, &query)? {
             context.set_operation("PostObject");
             let body = (parser, Payload::of_form(&context.inbound, self.frontend.body_idle));
             let upload = Box::pin(form::accept(head, &address, body, &self.authenticator, scheme(secure))).await?;

@@ -4,7 +4,8 @@
 //! S3 is parsed and serialized by the `s3s` crate, whose types stay inside this one. `edge` takes each request through these stages:
 //! `auth` verifies the signature (`form` does so for browser uploads), `request` normalizes the head and the document, s3s routes,
 //! `access` authorizes, `s3` or `native` runs the operation with the payload from `body`, and `response` and `origins` complete the
-//! response. `sts` issues temporary credentials. `docs/s3.md` is the reference.
+//! response. `sts` issues temporary credentials. `docs/s3.md` is the reference. `console` serves the web console on
+//! the admin port, and passes its requests to `edge`.
 //!
 //! Traces of the crate `s3s` should be turned off (`s3s=off` in a filter): it logs every refused request as
 //! an error.
@@ -15,6 +16,7 @@ mod auth;
 mod autopilot_metrics;
 mod body;
 mod config;
+mod console;
 mod context;
 mod edge;
 mod error;
@@ -31,12 +33,14 @@ mod names;
 mod native;
 mod origins;
 mod preflight;
+mod process_metrics;
 pub mod proxy;
 mod request;
 mod response;
 mod s3;
 mod server;
 mod sts;
+mod time_metrics;
 mod usage_metrics;
 
 pub use config::{GatewayConfig, LinksReport, TlsConfig, TokenIssuer, TokenRequest, TokenRole};

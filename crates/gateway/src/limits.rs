@@ -5,7 +5,21 @@ use std::time::Duration;
 /// Connections served at once on the S3 port; one more waits in the listener's queue.
 pub const CONNECTIONS_MAX: usize = 4096;
 /// Connections served at once on the admin port.
-pub const ADMIN_CONNECTIONS_MAX: usize = 64;
+pub const ADMIN_CONNECTIONS_MAX: usize = 256;
+/// Console sessions at one node; one more ends the oldest of the key that has the most.
+pub const CONSOLE_SESSIONS_MAX: usize = 1024;
+/// Time after which a console session ends.
+pub const CONSOLE_SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// Bytes of a request to the console itself, such as a receipt and a policy to verify.
+pub const CONSOLE_REQUEST_LEN_MAX: usize = 512 * 1024;
+/// Bytes of a request to sign in.
+pub const SIGN_IN_LEN_MAX: usize = SESSION_TOKEN_LEN_MAX + 1024;
+/// Failed sign-ins that one source may make at once.
+pub const SIGN_IN_BURST: u32 = 10;
+/// Time after which one of them is forgotten.
+pub const SIGN_IN_INTERVAL: Duration = Duration::from_secs(10);
+/// Sources whose failed sign-ins are counted separately.
+pub const SIGN_IN_SOURCES_MAX: usize = 1024;
 /// Connections served at once on the port of a witness.
 pub const WITNESS_CONNECTIONS_MAX: usize = 256;
 /// Streams of one HTTP/2 connection.

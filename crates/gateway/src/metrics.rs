@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use node::Node;
+use node::metrics::Served;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric as _, text};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -14,9 +15,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
+use types::limits::INLINE_BODY_LEN_MAX;
 
 use crate::config::LinksReport;
 use crate::link_metrics::LinkCollector;
+use crate::process_metrics::{Certificates, ProcessCollector};
 use crate::usage_metrics::UsageCollector;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -35,6 +38,10 @@ type Histograms = Family<Operation, Histogram, fn() -> Histogram>;
 /// The gateway's counters and the registry that shows them.
 pub(crate) struct Metrics {
     registry: Registry,
+    /// The metrics whose names have no prefix.
+    process: Registry,
+    /// `None` in a stateless gateway.
+    node: Option<Node>,
     requests: Family<Answered, Counter>,
     durations: Histograms,
     in_flight: Gauge,
@@ -52,14 +59,16 @@ fn buckets() -> Histogram {
 impl Metrics {
     pub(crate) fn new(node: Node) -> Self {
         let mut metrics = Self::with_collector(Box::new(UsageCollector(node.clone())));
-        metrics.registry.register_collector(Box::new(NodeCollector(node)));
-        metrics
+        metrics.registry.register_collector(Box::new(NodeCollector(node.clone())));
+        Self { node: Some(node), ..metrics }
     }
 
     /// The metrics of an S3 port, and those of `collector`.
     pub(crate) fn with_collector(collector: Box<dyn Collector>) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix("entangle"),
+            process: Registry::default(),
+            node: None,
             requests: Family::default(),
             durations: Histograms::new_with_constructor(buckets),
             in_flight: Gauge::default(),
@@ -80,7 +89,14 @@ impl Metrics {
         registry.register_with_unit("s3_received", "Bytes of request bodies", Unit::Bytes, metrics.received.clone());
         registry.register_with_unit("s3_sent", "Bytes of answer bodies", Unit::Bytes, metrics.sent.clone());
         registry.register_collector(collector);
+        metrics.process.register_collector(Box::new(ProcessCollector::new()));
         metrics
+    }
+
+    /// Adds the expiry of certificates.
+    pub(crate) fn with_certificates(mut self, certificates: Certificates) -> Self {
+        self.registry.register_collector(Box::new(certificates));
+        self
     }
 
     /// Adds the metrics of the links to other nodes, if the node has any.
@@ -100,6 +116,7 @@ impl Metrics {
     /// The OpenMetrics document.
     pub(crate) fn document(&self) -> Result<String, fmt::Error> {
         let mut document = String::new();
+        text::encode_registry(&mut document, &self.process)?;
         text::encode(&mut document, &self.registry)?;
         Ok(document)
     }
@@ -129,7 +146,26 @@ impl InFlight {
         metrics.durations.get_or_create(&Operation { operation }).observe(took.as_secs_f64());
         metrics.received.inc_by(received);
         metrics.sent.inc_by(sent);
+        if let Some((node, (served, is_timed))) = metrics.node.as_ref().zip(traffic_of(operation)) {
+            let is_timed = is_timed && status < 400 && received.max(sent) <= INLINE_BODY_LEN_MAX as u64;
+            node.metrics()
+                .traffic
+                .record(if status >= 500 { Served::Failed } else { served }, is_timed.then_some(took));
+        }
     }
+}
+
+/// How an operation counts in the node's recent traffic, and whether its latency is comparable to a round trip.
+fn traffic_of(operation: &str) -> Option<(Served, bool)> {
+    Some(match operation {
+        "GetObject" | "HeadObject" => (Served::Read, true),
+        "ListObjects" | "ListObjectsV2" | "ListObjectVersions" => (Served::Read, false),
+        "PutObject" | "DeleteObject" | "NativeTransaction" => (Served::Write, true),
+        "PostObject" | "CopyObject" | "DeleteObjects" | "UploadPart" | "UploadPartCopy" | "CompleteMultipartUpload" => {
+            (Served::Write, false)
+        }
+        _ => return None,
+    })
 }
 
 impl Drop for InFlight {
@@ -168,6 +204,7 @@ impl Collector for NodeCollector {
         let status = self.0.status();
         crate::autopilot_metrics::encode(&status.autopilot, &mut encoder)?;
         crate::health_metrics::encode(&status.health, &mut encoder)?;
+        crate::time_metrics::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
             let metric = ConstCounter::new(value);
             metric.encode(encoder.encode_descriptor(name, help, unit, metric.metric_type())?)

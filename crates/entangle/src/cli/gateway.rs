@@ -22,6 +22,12 @@ pub(crate) struct GatewayArgs {
     /// Listen address for health checks and metrics, or `off` [default: 127.0.0.1:9600]
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
+    /// Certificate chain (PEM) that turns on HTTPS for the admin port; reloaded when it changes
+    #[arg(long, value_name = "FILE")]
+    admin_tls_cert: Option<String>,
+    /// Private key (PEM) for that certificate
+    #[arg(long, value_name = "FILE")]
+    admin_tls_key: Option<String>,
     /// Requests that are forwarded at once; others wait for up to 10 s
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=2048))]
     pub(crate) requests: u16,
@@ -45,6 +51,8 @@ impl GatewayArgs {
             ("s3.tls_cert", &self.s3_tls_cert),
             ("s3.tls_key", &self.s3_tls_key),
             ("admin.listen", &self.admin),
+            ("admin.tls_cert", &self.admin_tls_cert),
+            ("admin.tls_key", &self.admin_tls_key),
             ("log.filter", &self.log),
             ("log.format", &self.log_format),
         ];

@@ -35,6 +35,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
     let config = ProxyConfig {
         s3: settings.s3,
         admin: settings.admin,
+        admin_tls: settings.admin_tls.as_ref().map(crate::settings::TlsFiles::config),
         tls: settings.tls.clone().map(|files| TlsConfig { cert: files.cert, key: files.key }),
         requests_max: args.requests.into(),
         allows_administration: args.allow_admin,

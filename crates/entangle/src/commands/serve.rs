@@ -138,6 +138,7 @@ fn announce(console: Console, settings: &Settings, server: &Server, root_key: &R
             "endpoint": endpoint,
             "s3": server.s3().to_string(),
             "admin": server.admin().map(|admin| admin.to_string()),
+            "console": server.admin().and_then(|admin| console_url(settings, admin)),
             "mesh": server.mesh().map(|(listen, _)| listen.to_string()),
             "replica": server.node().replica().0,
             "member": server.is_member(),
@@ -192,7 +193,8 @@ fn greeting(
     let style = console.style;
     let mut rows = vec![("S3", style.bold(endpoint))];
     if let Some(admin) = admin {
-        rows.push(("admin", format!("http://{admin}")));
+        rows.extend(console_url(settings, admin).map(|url| ("console", style.bold(&url))));
+        rows.push(("admin", url(settings.admin_tls.is_some(), "localhost", admin)));
     }
     if let Some((listen, reached)) = mesh {
         let reached = reached.filter(|reached| *reached != listen.to_string());
@@ -245,13 +247,20 @@ pub(super) fn quoted(text: &str) -> String {
     if text.chars().all(harmless) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// How a client on this machine reaches the port: an unspecified address is no destination, and a certificate
-/// speaks of a name.
+/// The URL of the S3 port.
 pub(super) fn endpoint(settings: &Settings, listening: SocketAddr) -> String {
-    let scheme = if settings.tls.is_some() { "https" } else { "http" };
-    let named = settings.tls.is_some() && (listening.ip().is_unspecified() || listening.ip().is_loopback());
-    if named {
-        let host = settings.domains.first().map_or("localhost", String::as_str);
+    url(settings.tls.is_some(), settings.domains.first().map_or("localhost", String::as_str), listening)
+}
+
+fn console_url(settings: &Settings, admin: SocketAddr) -> Option<String> {
+    settings.console.then(|| url(settings.admin_tls.is_some(), "localhost", admin) + "/console")
+}
+
+/// How a client on this machine reaches a port: an unspecified address is no destination, and a certificate is for a
+/// host name.
+fn url(has_tls: bool, host: &str, listening: SocketAddr) -> String {
+    let scheme = if has_tls { "https" } else { "http" };
+    if has_tls && (listening.ip().is_unspecified() || listening.ip().is_loopback()) {
         return format!("{scheme}://{host}:{}", listening.port());
     }
     let ip = match listening.ip() {

@@ -74,6 +74,9 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("s3.tls_cert", "s3-tls-cert", "ENTANGLE_S3_TLS_CERT", ""),
     setting("s3.tls_key", "s3-tls-key", "ENTANGLE_S3_TLS_KEY", ""),
     setting("admin.listen", "admin", "ENTANGLE_ADMIN", "127.0.0.1:9600"),
+    setting("admin.tls_cert", "admin-tls-cert", "ENTANGLE_ADMIN_TLS_CERT", ""),
+    setting("admin.tls_key", "admin-tls-key", "ENTANGLE_ADMIN_TLS_KEY", ""),
+    setting("admin.console", "admin-console", "ENTANGLE_ADMIN_CONSOLE", "true"),
     setting("engine", "engine", "ENTANGLE_ENGINE", "dace"),
     setting("raft.leader", "raft-leader", "ENTANGLE_RAFT_LEADER", ""),
     setting("leases.hold", "leases-hold", "ENTANGLE_LEASES_HOLD", "true"),
@@ -160,6 +163,8 @@ pub(crate) struct Settings {
     pub(crate) tls: Option<TlsFiles>,
     /// `None`: no admin port.
     pub(crate) admin: Option<SocketAddr>,
+    pub(crate) admin_tls: Option<TlsFiles>,
+    pub(crate) console: bool,
     pub(crate) engine: node::Engine,
     pub(crate) hold_leases: bool,
     pub(crate) autopilot_model: Option<PathBuf>,
@@ -179,7 +184,7 @@ pub(crate) struct Settings {
     pub(crate) bench: Bench,
 }
 
-/// Certificate and key of the S3 port, PEM.
+/// Certificate and key of a port, PEM.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TlsFiles {
     pub(crate) cert: PathBuf,
@@ -222,8 +227,10 @@ impl Settings {
             domains: parse::domains(&layers.find("s3.domains"))?,
             signature_v2: parse::boolean(&layers.find("s3.signature_v2"))?,
             access_log: layers.optional("s3.access_log").map(|found| found.text.into()),
-            tls: layers.tls()?,
+            tls: layers.tls("s3.tls_cert", "s3.tls_key")?,
             admin: layers.admin()?,
+            admin_tls: layers.tls("admin.tls_cert", "admin.tls_key")?,
+            console: parse::boolean(&layers.find("admin.console"))?,
             engine: parse::engine(&layers.find("engine"), layers.optional("raft.leader").as_ref())?,
             hold_leases: parse::boolean(&layers.find("leases.hold"))?,
             autopilot_model: layers.optional("autopilot.model").map(|found| found.text.into()),
@@ -300,12 +307,12 @@ impl Layers<'_> {
         Some(self.find(key)).filter(|found| !found.text.is_empty())
     }
 
-    fn tls(&self) -> Result<Option<TlsFiles>, Failure> {
-        match (self.optional("s3.tls_cert"), self.optional("s3.tls_key")) {
+    fn tls(&self, cert_setting: &'static str, key_setting: &'static str) -> Result<Option<TlsFiles>, Failure> {
+        match (self.optional(cert_setting), self.optional(key_setting)) {
             (None, None) => Ok(None),
             (Some(cert), Some(key)) => Ok(Some(TlsFiles { cert: cert.text.into(), key: key.text.into() })),
-            (Some(cert), None) => Err(one_without_the_other(&cert, "s3-tls-key", "s3.tls_key")),
-            (None, Some(key)) => Err(one_without_the_other(&key, "s3-tls-cert", "s3.tls_cert")),
+            (Some(cert), None) => Err(one_without_the_other(&cert, key_setting)),
+            (None, Some(key)) => Err(one_without_the_other(&key, cert_setting)),
         }
     }
 
@@ -315,7 +322,8 @@ impl Layers<'_> {
     }
 }
 
-fn one_without_the_other(given: &Sourced, flag: &str, key: &str) -> Failure {
+fn one_without_the_other(given: &Sourced, key: &str) -> Failure {
+    let flag = key.replace(['.', '_'], "-");
     Failure::usage(format!("{} is given alone; HTTPS needs --{flag} ({key} in the file) as well", given.origin))
 }
 

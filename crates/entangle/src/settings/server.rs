@@ -5,7 +5,7 @@ use gateway::{GatewayConfig, TlsConfig};
 use node::NodeConfig;
 use server::{MeshConfig, ServerConfig};
 
-use super::Settings;
+use super::{Settings, TlsFiles};
 
 impl Settings {
     pub(crate) fn server_config(&self, root_key: Option<Credentials>) -> ServerConfig {
@@ -23,6 +23,12 @@ impl Settings {
             root_key,
             buckets: self.buckets.clone(),
         }
+    }
+}
+
+impl TlsFiles {
+    pub(crate) fn config(&self) -> TlsConfig {
+        TlsConfig { cert: self.cert.clone(), key: self.key.clone() }
     }
 }
 
@@ -51,7 +57,9 @@ fn node_config(settings: &Settings) -> NodeConfig {
 fn gateway_config(settings: &Settings) -> GatewayConfig {
     let mut config = GatewayConfig::new(settings.s3);
     config.admin = settings.admin;
-    config.tls = settings.tls.as_ref().map(|files| TlsConfig { cert: files.cert.clone(), key: files.key.clone() });
+    config.tls = settings.tls.as_ref().map(TlsFiles::config);
+    config.admin_tls = settings.admin_tls.as_ref().map(TlsFiles::config);
+    config.console = settings.console;
     config.domains.clone_from(&settings.domains);
     config.region.clone_from(&settings.region);
     config.signature_v2 = settings.signature_v2;

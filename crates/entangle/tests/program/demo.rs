@@ -69,6 +69,7 @@ async fn it_stays_until_it_is_told_to_go() {
     let credentials = client::Credentials::new(staying.text("access_key"), staying.text("secret_key"));
     let endpoints = staying.document["endpoints"].as_array().unwrap().clone();
     assert_eq!(endpoints.len(), 3);
+    assert!(staying.text("console").ends_with("/console"));
     for (number, endpoint) in endpoints.iter().enumerate() {
         let client = client(endpoint["endpoint"].as_str().unwrap(), Some(credentials.clone()));
         let letter = client.read_object("demo", "letters/first.txt", 1000).await.unwrap();

@@ -58,6 +58,11 @@ impl Identity {
         Self { name, cluster: rights.cluster, grants: rights.grants, policy }
     }
 
+    /// Its right to the cluster and its grants.
+    pub(crate) fn rights_without_policy(&self) -> Rights {
+        Rights { cluster: self.cluster, grants: self.grants.clone(), policy: None }
+    }
+
     /// Whether a grant allows an action that is part of `operation`.
     pub(super) fn grants_allow(&self, ask: &Ask<'_>, operation: Action) -> bool {
         let Some(needed) = level_needed(ask, operation) else { return false };

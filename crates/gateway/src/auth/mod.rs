@@ -4,6 +4,7 @@
 //! normalized request without a signature.
 
 mod identities;
+mod login;
 mod session;
 mod v2;
 mod v4;
@@ -18,6 +19,7 @@ use crate::body::ChunkScope;
 use crate::limits::CLOCK_SKEW_SECONDS_MAX;
 use crate::request::{Query, dates};
 pub(crate) use identities::{Caller, Identities, Unsigned};
+pub(crate) use login::{Login, SignedIn, presign_get};
 pub(crate) use session::{Session, SourceKey};
 pub(crate) use v4::signing_key;
 

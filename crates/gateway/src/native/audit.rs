@@ -60,7 +60,7 @@ fn describe((index, entry, Readable { bucket, key, detail, .. }): &(u64, Entry, 
     })
 }
 
-fn kind_name(kind: FactKind) -> &'static str {
+pub(crate) fn kind_name(kind: FactKind) -> &'static str {
     match kind {
         FactKind::Genesis => "genesis",
         FactKind::Put => "put",

@@ -33,7 +33,9 @@ use crate::context::RequestContext;
 use crate::error;
 use crate::host::Domains;
 use crate::s3::Frontend;
+pub(crate) use audit::kind_name;
 use rights::Right;
+pub(crate) use rights::RightsDocument;
 
 /// What every native path starts with.
 pub(crate) const ROOT: &str = "/_entangle";
@@ -55,6 +57,7 @@ pub(crate) struct NativeRoutes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route<'a> {
     Status,
+    Activity,
     Checkpoint,
     Tile(&'a str),
     Policy,
@@ -92,6 +95,7 @@ impl<'a> Route<'a> {
         let rest = path.strip_prefix(ROOT)?.strip_prefix("/v1/")?;
         Some(match rest {
             "status" => Self::Status,
+            "activity" => Self::Activity,
             "checkpoint" => Self::Checkpoint,
             "policy" => Self::Policy,
             "keys" => Self::Keys,
@@ -131,6 +135,7 @@ impl<'a> Route<'a> {
     fn operation(self) -> &'static str {
         match self {
             Self::Status => "NativeStatus",
+            Self::Activity => "NativeActivity",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
             Self::Policy | Self::Handover(_) => "NativePolicy",
@@ -175,7 +180,7 @@ impl<'a> Route<'a> {
                 Right::PerResource
             }
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
-            Self::Maintenance | Self::Storage => Right::MonitorToRead,
+            Self::Maintenance | Self::Storage | Self::Activity => Right::MonitorToRead,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -217,6 +222,10 @@ impl NativeRoutes {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
             (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.frontend.node, self.links.as_ref())),
+            (Method::GET, Route::Activity) => {
+                let members = Box::pin(self.frontend.node.activity()).await;
+                json(StatusCode::OK, &serde_json::json!({ "members": members }))
+            }
             (Method::GET, Route::Checkpoint) => {
                 let node = &self.frontend.node;
                 let checkpoint =

@@ -37,7 +37,7 @@ const LEVELS: [(Level, &str); 3] = [(Level::Read, "read"), (Level::Write, "write
 /// [`Rights`] in requests and responses.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct RightsDocument {
+pub(crate) struct RightsDocument {
     admin: bool,
     monitor: bool,
     /// Grants, as `LEVEL:s3://BUCKET[/PREFIX]`.

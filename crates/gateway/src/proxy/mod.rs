@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use crate::config::TlsConfig;
 use crate::limits::{ADMIN_CONNECTIONS_MAX, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
 use crate::metrics::Metrics;
+use crate::process_metrics::Certificates;
 use crate::server::{BindError, Port, Tls, listen};
 use load::Load;
 pub(crate) use member::Forwarded;
@@ -70,6 +71,8 @@ pub struct ProxyConfig {
     pub s3: SocketAddr,
     /// Where health, metrics and status are served.
     pub admin: Option<SocketAddr>,
+    /// Serve the admin port over HTTPS.
+    pub admin_tls: Option<TlsConfig>,
     /// Serve the S3 port over HTTPS.
     pub tls: Option<TlsConfig>,
     /// Requests that are forwarded at once. Others wait.
@@ -84,6 +87,7 @@ pub struct Proxy {
     s3: (TcpListener, SocketAddr),
     admin: Option<(TcpListener, SocketAddr)>,
     tls: Option<Tls>,
+    admin_tls: Option<Tls>,
 }
 
 /// What the requests of a gateway share.
@@ -99,12 +103,13 @@ impl Proxy {
     /// Binds the ports and reads the TLS files.
     pub async fn bind(config: ProxyConfig) -> Result<Self, BindError> {
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
+        let admin_tls = config.admin.and(config.admin_tls.as_ref()).map(Tls::load).transpose()?;
         let s3 = listen(config.s3).await?;
         let admin = match config.admin {
             Some(address) => Some(listen(address).await?),
             None => None,
         };
-        Ok(Self { config, s3, admin, tls })
+        Ok(Self { config, s3, admin, tls, admin_tls })
     }
 
     /// The bound S3 address and the bound admin address.
@@ -118,7 +123,8 @@ impl Proxy {
         let (stop, stopped) = watch::channel(false);
         let load = Arc::new(Load::new(self.config.requests_max));
         let collector = admin::LoadCollector { load: Arc::clone(&load), members: Arc::clone(&members) };
-        let metrics = Arc::new(Metrics::with_collector(Box::new(collector)));
+        let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), mesh: None };
+        let metrics = Arc::new(Metrics::with_collector(Box::new(collector)).with_certificates(certificates));
         let port = |name, listener, connections_max| Port {
             name,
             listener,
@@ -135,7 +141,8 @@ impl Proxy {
         let admin = async {
             if let Some((listener, _)) = self.admin {
                 let service = admin::Admin(Arc::clone(&state));
-                port("admin", listener, ADMIN_CONNECTIONS_MAX).serve(service, admin_stopped).await;
+                let port = Port { tls: self.admin_tls, ..port("admin", listener, ADMIN_CONNECTIONS_MAX) };
+                port.serve(service, admin_stopped).await;
             }
         };
         let serve = async {

@@ -1,6 +1,6 @@
 //! The normal form of a request head. It is built after the signature has been verified, and before anything parses the head.
 
-use http::header::{AUTHORIZATION, Entry, IF_MODIFIED_SINCE, RANGE};
+use http::header::{AUTHORIZATION, COOKIE, Entry, IF_MODIFIED_SINCE, RANGE};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
@@ -64,6 +64,8 @@ pub(crate) fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>
     let mut aside = SetAside::default();
     head.headers.remove(AUTHORIZATION);
     head.headers.remove("x-amz-security-token");
+    // Browsers send the console's cookie to every port of its host, and s3s can log headers.
+    head.headers.remove(COOKIE);
     normalize_uri(head, query, signer, &mut aside)?;
     let is_read = head.method.is_safe();
     let headers = &mut head.headers;

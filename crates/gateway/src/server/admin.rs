@@ -1,17 +1,17 @@
-//! The admin port: health, readiness, metrics, status. Read-only, unauthenticated, for the machine's own
-//! network.
+//! The admin port. Health, readiness, metrics and status are read-only and need no sign-in; the console is in [`crate::console`].
 
 use std::convert::Infallible;
-use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use node::Node;
 
 use crate::config::{LinksReport, Status};
+use crate::console::{self, Console};
 use crate::metrics::Metrics;
 
 /// The service of the admin port.
@@ -20,11 +20,12 @@ pub(super) struct Admin {
     node: Node,
     metrics: Arc<Metrics>,
     links: Option<LinksReport>,
+    console: Option<Arc<Console>>,
 }
 
 impl Admin {
-    pub(super) fn new(node: Node, metrics: Arc<Metrics>, links: Option<LinksReport>) -> Self {
-        Self { node, metrics, links }
+    pub(super) fn new(node: Node, metrics: Arc<Metrics>, links: Option<LinksReport>, console: Option<Console>) -> Self {
+        Self { node, metrics, links, console: console.map(Arc::new) }
     }
 
     fn answer(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
@@ -42,6 +43,11 @@ impl Admin {
                 Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
             },
             "/metrics" => metrics_response(&self.metrics),
+            _ if self.console.is_some() => answer(
+                StatusCode::NOT_FOUND,
+                "text/plain",
+                "There are /console, /healthz, /readyz, /metrics and /status.\n",
+            ),
             _ => answer(StatusCode::NOT_FOUND, "text/plain", "There are /healthz, /readyz, /metrics and /status.\n"),
         }
     }
@@ -62,11 +68,28 @@ pub(crate) fn answer(status: StatusCode, content_type: &'static str, body: impl 
 }
 
 impl hyper::service::Service<Request<Incoming>> for Admin {
-    type Response = Response<Full<Bytes>>;
+    type Response = Response<Either<Full<Bytes>, s3s::Body>>;
     type Error = Infallible;
-    type Future = Ready<Result<Self::Response, Infallible>>;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
-        ready(Ok(self.answer(request.method(), request.uri().path())))
+        let response = match self.console.clone() {
+            Some(console) if Console::serves(request.uri().path()) => {
+                return Box::pin(async move { Ok(console.respond(request).await.map(Either::Right)) });
+            }
+            Some(_) if is_browser_at_root(&request) => {
+                let mut redirect = answer(StatusCode::FOUND, "text/plain", "");
+                redirect.headers_mut().insert(header::LOCATION, HeaderValue::from_static(console::ROOT));
+                redirect
+            }
+            _ => self.answer(request.method(), request.uri().path()),
+        };
+        Box::pin(std::future::ready(Ok(response.map(Either::Left))))
     }
+}
+
+fn is_browser_at_root(request: &Request<Incoming>) -> bool {
+    let accepts_html =
+        request.headers().get(header::ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
+    request.method() == Method::GET && request.uri().path() == "/" && accepts_html
 }

@@ -19,6 +19,7 @@ use crate::access_log::AccessLog;
 use crate::auth::{Authenticator, Unsigned};
 use crate::body::Documents;
 use crate::config::GatewayConfig;
+use crate::console::Console;
 use crate::context::RequestIds;
 use crate::edge::{Edge, Pipeline};
 use crate::host::{DomainError, Domains};
@@ -27,6 +28,7 @@ use crate::metrics::Metrics;
 use crate::names::Names;
 use crate::native::NativeRoutes;
 use crate::origins::Origins;
+use crate::process_metrics::Certificates;
 use crate::proxy::ForwardedRequests;
 use crate::s3::{Door, Frontend};
 use crate::sts::Sts;
@@ -84,6 +86,7 @@ pub struct Gateway {
     s3_address: SocketAddr,
     admin: Option<(TcpListener, SocketAddr)>,
     tls: Option<Tls>,
+    admin_tls: Option<Tls>,
     domains: Domains,
     forwarded: ForwardedRequests,
     access_log: Option<(AccessLog, std::thread::JoinHandle<()>)>,
@@ -100,6 +103,7 @@ impl Gateway {
     pub async fn bind(config: GatewayConfig, node: Node) -> Result<Self, BindError> {
         let domains = Domains::new(&config)?;
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
+        let admin_tls = config.admin.and(config.admin_tls.as_ref()).map(Tls::load).transpose()?;
         let (s3, s3_address) = listen(config.s3).await?;
         let admin = match config.admin {
             Some(address) => Some(listen(address).await?),
@@ -116,7 +120,7 @@ impl Gateway {
             AccessLog::open(path).map_err(|source| BindError::AccessLog { path: path.clone(), source })
         };
         let access_log = config.access_log.as_ref().map(open).transpose()?;
-        Ok(Self { config, node, s3, s3_address, admin, tls, domains, forwarded, access_log })
+        Ok(Self { config, node, s3, s3_address, admin, tls, admin_tls, domains, forwarded, access_log })
     }
 
     /// Serves the requests of stateless gateways while this node's ports are served.
@@ -141,8 +145,10 @@ impl Gateway {
     /// within the drain time-out, and returns.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
         let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
-        let metrics =
-            Arc::new(Metrics::new(self.node.clone()).with_links(self.config.links.clone()).with_access_log(dropped));
+        let certificates =
+            Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), mesh: self.config.links.clone() };
+        let metrics = Metrics::new(self.node.clone()).with_links(self.config.links.clone()).with_access_log(dropped);
+        let metrics = Arc::new(metrics.with_certificates(certificates));
         let (stop, stopped) = watch::channel(false);
         let edge = self.edge(&metrics, stopped.clone());
         self.forwarded.start(edge.clone());
@@ -156,17 +162,19 @@ impl Gateway {
             idle: self.config.idle_timeout,
             metrics: Some(Arc::clone(&metrics)),
         };
+        let (has_tls, s3_port) = (self.admin_tls.is_some(), self.s3_address.port());
+        let console = self.config.console.then(|| Console::new(edge.clone(), has_tls, s3_port));
         let admin = self.admin.map(|(listener, _)| {
             let port = Port {
                 name: "admin",
                 listener,
                 connections_max: ADMIN_CONNECTIONS_MAX,
-                tls: None,
+                tls: self.admin_tls,
                 drain: self.config.drain_timeout,
                 idle: self.config.idle_timeout,
                 metrics: None,
             };
-            port.serve(Admin::new(self.node.clone(), metrics, self.config.links.clone()), stopped.clone())
+            port.serve(Admin::new(self.node.clone(), metrics, self.config.links.clone(), console), stopped.clone())
         });
         let serve_admin = async {
             if let Some(admin) = admin {

@@ -22,8 +22,14 @@ type Stamp = (Option<SystemTime>, u64);
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<TlsConfig>,
-    current: Arc<ArcSwap<ServerConfig>>,
+    current: Arc<ArcSwap<Loaded>>,
     stamps: [Stamp; 2],
+}
+
+struct Loaded {
+    config: Arc<ServerConfig>,
+    /// When the server's own certificate expires, in Unix seconds.
+    expires_s: Option<u64>,
 }
 
 impl Tls {
@@ -34,7 +40,11 @@ impl Tls {
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(self.current.load_full())
+        TlsAcceptor::from(Arc::clone(&self.current.load().config))
+    }
+
+    pub(crate) fn expires_s(&self) -> Option<u64> {
+        self.current.load().expires_s
     }
 
     /// Watches the files for as long as it is polled. New files that cannot be used leave the old ones in
@@ -71,16 +81,15 @@ fn stamps(files: &TlsConfig) -> [Stamp; 2] {
     })
 }
 
-fn server_config(files: &TlsConfig) -> Result<ServerConfig, (PathBuf, String)> {
+fn server_config(files: &TlsConfig) -> Result<Loaded, (PathBuf, String)> {
     let wrong = |path: &Path, reason: &dyn std::fmt::Display| (path.to_owned(), reason.to_string());
     let read = |path: &Path| ::files::read_text(path).map_err(|error| wrong(path, &error));
     let (cert, key) = (read(&files.cert)?, read(&files.key)?);
     let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(cert.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| wrong(&files.cert, &error))?;
-    if chain.is_empty() {
-        return Err(wrong(&files.cert, &"it holds no certificate"));
-    }
+    let own = chain.first().ok_or_else(|| wrong(&files.cert, &"it holds no certificate"))?;
+    let expires_s = mesh::links::identity::validity(own).map(|(_, expires_s)| expires_s);
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| wrong(&files.key, &error))?;
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
@@ -90,7 +99,7 @@ fn server_config(files: &TlsConfig) -> Result<ServerConfig, (PathBuf, String)> {
         .with_single_cert(chain, key)
         .map_err(|error| wrong(&files.key, &error))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(config)
+    Ok(Loaded { config: Arc::new(config), expires_s })
 }
 
 #[cfg(test)]

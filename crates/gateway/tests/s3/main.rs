@@ -11,6 +11,7 @@ mod client;
 mod cluster;
 #[path = "../../../node/tests/common/mod.rs"]
 mod common;
+mod console;
 mod cors;
 mod customer_keys;
 mod encryption;

@@ -157,6 +157,7 @@ const ROWS: &[Row] = &[
     ("NativeProof", "GET $N/proof/$ID", "", Signature, ""),
     ("NativePlace", "GET $N/place/$ID", "", Signature, ""),
     ("NativeStatus", "GET $N/status", "", Monitor, ""),
+    ("NativeActivity", "GET $N/activity", "", Monitor, ""),
     ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),

@@ -18,7 +18,7 @@ use types::ReplicaId;
 use super::admission::Admission;
 use super::directory::Directory;
 use super::join::reachable;
-use super::record::Record;
+use super::record::{KnownNode, Record};
 use super::{ClusterError, DEFAULT_PORT, now_s, rotation, topology};
 use crate::config::{MeshConfig, ServerConfig};
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
@@ -152,6 +152,23 @@ impl Links {
     }
 }
 
+/// The `mesh` part of the status, for a node that its caller has linked. It shows the nodes of the cluster's directory.
+#[must_use]
+pub fn links_report(endpoint: Endpoint, node: Node) -> gateway::LinksReport {
+    gateway::LinksReport::from_fn(move || {
+        let nodes = node.nodes().unwrap_or_default().into_iter().map(|row| KnownNode {
+            replica: row.node.member.replica,
+            name: row.node.label,
+            region: row.node.region,
+            key: row.node.member.key,
+            mesh: None,
+            founder: false,
+        });
+        let record = Record { region: None, served: true, nodes: nodes.collect() };
+        report(&endpoint, &record, &node.departed().unwrap_or_default())
+    })
+}
+
 /// Checks that the keys directory has the files of a cluster node.
 fn check_complete(keys: &Path) -> Result<(), ClusterError> {
     let is_missing = |name: &str| !keys.join(name).exists();
@@ -214,6 +231,7 @@ fn report(endpoint: &Endpoint, record: &Record, departed: &BTreeSet<ReplicaId>) 
         "listen": endpoint.local_address().to_string(),
         "advertise": record.node(own.replica()).and_then(|own| own.mesh.clone()),
         "certificate_days_left": days_left,
+        "certificate_expires_s": own.expires_s(),
         "peers": peers.iter().filter(is_shown).map(|peer| link(peer, record)).collect::<Vec<_>>(),
         "topology": topology::topology(endpoint, record, |node| !departed.contains(&node) || node == own.replica() || endpoint.link(node).is_some()),
         "relay": topology::relay(endpoint),

@@ -37,6 +37,7 @@ pub use join::join;
 pub(crate) use join::request_membership;
 pub use key_server::QkdConfig;
 pub(crate) use links::Links;
+pub use links::links_report;
 pub use mesh::links::identity::{Role, Token};
 pub use rescue::{RescueConfig, rescue};
 pub(crate) use tokens::issuer;

@@ -46,6 +46,7 @@ pub(super) async fn run(args: &DemoArgs, console: Console) -> anyhow::Result<Rep
         told = Box::pin(scenes::tell(&mut story, &mut world)) => told,
         (name, _) = shutdown.next() => Err(interrupted(name).into()),
     };
+    let told = if told.is_ok() && args.stay { world.name_founders().await } else { told };
     // Whatever happened, the nodes are stopped in order and their folders removed.
     if told.is_ok() && args.stay {
         stay(&story, &world, shutdown).await;
@@ -66,10 +67,14 @@ fn regions_ready(world: &World, began: Instant) -> String {
 async fn stay(story: &Story, world: &World, mut shutdown: Shutdown) {
     let (console, credentials) = (story.console, &world.credentials);
     if console.json {
-        let endpoints: Vec<Value> =
-            world.regions.iter().map(|region| json!({ "region": region.name, "endpoint": region.url })).collect();
+        let endpoints: Vec<Value> = world
+            .regions
+            .iter()
+            .map(|region| json!({ "region": region.name, "endpoint": region.url, "console": region.console }))
+            .collect();
         let mut document = story.document();
         document["endpoint"] = json!(world.regions[0].url);
+        document["console"] = json!(world.regions[0].console);
         document["endpoints"] = json!(endpoints);
         document["access_key"] = json!(credentials.access_key());
         document["secret_key"] = json!(credentials.secret_key());
@@ -92,6 +97,7 @@ fn directions(console: Console, world: &World, credentials: &Credentials) -> Str
         let name = console.style.dim(&format!("# {}", region.name));
         text.push_str(&format!("  aws --endpoint-url {} s3 ls s3://{BUCKET} --recursive  {name}\n", region.url));
     }
+    text.push_str(&format!("\n  Or sign in with that key at {}\n", console.style.bold(&world.regions[0].console)));
     text.push_str(&format!(
         "\n  Or with curl:\n\n  curl --aws-sigv4 aws:amz:us-east-1:s3 --user $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \\\n    \
          -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {}/{BUCKET}/{KEY}\n\n  {}",

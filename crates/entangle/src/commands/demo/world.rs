@@ -62,6 +62,8 @@ pub(super) struct Region {
     pub(super) name: &'static str,
     pub(super) node: Node,
     pub(super) url: String,
+    /// The URL of its web console.
+    pub(super) console: String,
     pub(super) client: Client,
     /// Its number in the sea, where it lies, and where its node hears the others.
     place: Place,
@@ -170,6 +172,18 @@ impl World {
         before.endpoint.close().await;
         let at = (joined.number, place);
         self.regions.insert(place, joined.started.open(before.name, at, port, &self.credentials).await?);
+        Ok(())
+    }
+
+    /// Enters the founders that are still members in the directory, so that the console can name them.
+    pub(super) async fn name_founders(&self) -> anyhow::Result<()> {
+        for (member, region) in self.founding.members.iter().zip(&self.regions) {
+            if member.replica == region.node.replica() {
+                let name = region.name.to_owned();
+                let entry = PutNode { member: member.clone(), region: name.clone(), mesh: String::new(), label: name };
+                self.regions[0].node.put_node("", entry).await?;
+            }
+        }
         Ok(())
     }
 
@@ -317,7 +331,10 @@ impl Started {
         let place = Place { number, place, mesh: endpoint.local_address() };
         let mut config = GatewayConfig::new((Ipv4Addr::LOCALHOST, port).into());
         config.region = name.to_owned();
+        config.admin = Some((Ipv4Addr::LOCALHOST, 0).into());
+        config.links = Some(server::cluster::links_report(endpoint.clone(), node.clone()));
         let gateway = Gateway::bind(config, node.clone()).await.map_err(|error| not_bound(&error))?;
+        let console = gateway.admin_address().map(url).unwrap_or_default() + "/console";
         let url = url(gateway.s3_address());
         let mut options = Options::new(url.parse()?);
         options.credentials = Some(credentials.clone());
@@ -325,7 +342,7 @@ impl Started {
         options.timeout = PATIENCE;
         let client = Client::new(options)?;
         let server = Server::run(node.clone(), gateway);
-        Ok(Region { name, node, url, client, place, server, endpoint })
+        Ok(Region { name, node, url, console, client, place, server, endpoint })
     }
 }
 

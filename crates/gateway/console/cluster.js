@@ -1,0 +1,178 @@
+// The status of the node, polled once for all pages, and what it means for the cluster.
+
+import { ApiError, get, repeat, unreachable } from "./api.js";
+import { bytes, counted } from "./format.js";
+
+const POLL_MS = 1000;
+/** A node that takes longer to return its status counts as down. */
+const TIMEOUT_MS = 4000;
+
+/** @typedef {{ tone: "warn" | "bad", title: string, advice: string }} Problem */
+/** @typedef {MeshNode & { up: boolean, own: boolean }} Member */
+/** @typedef {{ from: Member, to: Member, state: "direct" | "relayed" | "down", via?: Member, link?: MeshLink }} Pair */
+
+/** @type {Promise<Status>} */
+let latest;
+
+/** The newest status. It rejects while the node does not respond. */
+export const status = () => latest;
+
+/**
+ * @param {AbortSignal} signal
+ * @param {() => void} changed Called after each poll.
+ */
+export function watchStatus(signal, changed) {
+  const read = () =>
+    /** @type {Promise<Status>} */ (get("status", AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]))).catch(
+      (error) => Promise.reject(error instanceof ApiError ? error : unreachable()),
+    );
+  latest = read();
+  latest.then(changed, changed);
+  void repeat(POLL_MS, signal, async () => {
+    const next = read();
+    await next.catch(() => {});
+    latest = next;
+    if (!signal.aborted) changed();
+  });
+}
+
+/**
+ * @param {Status} status
+ * @returns {Member[]}
+ */
+export function membersOf(status) {
+  return status.members.map((replica) => {
+    const own = replica === status.replica;
+    const known = status.mesh?.topology.nodes.find((node) => node.replica === replica);
+    const unknown = {
+      replica,
+      name: own ? "This node" : `node ${replica}`,
+      region: own ? status.region : "",
+      links: null,
+    };
+    return { ...(known ?? unknown), own, up: !status.health.unreachable.includes(replica) };
+  });
+}
+
+/**
+ * Each pair of members once. The two ends choose their paths separately, and the worse one counts.
+ * @param {Member[]} members
+ * @returns {Pair[]}
+ */
+export function pairsOf(members) {
+  const linkOf = (/** @type {Member} */ from, /** @type {Member} */ to) =>
+    from.links?.find(({ replica }) => replica === to.replica) ?? [];
+  return members.flatMap((from, index) =>
+    members.slice(index + 1).map((to) => {
+      const links = [linkOf(from, to), linkOf(to, from)].flat();
+      if (!from.up || !to.up || links.some((link) => !link.connected)) return { from, to, state: "down" };
+      const relayed = links.find((link) => link.via != null);
+      const via = members.find(({ replica }) => replica === relayed?.via);
+      return { from, to, state: relayed ? "relayed" : "direct", via, link: relayed ?? links[0] };
+    }),
+  );
+}
+
+/**
+ * The physical limit of a write at a member, in microseconds: the round trip to the nearest members that form a majority with it.
+ * @param {Member} member
+ * @param {Member[]} members
+ */
+export function limitOf(member, members) {
+  const trips = (member.links ?? [])
+    .filter((link) => members.some(({ replica, up }) => up && replica === link.replica))
+    .flatMap((link) => link.direct?.round_trip_us ?? link.round_trip_us ?? []);
+  return trips.sort((a, b) => a - b)[Math.floor(members.length / 2) - 1];
+}
+
+/**
+ * What needs an operator's attention, the worst first.
+ * @param {Status} status
+ */
+export function problemsOf(status) {
+  /** @type {Problem[]} */
+  const problems = [];
+  const add = (/** @type {Problem["tone"]} */ tone, /** @type {string} */ title, /** @type {string} */ advice) =>
+    problems.push({ tone, title, advice });
+  const { health, space, mesh } = status;
+  const members = membersOf(status);
+  if (!status.ready) {
+    const hasQuorum = health.reachable > members.length / 2;
+    const advice = hasQuorum
+      ? "A member that has just started becomes ready by itself. A node that has only joined must be added as a member."
+      : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
+    add("bad", `This node refuses requests: ${status.reason}`, advice);
+  }
+  for (const { name } of members.filter(({ up }) => !up)) {
+    add(
+      "warn",
+      `${name} is unreachable`,
+      "Restart it, or check the network. If its disk is lost, add a new node and replace it under Members.",
+    );
+  }
+  for (const { from, to, via, state } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
+    const advice = "Check the network between them, including their UDP mesh ports.";
+    if (state === "down") add("warn", `${from.name} and ${to.name} have no link`, advice);
+    if (state === "relayed") add("warn", `${from.name} reaches ${to.name} through ${via?.name ?? "a relay"}`, advice);
+  }
+  if (space.disk_free < 2 * space.disk_reserve) {
+    const advice = `Add space or delete objects. Writes are refused below ${bytes(space.disk_reserve)}.`;
+    add(
+      space.disk_free < space.disk_reserve ? "bad" : "warn",
+      `Only ${bytes(space.disk_free)} is free on this node`,
+      advice,
+    );
+  }
+  const { lost = 0, unavailable = 0, under_replicated: short = 0 } = health.repair ?? {};
+  if (lost)
+    add(
+      "bad",
+      `${counted(lost, "object")} lost`,
+      "Run a scrub under Storage to list them, and restore them from a backup.",
+    );
+  if (unavailable)
+    add("bad", `${counted(unavailable, "object")} unavailable`, "Bring back the member or vault that holds them.");
+  if (short)
+    add(
+      "warn",
+      `${counted(short, "object")} with too few copies`,
+      "Repair copies them by itself. Check members and vaults if this lasts.",
+    );
+  for (const vault of health.vaults.filter(({ trouble }) => trouble)) {
+    add(
+      "warn",
+      `The vault ${vault.name} is failing`,
+      `Check its service and credentials. The error is: ${vault.trouble}`,
+    );
+  }
+  for (const witness of status.witnesses) {
+    if (witness.contradicted)
+      add(
+        "bad",
+        `${witness.name} has seen a different ledger`,
+        "Keep all data directories, and run “entangle ledger verify”.",
+      );
+    else if (witness.trouble)
+      add("warn", `The witness ${witness.name} does not cosign`, `Check it and its policy file: ${witness.trouble}`);
+  }
+  if (mesh && mesh.certificate_days_left < 14) {
+    add(
+      "warn",
+      `The mesh certificate expires in ${counted(mesh.certificate_days_left, "day")}`,
+      "Check that authority.key is in the keys directory, and restart the node.",
+    );
+  }
+  return problems.sort((a, b) => a.tone.localeCompare(b.tone));
+}
+
+/**
+ * @param {Status} status
+ * @returns {{ tone: "good" | "warn" | "bad", word: string }}
+ */
+export function verdictOf(status) {
+  const tone = problemsOf(status)[0]?.tone ?? "good";
+  return {
+    tone,
+    word: status.ready ? { good: "Healthy", warn: "Degraded", bad: "Needs attention" }[tone] : "Unavailable",
+  };
+}

@@ -1,0 +1,146 @@
+// The entry point: signs in, draws the frame around the pages, and shows the page that the address names.
+
+import { readSession, signOut } from "./api.js";
+import { status, verdictOf, watchStatus } from "./cluster.js";
+import { fill, h, patch } from "./dom.js";
+import { icon } from "./icons.js";
+import { accessPage } from "./pages/access.js";
+import { autopilotPage } from "./pages/autopilot.js";
+import { bucketsPage } from "./pages/buckets.js";
+import { membersPage } from "./pages/members.js";
+import { overviewPage } from "./pages/overview.js";
+import { proofsPage } from "./pages/proofs.js";
+import { brand, signInPage } from "./pages/sign-in.js";
+import { storagePage } from "./pages/storage.js";
+import { current, href } from "./router.js";
+import { badge, button, empty, failure, heading, name } from "./ui.js";
+import { clearUploads } from "./uploads.js";
+
+const THEME = "entangle-theme";
+
+/**
+ * `needs` only hides pages that would be refused. The node authorizes every request.
+ * @type {{ path: string, title: string, symbol: import("./icons.js").IconName, needs?: "monitor" | "admin", draw: (view: View) => Child }[]}
+ */
+const PAGES = [
+  { path: "overview", title: "Overview", symbol: "overview", needs: "monitor", draw: overviewPage },
+  { path: "buckets", title: "Buckets", symbol: "bucket", draw: bucketsPage },
+  { path: "proofs", title: "Proofs", symbol: "proof", draw: proofsPage },
+  { path: "autopilot", title: "Autopilot", symbol: "autopilot", needs: "admin", draw: autopilotPage },
+  { path: "members", title: "Members", symbol: "members", needs: "monitor", draw: membersPage },
+  { path: "storage", title: "Storage", symbol: "vault", needs: "monitor", draw: storagePage },
+  { path: "access", title: "Access", symbol: "key", draw: accessPage },
+];
+
+const app = document.getElementById("app") ?? document.body;
+const root = document.documentElement;
+
+root.dataset.theme = localStorage.getItem(THEME) ?? "";
+void start();
+
+/** @param {string} [message] Why the user has to sign in again. */
+async function start(message) {
+  try {
+    const session = await readSession();
+    if (session.principal === null) fill(app, signInPage(session.may_sign_in, message, enter));
+    else enter(session);
+    app.querySelector(".sign-in")?.querySelector("input")?.focus();
+  } catch (error) {
+    fill(app, h("main", "sign-in", heading("Entangle", ""), failure(error, start)));
+  }
+}
+
+/** @param {Session} session */
+function enter(session) {
+  const lifetime = new AbortController();
+  const { signal } = lifetime;
+  const allowed = PAGES.filter(({ needs }) => !needs || session[needs]);
+  const [main, nav, health] = [
+    h("main"),
+    h("nav", { "aria-label": "Main" }),
+    h("div", { class: "health", role: "status" }),
+  ];
+  let visit = new AbortController();
+
+  /** @type {(message: string | undefined, farewell?: () => Promise<void>) => Promise<void>} */
+  const leave = async (message, farewell) => {
+    lifetime.abort();
+    clearUploads();
+    closeDialogs();
+    await farewell?.();
+    await start(message);
+  };
+  const draw = () => {
+    visit.abort();
+    visit = new AbortController();
+    const {
+      path: [first = allowed[0]?.path, ...path],
+      query,
+    } = current();
+    const page = allowed.find((page) => page.path === first);
+    const link = (/** @type {(typeof PAGES)[0]} */ other) =>
+      h("a", { href: href(other.path), "aria-current": other === page && "page" }, icon(other.symbol), other.title);
+    patch(nav, allowed.map(link));
+    document.title = [path[0], page?.title, "Entangle"].filter(Boolean).join(" · ");
+    const view = { session, path, query, signal: AbortSignal.any([signal, visit.signal]) };
+    fill(main, page ? page.draw(view) : missing(PAGES.some((page) => page.path === first)));
+  };
+  const focusPage = () => main.querySelector("h1")?.focus({ preventScroll: true });
+  const navigate = () => {
+    closeDialogs();
+    draw();
+    scrollTo(0, 0);
+    focusPage();
+  };
+
+  if (session.monitor) watchStatus(signal, () => void drawHealth(health));
+  const account = h(
+    "div",
+    "account",
+    h(
+      "div",
+      "who",
+      name(session.principal),
+      h("span", "muted small", session.admin ? "Administrator" : session.monitor ? "Monitor" : "Limited key"),
+    ),
+    button("Switch between light and dark", switchTheme, { icon: "theme", style: "quiet" }),
+    button("Sign out", () => leave(undefined, signOut), { icon: "leave", style: "quiet" }),
+  );
+  const skip = button("Skip to content", focusPage, { style: "skip" });
+  fill(app, h("div", "frame", h("header", "", skip, brand(), nav, health, account), main));
+  addEventListener("hashchange", navigate, { signal });
+  addEventListener("reload", draw, { signal });
+  addEventListener("signedout", () => leave("Your session has ended. Sign in again."), { signal });
+  draw();
+}
+
+/** @param {Element} element */
+async function drawHealth(element) {
+  const { tone, word } = await status().then(
+    verdictOf,
+    () => /** @type {const} */ ({ tone: "bad", word: "No response" }),
+  );
+  patch(element, h("a", { href: href("overview") }, badge(tone, word)));
+}
+
+/** @param {boolean} exists */
+function missing(exists) {
+  const advice = exists
+    ? "Sign in with a key that may monitor or administer the cluster."
+    : "Choose a page from the menu.";
+  return [
+    heading(exists ? "Not allowed" : "Not found", ""),
+    h("div", "card", empty("lock", exists ? "Your key may not see this page" : "There is no such page", advice)),
+  ];
+}
+
+function closeDialogs() {
+  document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
+}
+
+function switchTheme() {
+  const isDark = root.dataset.theme
+    ? root.dataset.theme === "dark"
+    : matchMedia("(prefers-color-scheme: dark)").matches;
+  localStorage.setItem(THEME, (root.dataset.theme = isDark ? "light" : "dark"));
+}

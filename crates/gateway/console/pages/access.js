@@ -1,0 +1,369 @@
+// Access keys and roles, and the rights of the signed-in key.
+
+import { encode, get, native, unless } from "../api.js";
+import { ask, confirm, field, labelled, select, show, textArea } from "../dialogs.js";
+import { h } from "../dom.js";
+import { capitalized, date, duration } from "../format.js";
+import { reload } from "../router.js";
+import { badge, button, card, copyable, empty, facts, heading, loaded, name, notice, table, toast } from "../ui.js";
+
+/** @type {[string, string][]} */
+const LEVELS = [
+  ["read", "Read"],
+  ["write", "Read and write"],
+  ["owner", "Own and configure"],
+];
+/** @type {Record<string, Tone>} */
+const TONES = { administrator: "warn", monitor: "info" };
+
+/** @typedef {import("../dialogs.js").Values} Values */
+
+/** @param {View} view */
+export function accessPage({ session, signal }) {
+  if (!session.monitor) {
+    const note =
+      "Policies of the key and of buckets can add to these grants or restrict them. An administrator can change them";
+    return [
+      heading("Access", ""),
+      card(
+        { title: "Your rights", note },
+        facts([["Signed in as", name(session.principal)], ...rightsFacts(session.rights)]),
+      ),
+    ];
+  }
+  const create = (/** @type {string} */ label, /** @type {() => unknown} */ action) =>
+    session.admin && button(label, action, { icon: "plus" });
+  return [
+    heading("Access", ""),
+    card(
+      { title: "Access keys", actions: create("Create key", () => editKey()) },
+      loaded(signal, () => keys(session, signal)),
+    ),
+    card(
+      {
+        title: "Roles",
+        note: "Rights that clients assume through STS, for credentials that expire",
+        actions: create("Create role", () => editRole()),
+      },
+      loaded(signal, () => roles(session, signal)),
+    ),
+  ];
+}
+
+/**
+ * @param {Session} session
+ * @param {AbortSignal} signal
+ */
+async function keys(session, signal) {
+  /** @type {{ keys: AccessKey[] }} */
+  const { keys } = await get("keys", signal);
+  const row = (/** @type {AccessKey} */ { access_key: about, description, kind, created_ms, expires_ms }) => {
+    const route = `keys/${encode(about)}`;
+    const own = about === session.principal ? " You are signed in with it, so your session ends too." : "";
+    const remove = () =>
+      confirm(
+        { title: `Delete ${about}?`, action: "Delete", typed: about },
+        `Clients that use this key lose access at once.${own}`,
+        () => native("DELETE", route).then(reload),
+      );
+    const open = async () => {
+      /** @type {AccessKey} */
+      const key = await get(route);
+      return session.admin ? editKey(key) : show(about, facts(rightsFacts(key.rights)));
+    };
+    return [
+      [
+        h("div", "inline", h("strong", "", about), own && badge("plain", "You")),
+        h("div", "muted small", name(description)),
+      ],
+      badge(TONES[kind] ?? "plain", capitalized(kind)),
+      date(created_ms),
+      expires_ms == null
+        ? h("span", "muted", "Never")
+        : expires_ms < Date.now()
+          ? badge("bad", "Expired")
+          : date(expires_ms),
+      [
+        button(session.admin ? "Edit" : "Show", open, { style: "quiet", about }),
+        session.admin && [
+          button("New secret", () => rotate(about, !!own), { style: "quiet", about }),
+          button("Delete", remove, { style: "quiet caution", about }),
+        ],
+      ],
+    ];
+  };
+  return table([["Key", "wide"], ["Rights"], ["Created"], ["Expires"], ["Actions", "tools"]], keys.map(row));
+}
+
+/**
+ * @param {Session} session
+ * @param {AbortSignal} signal
+ */
+async function roles(session, signal) {
+  /** @type {{ roles: Role[] }} */
+  const { roles } = await get("roles", signal);
+  if (!roles.length)
+    return empty(
+      "key",
+      "No roles",
+      "Create one to give workloads access through OpenID Connect, without a stored secret.",
+    );
+  const row = (/** @type {Role} */ { name: about, description, kind, max_session_s }) => {
+    const route = `roles/${encode(about)}`;
+    const remove = () =>
+      confirm(
+        { title: `Delete ${about}?`, action: "Delete", typed: about },
+        "All sessions of this role end at once.",
+        () => native("DELETE", route).then(reload),
+      );
+    const open = async () => {
+      /** @type {Role} */
+      const role = await get(route);
+      return session.admin ? editRole(role) : show(about, facts(rightsFacts(role.rights)));
+    };
+    return [
+      [h("strong", "", about), h("div", "muted small", name(description))],
+      badge(TONES[kind] ?? "plain", capitalized(kind)),
+      duration(max_session_s),
+      [
+        button(session.admin ? "Edit" : "Show", open, { style: "quiet", about }),
+        session.admin && button("Delete", remove, { style: "quiet caution", about }),
+      ],
+    ];
+  };
+  return table([["Role", "wide"], ["Rights"], ["Longest session"], ["Actions", "tools"]], roles.map(row));
+}
+
+/** @param {string} grant */
+function splitGrant(grant) {
+  const [level = "read", ...path] = grant.split(":s3://");
+  return { level, path: path.join(":s3://") };
+}
+
+/**
+ * @param {Rights} [rights]
+ * @returns {([string, Child] | false)[]}
+ */
+function rightsFacts(rights = { allow: [] }) {
+  const grant = (/** @type {{ level: string, path: string }} */ { level, path }) =>
+    h("div", "inline", badge("info", LEVELS.find(([value]) => value === level)?.[1]), name(`s3://${path}`));
+  return [
+    ["Cluster", rights.admin ? "Administer" : rights.monitor ? "Monitor" : "No access"],
+    ["Grants", rights.allow.length ? h("div", "stack tight", rights.allow.map(splitGrant).map(grant)) : "None"],
+    !!rights.policy && ["Policy", h("pre", "", rights.policy)],
+  ];
+}
+
+/** @param {Rights} [rights] */
+function rightsFields(rights = { allow: [] }) {
+  const grantRow = (grant = "read") => {
+    const { level, path } = splitGrant(grant);
+    /** @type {HTMLElement} */
+    const row = h(
+      "div",
+      "grant",
+      select({ name: "level", "aria-label": "Level" }, LEVELS, level),
+      h("input", {
+        name: "path",
+        value: path,
+        placeholder: "bucket or bucket/prefix/",
+        "aria-label": "Bucket and prefix",
+        autocapitalize: "none",
+        spellcheck: "false",
+      }),
+      button("Remove grant", () => row.remove(), { icon: "close", style: "quiet" }),
+    );
+    return row;
+  };
+  const grants = h(
+    "div",
+    "stack tight",
+    rights.allow.length ? rights.allow.map((grant) => grantRow(grant)) : grantRow(),
+  );
+  const addGrant = () => grants.appendChild(grantRow()).querySelector("select")?.focus();
+  const limits = h(
+    "div",
+    "stack",
+    h("fieldset", "", h("legend", "", "Grants"), grants, button("Add a grant", addGrant, { icon: "plus" })),
+    h(
+      "details",
+      { open: !!rights.policy },
+      h("summary", "", "IAM policy"),
+      textArea("Policy in JSON", { name: "policy" }, rights.policy ?? ""),
+    ),
+  );
+  const onchange = () => (limits.hidden = cluster.value === "admin");
+  const cluster = select(
+    { name: "cluster", onchange },
+    [
+      ["none", "Limited: only what is granted below"],
+      ["monitor", "Monitor: also sees the cluster’s status"],
+      ["admin", "Administrator: everything"],
+    ],
+    rights.admin ? "admin" : rights.monitor ? "monitor" : "none",
+  );
+  onchange();
+  return [labelled("Rights", cluster), limits];
+}
+
+/**
+ * @param {Values} value
+ * @param {FormData} data
+ * @returns {Rights}
+ */
+function rightsOf(value, data) {
+  const levels = data.getAll("level");
+  const allow = data.getAll("path").flatMap((path, index) =>
+    String(path).trim()
+      ? `${levels[index]}:s3://${String(path)
+          .trimStart()
+          .replace(/^s3:\/\//, "")}`
+      : [],
+  );
+  return {
+    admin: value("cluster") === "admin",
+    monitor: value("cluster") === "monitor",
+    allow,
+    policy: value("policy") || null,
+  };
+}
+
+/** @param {AccessKey} [key] */
+function editKey(key) {
+  const expires = key?.expires_ms;
+  const local =
+    expires == null
+      ? ""
+      : new Date(expires - new Date(expires).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+  const fields = [
+    !key &&
+      field(
+        "Access key ID",
+        { name: "id", pattern: "[A-Za-z0-9._\\-]{3,128}" },
+        "3 to 128 letters, digits, dots, hyphens and underscores. Leave it empty for a random ID.",
+      ),
+    field("Description", { name: "description", value: key?.description }),
+    rightsFields(key?.rights),
+    field("Expires (optional)", { name: "expires", type: "datetime-local", value: local }),
+  ];
+  ask(
+    { title: key ? `Edit ${key.access_key}` : "Create an access key", action: key ? "Save" : "Create" },
+    fields,
+    async (value, data) => {
+      const expires_ms = value("expires") === local ? expires : value("expires") ? Date.parse(value("expires")) : null;
+      const attributes = { description: value("description"), rights: rightsOf(value, data), expires_ms };
+      if (key) {
+        await native("PUT", `keys/${encode(key.access_key)}`, attributes);
+        toast("good", "Saved.");
+      } else {
+        await expectNew("keys", value("id"));
+        showSecret(await native("POST", "keys", { access_key: value("id") || null, ...attributes }));
+      }
+      reload();
+    },
+  );
+}
+
+/**
+ * The API would replace a key or a role that exists.
+ * @param {"keys" | "roles"} kind
+ * @param {string} id
+ */
+async function expectNew(kind, id) {
+  if (id && (await unless(get(`${kind}/${encode(id)}`), 404)))
+    throw new Error(`${id} exists already. Choose another name, or edit it.`);
+}
+
+/**
+ * @param {string} id
+ * @param {boolean} isOwn Its old secret must keep working, or the session would end before the new one is read.
+ */
+function rotate(id, isOwn) {
+  /** @type {[string, string][]} */
+  const periods = [
+    ["3600", "In 1 hour"],
+    ["86400", "In 1 day"],
+    ["604800", "In 7 days"],
+    isOwn ? ["300", "In 5 minutes"] : ["0", "At once"],
+  ];
+  const grace = select({ name: "grace" }, periods);
+  const fields = labelled(
+    "The old secret stops working",
+    grace,
+    "Clients and console sessions that still use it then lose access.",
+  );
+  ask({ title: `Replace the secret of ${id}?`, action: "Replace secret", style: "danger" }, fields, async (value) =>
+    showSecret(await native("POST", `keys/${encode(id)}/secret`, { grace_s: Number(value("grace")) })),
+  );
+}
+
+/** @param {AccessKey} key */
+function showSecret({ access_key, secret_key = "" }) {
+  show(
+    "Save the secret now",
+    notice("warn", "", "It is shown only once."),
+    facts([
+      ["Access key", copyable("the access key", access_key)],
+      ["Secret key", copyable("the secret key", secret_key)],
+    ]),
+  );
+}
+
+/** @param {Role} [role] */
+function editRole(role) {
+  const trust = role?.web_identity;
+  const fields = [
+    !role && field("Name", { name: "name", required: true }),
+    field("Description", { name: "description", value: role?.description }),
+    rightsFields(role?.rights),
+    field("Longest session in minutes", {
+      name: "minutes",
+      type: "number",
+      required: true,
+      min: 1,
+      step: "any",
+      value: (role?.max_session_s ?? 3600) / 60,
+    }),
+    field(
+      "Trusted access keys",
+      { name: "keys", value: role?.trusted_keys?.join(", ") },
+      "These keys may call AssumeRole. Separate them with commas.",
+    ),
+    h(
+      "details",
+      { open: !!trust },
+      h("summary", "", "OpenID Connect"),
+      field("Issuer", { name: "issuer", type: "url", value: trust?.issuer }),
+      field("Audience", { name: "audience", value: trust?.audience }),
+      textArea("Subjects", { name: "subjects", rows: 2 }, trust?.subjects.join("\n") ?? "", "One on each line."),
+      textArea("The issuer’s CA certificate (optional)", { name: "ca", rows: 2 }, trust?.ca ?? ""),
+    ),
+  ];
+  ask(
+    { title: role ? `Edit ${role.name}` : "Create a role", action: role ? "Save" : "Create" },
+    fields,
+    async (value, data) => {
+      const split = (/** @type {string} */ name, /** @type {string} */ separator) =>
+        value(name)
+          .split(separator)
+          .map((part) => part.trim())
+          .filter(Boolean);
+      await expectNew("roles", value("name"));
+      await native("PUT", `roles/${encode(role?.name ?? value("name"))}`, {
+        description: value("description"),
+        rights: rightsOf(value, data),
+        max_session_s: Math.round(Number(value("minutes")) * 60),
+        trusted_keys: split("keys", ","),
+        web_identity: value("issuer")
+          ? {
+              issuer: value("issuer"),
+              audience: value("audience"),
+              subjects: split("subjects", "\n"),
+              ca: value("ca") || null,
+            }
+          : null,
+      });
+      reload();
+    },
+  );
+}

@@ -1,0 +1,61 @@
+// The frame of one bucket: its usage and its tabs.
+
+import { get } from "../api.js";
+import { fill, h } from "../dom.js";
+import { bytes, counted } from "../format.js";
+import { href } from "../router.js";
+import { heading, tabs } from "../ui.js";
+import { changesTab } from "./changes.js";
+import { objectPage } from "./object.js";
+import { objectsTab } from "./objects.js";
+import { settingsTab } from "./settings.js";
+
+/**
+ * @param {View} view
+ * @param {string} bucket
+ */
+export function bucketPage(view, bucket) {
+  const { path, query, signal } = view;
+  const tab = path[1] ?? "";
+  if (tab === "object") return objectPage(view, bucket);
+  const summary = h("span", "", "\u00a0");
+  /** @returns {Promise<Usage | undefined>} */
+  const readUsage = async () => {
+    /** @type {{ buckets: Usage[] }} */
+    const { buckets } = await get("usage", signal).catch(() => ({ buckets: [] }));
+    const usage = buckets.find(({ name }) => name === bucket);
+    if (usage?.objects != null) fill(summary, `${counted(usage.objects, "object")} · ${bytes(usage.bytes)}`);
+    return usage;
+  };
+  const usage = readUsage();
+  addEventListener("uploaded", () => setTimeout(readUsage, 500), { signal });
+  const link = (/** @type {string} */ text, /** @type {string} */ name) =>
+    /** @type {[string, string, boolean]} */ ([
+      text,
+      href(`buckets/${bucket}${name && `/${name}`}`, { prefix: query.get("prefix") }),
+      tab === name,
+    ]);
+  const content = () => {
+    if (tab === "changes") return changesTab(view, bucket);
+    return tab === "settings"
+      ? settingsTab(view, bucket, usage)
+      : objectsTab(view, bucket, grantsIn(view.session, bucket));
+  };
+  return [
+    heading([h("a", { href: href("buckets"), class: "parent" }, "Buckets"), bucket], summary),
+    tabs("Bucket", [link("Objects", ""), link("Changes", "changes"), link("Settings", "settings")]),
+    content(),
+  ];
+}
+
+/**
+ * The prefixes that the key's grants name in a bucket.
+ * @param {Session} session
+ * @param {string} bucket
+ */
+export function grantsIn(session, bucket) {
+  return session.rights.allow.flatMap((grant) => {
+    const [, name, prefix = ""] = /^\w+:s3:\/\/([^/]+)\/?(.*)$/s.exec(grant) ?? [];
+    return name === bucket ? prefix : [];
+  });
+}

@@ -1,0 +1,230 @@
+// Members, the links between them, and gateways.
+
+import { get, native } from "../api.js";
+import { membersOf, pairsOf, status } from "../cluster.js";
+import { ask, confirm, labelled, select, show } from "../dialogs.js";
+import { h } from "../dom.js";
+import { bytes, counted, duration, microseconds, words } from "../format.js";
+import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
+import { watchActivity } from "./overview.js";
+
+/** @typedef {Members["nodes"][0]} DirectoryNode */
+
+/** @param {View} view */
+export function membersPage({ session, signal }) {
+  const activity = watchActivity(signal);
+  const draw = async () => {
+    /** @type {[Status, Members]} */
+    const [now, directory] = await Promise.all([status(), get("members", signal)]);
+    const members = membersOf(now);
+    const waiting = directory.nodes.filter(({ member, departed }) => !member && !departed);
+    const memberRow = (/** @type {import("../cluster.js").Member} */ member) => {
+      const report = activity.members.find(({ replica }) => replica === member.replica);
+      const isInMaintenance = directory.maintenance === member.replica;
+      const state = member.up
+        ? badge(report?.reason ? "warn" : "good", report?.reason ? "Not ready" : "Up")
+        : badge("bad", "Unreachable");
+      const about = `${member.name} (replica ${member.replica})`;
+      return [
+        [
+          h("strong", "", name(member.name)),
+          h("div", "muted small", `Replica ${member.replica}`, member.own && ", this node"),
+        ],
+        name(member.region),
+        [
+          h("div", "inline", state, isInMaintenance && badge("info", "Maintenance")),
+          h("div", "muted small", report?.reason),
+        ],
+        report?.version ?? "–",
+        report ? duration((Date.now() - report.started_ms) / 1000) : "–",
+        bytes(report?.disk_free),
+        session.admin &&
+          members.length > 1 && [
+            button("Replace", () => replace(member), { style: "quiet", about }),
+            button("Remove", () => remove(member), { style: "quiet caution", about }),
+          ],
+      ];
+    };
+    const waitingRow = (/** @type {DirectoryNode} */ node) => {
+      const add = () => change({ add: String(node.replica) }, `${node.name} is a member.`);
+      const action = session.admin && button("Add", add, { about: `${node.name} (replica ${node.replica})` });
+      return [
+        [h("strong", "", name(node.name)), h("div", "muted small", `Replica ${node.replica}`)],
+        name(node.region),
+        badge("info", "Joined, not a member"),
+        "–",
+        "–",
+        "–",
+        action,
+      ];
+    };
+    const columns = /** @type {[string, string?][]} */ ([
+      ["Name", "wide"],
+      ["Region"],
+      ["State", "key"],
+      ["Version"],
+      ["Uptime", "number"],
+      ["Free space", "number"],
+      ["Actions", "tools"],
+    ]);
+    const note = `Epoch ${directory.epoch}, cluster version ${directory.logic}, configured to tolerate ${counted(directory.faults, "failure")}`;
+    const canIssue = session.admin && !!now.mesh;
+    return [
+      !now.mesh &&
+        notice(
+          "info",
+          "This node belongs to no cluster",
+          "Restart it with ",
+          h("code", "", "--bootstrap"),
+          " to add members and gateways. It keeps its data.",
+        ),
+      directory.logic < directory.logic_max &&
+        notice(
+          "info",
+          `Cluster version ${directory.logic_max} is available`,
+          "When every member runs this release, run ",
+          h("code", "", "entangle cluster upgrade"),
+          ".",
+        ),
+      card(
+        { title: "Nodes", note, actions: canIssue && button("Add a node", addNode, { icon: "plus" }) },
+        table(columns, [...members.map(memberRow), ...waiting.map(waitingRow)]),
+      ),
+      members.length > 1 && card({ title: "Links" }, links(members)),
+      now.mesh &&
+        card(
+          {
+            title: "Gateways",
+            note: "Stateless S3 front ends that are connected to this node",
+            actions: canIssue && button("Add a gateway", addGateway, { icon: "plus" }),
+          },
+          gateways(now, session),
+        ),
+    ];
+  };
+  return [heading("Members", ""), live(signal, 1000, draw)];
+}
+
+/** @param {import("../cluster.js").Member[]} members */
+function links(members) {
+  const row = (/** @type {import("../cluster.js").Pair} */ { from, to, state, via, link }) => [
+    [name(from.name), " – ", name(to.name)],
+    {
+      direct: badge("good", "Direct"),
+      relayed: badge("warn", `Via ${via?.name ?? "a relay"}`),
+      down: badge("bad", "Down"),
+    }[state],
+    microseconds(link?.round_trip_us),
+    link?.direct ? `${(100 * link.direct.loss).toFixed(1)} %` : "–",
+    link?.key_exchange ?? "–",
+    link ? words(link.qkd) : "–",
+  ];
+  return table(
+    [["Between", "wide"], ["Path"], ["Round trip", "number"], ["Loss", "number"], ["Key exchange"], ["QKD"]],
+    pairsOf(members).map(row),
+  );
+}
+
+/**
+ * @param {Status} now
+ * @param {Session} session
+ */
+function gateways(now, session) {
+  const connected = now.mesh?.gateways ?? [];
+  if (!connected.length)
+    return empty(
+      "members",
+      "No gateways",
+      "Clients connect to the members directly. Add a gateway to take connections and TLS off them.",
+    );
+  const revoke = (/** @type {string} */ token) =>
+    confirm(
+      { title: "Revoke this token?", action: "Revoke" },
+      `Every gateway that uses the token ${token} is disconnected and exits.`,
+      () => native("DELETE", `tokens/${token}`),
+    );
+  const rows = connected.map(({ address, token }) => [
+    h("code", "", address),
+    h("code", "", token),
+    session.admin && button("Revoke token", () => revoke(token), { style: "quiet caution", about: token }),
+  ]);
+  return table([["Address", "wide"], ["Token ID"], ["Actions", "tools"]], rows);
+}
+
+/**
+ * @param {object} wanted
+ * @param {string} success
+ */
+async function change(wanted, success) {
+  await native("POST", "members", wanted);
+  toast("good", `${success} Update your verification policy and your witnesses.`);
+}
+
+/** @param {MeshNode} member */
+function remove({ name, replica }) {
+  const consequence =
+    "The others first copy its large objects. The node then exits, and can only come back as a new node.";
+  confirm({ title: `Remove ${name}?`, action: "Remove", typed: name }, consequence, () =>
+    change({ remove: String(replica) }, `${name} was removed.`),
+  );
+}
+
+/** @param {MeshNode} member */
+async function replace({ name, replica }) {
+  /** @type {Members} */
+  const { nodes } = await get("members");
+  const waiting = nodes.filter(({ member, departed }) => !member && !departed);
+  if (!waiting.length)
+    return show(
+      `Replace ${name}`,
+      h("p", "", "No node is waiting to take its place. Choose “Add a node”, start the new node, and come back here."),
+    );
+  const fields = [
+    h("p", "", `${name} leaves the cluster for good. Copying the state to the new member can take minutes.`),
+    labelled(
+      "New member",
+      select(
+        { name: "node" },
+        waiting.map((node) => [String(node.replica), `${node.name} in ${node.region}`]),
+      ),
+    ),
+  ];
+  ask({ title: `Replace ${name}?`, action: "Replace", style: "danger" }, fields, (value) =>
+    change({ replace: [String(replica), value("node")] }, `${name} was replaced.`),
+  );
+}
+
+function addNode() {
+  const roles = select({ name: "role" }, [
+    ["member", "Becomes an additional member"],
+    ["node", "Waits, to replace a member"],
+  ]);
+  ask({ title: "Add a node", action: "Create token" }, labelled("The new node", roles), (value) =>
+    issue(
+      value("role"),
+      "entangle serve --name NAME --region REGION --join @token",
+      "It admits one node and expires in seven days.",
+    ),
+  );
+}
+
+const addGateway = () =>
+  issue("gateway", "entangle gateway --join @token", "It admits any number of gateways until you revoke it.");
+
+/**
+ * @param {string} role
+ * @param {string} command
+ * @param {string} validity
+ */
+async function issue(role, command, validity) {
+  /** @type {{ token: string }} */
+  const { token } = await native("POST", "tokens", { role });
+  const advice = h(
+    "p",
+    "",
+    "Save this secret in a file named ",
+    h("code", "", "token"),
+    ` on the new machine. ${validity}`,
+  );
+  show("Your token", advice, copyable("the token", token), h("p", "", "Then run:"), copyable("the command", command));
+}

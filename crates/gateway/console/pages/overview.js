@@ -1,0 +1,146 @@
+// The overview: health, the mesh, request rates, and latency beside the physical limit.
+
+import { get, repeat } from "../api.js";
+import { bars, diagram, legend, mean, rateChart } from "../charts.js";
+import { limitOf, membersOf, problemsOf, status, verdictOf } from "../cluster.js";
+import { h } from "../dom.js";
+import { bytes, count, counted, decimal, microseconds } from "../format.js";
+import { icon } from "../icons.js";
+import { badge, card, heading, live, name, stat, table } from "../ui.js";
+
+/** @typedef {import("../cluster.js").Member} Member */
+
+/**
+ * Polls the activity of all members. It has its own loop, because a member that has just died delays it.
+ * @param {AbortSignal} signal
+ */
+export function watchActivity(signal) {
+  /** @type {{ members: Activity[] }} */
+  const activity = { members: [] };
+  void repeat(2000, signal, async () =>
+    Object.assign(activity, await get("activity", signal).catch(() => ({ members: [] }))),
+  );
+  return activity;
+}
+
+/** @param {View} view */
+export function overviewPage({ signal }) {
+  const activity = watchActivity(signal);
+  /** @type {{ buckets?: Usage[] }} */
+  const usage = {};
+  // Usage needs a quorum. Without one, the last figures stay.
+  void repeat(10_000, signal, async () => Object.assign(usage, await get("usage", signal).catch(() => ({}))));
+  const draw = async () => {
+    const now = await status();
+    const members = membersOf(now);
+    const total = (/** @type {"bytes" | "objects"} */ field) =>
+      usage.buckets?.every((bucket) => bucket[field] != null)
+        ? usage.buckets.reduce((sum, bucket) => sum + (bucket[field] ?? 0), 0)
+        : null;
+    const regions = new Set(members.map(({ region }) => region)).size;
+    const note =
+      members.length > 1
+        ? "Round trips between members, as this node sees them"
+        : "Add members to survive the loss of a machine";
+    return [
+      health(now),
+      h(
+        "div",
+        "stats",
+        stat("Members reachable", `${now.health.reachable} of ${members.length}`, `in ${counted(regions, "region")}`),
+        stat("Stored", bytes(total("bytes")), `${bytes(now.space.disk_free)} free on this node`),
+        stat(
+          "Objects and versions",
+          count(total("objects")),
+          usage.buckets && `in ${counted(usage.buckets.length, "bucket")}`,
+        ),
+        stat(
+          "Ledger entries",
+          count(now.ledger.size),
+          now.witnesses.length ? `${count(now.ledger.witnessed_size)} witnessed` : "signed by a majority",
+        ),
+      ),
+      h("div", "columns", card({ title: "Mesh", note }, diagram(members)), requests(activity.members)),
+      latency(members, activity.members),
+    ];
+  };
+  return [heading("Overview", ""), live(signal, 500, draw)];
+}
+
+/** @param {Status} now */
+function health(now) {
+  const { tone, word } = verdictOf(now);
+  const spare = now.health.failures_tolerated;
+  let margin = spare
+    ? `The cluster can lose ${counted(spare, "more member")} and keep serving.`
+    : "The cluster cannot lose another member.";
+  if (now.members.length === 1)
+    margin = "This is a single node, so it has no redundancy. Add two members to survive the loss of one.";
+  if (!now.ready) margin = "This node serves no reads or writes.";
+  const problems = problemsOf(now).map(({ title, advice }) => h("li", "", h("strong", "", title, ". "), advice));
+  const text = h("div", "", h("h2", "", word), h("p", "", margin), problems.length > 0 && h("ul", "", problems));
+  return h("section", { class: `notice verdict ${tone}`, "aria-label": "Health" }, icon(tone), text);
+}
+
+/** @param {Activity[]} activity */
+function requests(activity) {
+  const series = /** @type {const} */ (["reads", "writes", "errors"]).map((kind) => {
+    const sum = (/** @type {number} */ second) =>
+      activity.reduce((total, { traffic }) => total + (traffic[kind][second] ?? 0), 0);
+    return /** @type {[string, number[]]} */ ([kind, Array.from({ length: 120 }, (_, second) => sum(second))]);
+  });
+  const rates = legend(
+    series.map(([kind, values]) => [kind, [h("strong", "", decimal(mean(values.slice(-5)))), ` ${kind}`]]),
+  );
+  const isIdle = series.every(([, values]) => !values.some(Boolean));
+  const note = isIdle
+    ? "None in two minutes. Upload a file to see one"
+    : `Per second, at ${activity.length === 1 ? "this node" : `${activity.length} members`}`;
+  return card({ title: "Requests", note, actions: rates }, rateChart(series));
+}
+
+/**
+ * @param {Member[]} members
+ * @param {Activity[]} activity
+ */
+function latency(members, activity) {
+  const rows = members.map((member) => {
+    const traffic = activity.find(({ replica }) => replica === member.replica)?.traffic;
+    return {
+      member,
+      read: traffic?.read_latency,
+      write: traffic?.write_latency,
+      limit: member.up ? limitOf(member, members) : undefined,
+    };
+  });
+  const scale = Math.max(...rows.flatMap(({ write, limit }) => [write?.p50_us ?? 0, limit ?? 0]));
+  const note =
+    "Medians of recent small requests. The limit is the round trip to the nearest majority; leased reads beat it";
+  return card(
+    {
+      title: "Latency by region",
+      note,
+      actions: legend([
+        ["writes", "write"],
+        ["reference", "physical limit"],
+      ]),
+    },
+    table(
+      [
+        ["Region"],
+        ["Member"],
+        ["Read", "number"],
+        ["Write", "number"],
+        ["Write p99", "number"],
+        ["Limit", "number"],
+        ["Write and limit", "wide"],
+      ],
+      rows.map(({ member, read, write, limit }) => [
+        h("strong", "", name(member.region)),
+        name(member.name),
+        ...[read?.p50_us, write?.p50_us, write?.p99_us, limit].map(microseconds),
+        member.up ? bars(write?.p50_us, limit, scale, "writes") : badge("bad", "Unreachable"),
+      ]),
+    ),
+  );
+}

@@ -1,0 +1,235 @@
+// The settings of a bucket.
+
+import { ApiError, encode, get, native, request, textOf, unless } from "../api.js";
+import { ask, confirm, field, textArea } from "../dialogs.js";
+import { h } from "../dom.js";
+import { bytes, counted, placement } from "../format.js";
+import { go, href, reload } from "../router.js";
+import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
+import { badge, button, loaded, toast } from "../ui.js";
+import { editPlacement } from "./storage.js";
+
+const GIB = 1024 ** 3;
+
+/** Settings that are edited as the documents of the S3 API. */
+const DOCUMENTS = {
+  policy: {
+    title: "Bucket policy",
+    example: (/** @type {string} */ bucket) =>
+      JSON.stringify(
+        {
+          Version: "2012-10-17",
+          Statement: [
+            { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/public/*` },
+          ],
+        },
+        null,
+        2,
+      ),
+  },
+  lifecycle: {
+    title: "Lifecycle rules",
+    example: () =>
+      "<LifecycleConfiguration>\n  <Rule>\n    <Filter><Prefix>logs/</Prefix></Filter>\n    <Status>Enabled</Status>\n    <Expiration><Days>30</Days></Expiration>\n  </Rule>\n</LifecycleConfiguration>",
+  },
+  cors: {
+    title: "CORS rules",
+    example: () =>
+      "<CORSConfiguration>\n  <CORSRule>\n    <AllowedOrigin>https://example.org</AllowedOrigin>\n    <AllowedMethod>GET</AllowedMethod>\n  </CORSRule>\n</CORSConfiguration>",
+  },
+};
+
+/**
+ * @param {View} view
+ * @param {string} bucket
+ * @param {Promise<Usage | undefined>} usage
+ */
+export function settingsTab({ session, signal }, bucket, usage) {
+  const at = (/** @type {string} */ setting) => address(bucket, "", { [setting]: "" });
+  const read = (/** @type {string} */ setting) => call("GET", at(setting), { signal });
+  /** A key may be allowed to read one setting and not another. */
+  const row = async (
+    /** @type {string} */ title,
+    /** @type {string} */ meaning,
+    /** @type {() => Promise<[Child, Child?]>} */ load,
+  ) => {
+    const [value, action] = (await unless(load(), 403)) ?? [h("span", "muted", "Your key may not see this")];
+    return h(
+      "div",
+      "setting",
+      h("div", "", h("h2", "", title), h("p", "muted", meaning)),
+      h("div", "", value),
+      h("div", "actions", action),
+    );
+  };
+  const toggle = (/** @type {boolean} */ isOn) => badge(isOn ? "good" : "plain", isOn ? "On" : "Off");
+  const edit = (/** @type {keyof typeof DOCUMENTS} */ kind) =>
+    button("Edit", () => editDocument(bucket, kind), { about: DOCUMENTS[kind].title });
+  const rules = (/** @type {"lifecycle" | "cors"} */ kind, /** @type {string} */ tag) => async () => {
+    const root = await unless(read(kind), 404);
+    return /** @type {[Child, Child]} */ ([
+      root ? counted(childrenOf(root, tag).length, "rule") : h("span", "muted", "None"),
+      edit(kind),
+    ]);
+  };
+  const load = async () => {
+    const rows = await Promise.all([
+      row("Versioning", "Keeps the old version when an object is overwritten or deleted.", async () => {
+        const state = textOf(await read("versioning"), "Status");
+        const suspend = () =>
+          confirm(
+            { title: "Suspend versioning?", action: "Suspend" },
+            "Existing versions stay. New writes no longer keep what they replace.",
+            () => saved(setVersioning(bucket, "Suspended")),
+          );
+        const action =
+          state === "Enabled"
+            ? button("Suspend", suspend, { about: "versioning" })
+            : button("Turn on", () => saved(setVersioning(bucket, "Enabled")), { about: "versioning" });
+        return [state === "Suspended" ? badge("warn", state) : toggle(state === "Enabled"), action];
+      }),
+      row("Encryption", "Encrypts new objects at rest with AES-256.", async () => {
+        const isOn = !!(await unless(read("encryption"), 404));
+        const rule = xml("ServerSideEncryptionConfiguration", [
+          xml("Rule", [xml("ApplyServerSideEncryptionByDefault", [xml("SSEAlgorithm", "AES256")])]),
+        ]);
+        const turnOff = () =>
+          confirm(
+            { title: "Turn off encryption?", action: "Turn off" },
+            "New objects are stored in plaintext. Existing ones stay encrypted.",
+            () => saved(request("DELETE", at("encryption"))),
+          );
+        const turnOn = () => saved(sendDocument("PUT", at("encryption"), rule));
+        return [toggle(isOn), button(isOn ? "Turn off" : "Turn on", isOn ? turnOff : turnOn, { about: "encryption" })];
+      }),
+      row("Object lock", "Lets clients protect versions from deletion.", async () => [
+        toggle(!!(await unless(read("object-lock"), 404))),
+      ]),
+      row("Quota", "Refuses writes beyond a size or a number of objects.", async () => {
+        const { quota } = (await usage) ?? {};
+        const limits = [
+          quota?.bytes != null && bytes(quota.bytes),
+          quota?.objects != null && counted(quota.objects, "object"),
+        ].filter(Boolean);
+        return [
+          limits.join(", ") || h("span", "muted", quota ? "None" : "Unknown"),
+          session.admin && button("Edit", () => editQuota(bucket, quota), { about: "quota" }),
+        ];
+      }),
+      session.monitor &&
+        row("Placement", "Where objects over 128 KiB are stored.", async () => {
+          /** @type {StorageDocument} */
+          const storage = await get("storage", signal);
+          const own = Object.hasOwn(storage.buckets, bucket) ? storage.buckets[bucket] : undefined;
+          const action = session.admin && button("Edit", () => editPlacement(storage, bucket), { about: "placement" });
+          return [[placement(own ?? storage.default), !own && h("span", "muted", " (default)")], action];
+        }),
+      row(DOCUMENTS.policy.title, "Grants or denies access, including to anonymous clients.", async () => {
+        const root = await unless(read("policyStatus"), 404);
+        const isPublic = root && textOf(root, "IsPublic").toLowerCase() === "true";
+        return [
+          root ? badge(isPublic ? "warn" : "info", isPublic ? "Public" : "Not public") : h("span", "muted", "None"),
+          edit("policy"),
+        ];
+      }),
+      row(
+        DOCUMENTS.lifecycle.title,
+        "Expire old objects, versions and unfinished uploads.",
+        rules("lifecycle", "Rule"),
+      ),
+      row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", rules("cors", "CORSRule")),
+      row("Delete this bucket", "Only an empty bucket can be deleted.", async () => [
+        "",
+        button("Delete bucket", () => deleteBucket(bucket), { style: "caution" }),
+      ]),
+    ]);
+    return h("div", "", rows);
+  };
+  return h("div", "card", loaded(signal, load));
+}
+
+/**
+ * @param {string} bucket
+ * @param {"Enabled" | "Suspended"} state
+ */
+export const setVersioning = (bucket, state) =>
+  sendDocument("PUT", address(bucket, "", { versioning: "" }), xml("VersioningConfiguration", [xml("Status", state)]));
+
+/** @param {Promise<unknown>} change */
+async function saved(change) {
+  await change;
+  toast("good", "Saved.");
+  reload();
+}
+
+/**
+ * @param {string} bucket
+ * @param {keyof typeof DOCUMENTS} kind
+ */
+async function editDocument(bucket, kind) {
+  const [{ title, example }, target] = [DOCUMENTS[kind], address(bucket, "", { [kind]: "" })];
+  const stored = (await (await unless(request("GET", target), 404))?.text()) ?? "";
+  const text =
+    kind === "policy"
+      ? stored
+      : stored.replace(/^<\?xml.*?\?>/, "").replace(/(<\/\w+>|<\w+(?: [^>]*)?>(?=<\w))(?=<)/g, "$1\n");
+  const hint = `The document of the S3 API.${stored ? " Save an empty text to remove it." : ""}`;
+  const editor = textArea(
+    kind === "policy" ? "JSON" : "XML",
+    { name: "text", rows: 14, placeholder: example(bucket) },
+    text,
+    hint,
+  );
+  ask({ title, action: "Save" }, editor, async (value) => {
+    if (value("text")) await saved(sendDocument("PUT", target, value("text")));
+    else if (stored)
+      confirm(
+        { title: `Remove the ${title.replace(/^[BL]/, (first) => first.toLowerCase())}?`, action: "Remove" },
+        "The change applies at once.",
+        () => saved(request("DELETE", target)),
+      );
+  });
+}
+
+/**
+ * @param {string} bucket
+ * @param {Usage["quota"] | undefined} quota
+ */
+function editQuota(bucket, quota) {
+  const fields = [
+    field("Size in GiB", {
+      name: "gib",
+      type: "number",
+      min: 0,
+      step: "any",
+      value: quota?.bytes == null ? "" : quota.bytes / GIB,
+    }),
+    field(
+      "Objects",
+      { name: "objects", type: "number", min: 0, value: quota?.objects },
+      "Leave a field empty for no limit.",
+    ),
+  ];
+  ask({ title: "Quota", action: "Save" }, fields, (value) => {
+    const limit = (/** @type {string} */ name, unit = 1) =>
+      value(name) ? Math.round(Number(value(name)) * unit) : null;
+    return saved(native("PUT", `quotas/${encode(bucket)}`, { bytes: limit("gib", GIB), objects: limit("objects") }));
+  });
+}
+
+/** @param {string} bucket */
+function deleteBucket(bucket) {
+  confirm(
+    { title: "Delete this bucket?", action: "Delete bucket", typed: bucket },
+    "Its settings are deleted with it.",
+    async () => {
+      await request("DELETE", address(bucket)).catch((error) => {
+        const isFull = error instanceof ApiError && error.code === "BucketNotEmpty";
+        throw isFull
+          ? new Error("The bucket is not empty. Delete its objects first, including those under “Show versions”.")
+          : error;
+      });
+      go(href("buckets"));
+    },
+  );
+}

@@ -1,0 +1,252 @@
+// Large objects: their redundancy, scrubs, external vaults and placement.
+
+import { get, native, unless } from "../api.js";
+import { status } from "../cluster.js";
+import { ask, checkbox, confirm, field, labelled, select } from "../dialogs.js";
+import { h } from "../dom.js";
+import { ago, bytes, count, counted, placement, words } from "../format.js";
+import { href, objectHref, reload } from "../router.js";
+import { badge, button, card, empty, facts, heading, live, loaded, name, stat, table } from "../ui.js";
+
+/** Affected objects that a scrub's result lists. */
+const AFFECTED_MAX = 100;
+
+/** @param {View} view */
+export function storagePage({ session, signal }) {
+  const draw = async () => {
+    const { health } = await status();
+    const repair = health.repair?.checked_ms ? health.repair : undefined;
+    return [
+      h(
+        "div",
+        "stats",
+        stat("Large objects", bytes(repair?.bytes), repair ? `checked ${ago(repair.checked_ms)}` : "not checked yet"),
+        stat(
+          "Too few copies",
+          count(repair?.under_replicated),
+          repair?.moving ? `${count(repair.moving)} more are moving` : "repaired automatically",
+        ),
+        stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
+        stat("Lost", count(repair?.lost), "no good copy anywhere"),
+      ),
+      card(
+        {
+          title: "Vaults",
+          note: "Buckets at other providers that hold encrypted copies or shards",
+          actions: session.admin && button("Add a vault", addVault, { icon: "plus" }),
+        },
+        vaults(health, session),
+      ),
+    ];
+  };
+  const placements = async () => {
+    /** @type {StorageDocument} */
+    const storage = await get("storage", signal);
+    const row = (/** @type {string | undefined} */ bucket, /** @type {Placement} */ rule) => [
+      bucket ? h("a", { href: href(`buckets/${bucket}/settings`) }, bucket) : h("strong", "", "Cluster default"),
+      placement(rule),
+      session.admin &&
+        button("Edit", () => editPlacement(storage, bucket), {
+          style: "quiet",
+          about: `placement of ${bucket ?? "the cluster"}`,
+        }),
+    ];
+    const rows = [
+      row(undefined, storage.default),
+      ...Object.entries(storage.buckets).map(([bucket, rule]) => row(bucket, rule)),
+    ];
+    return table([["Applies to"], ["Stored as", "wide"], ["Actions", "tools"]], rows);
+  };
+  const scrubNote = "Reads every copy and repairs the damaged ones. A slow scrub always runs in the background";
+  return [
+    heading("Storage", "Objects over 128 KiB. Smaller objects and all metadata are on every member."),
+    live(signal, 1000, draw),
+    card({ title: "Placement", note: "Give a bucket its own placement in its settings" }, loaded(signal, placements)),
+    session.admin &&
+      card(
+        { title: "Scrub", note: scrubNote, actions: button("Scrub now", startScrub) },
+        live(signal, 2000, () => scrub(signal)),
+      ),
+  ];
+}
+
+/**
+ * @param {Health} health
+ * @param {Session} session
+ */
+function vaults(health, session) {
+  if (!health.vaults.length)
+    return empty(
+      "vault",
+      "No vaults",
+      "Large objects are on the disks of the members. Add vaults to spread them over S3, GCS and Azure.",
+    );
+  const row = (/** @type {Vault} */ vault) => {
+    const act = (/** @type {"Drain" | "Remove"} */ action, /** @type {string} */ consequence) => () =>
+      confirm({ title: `${action} ${vault.name}?`, action, typed: vault.name }, consequence, () =>
+        native("POST", "storage", { [action.toLowerCase()]: { name: vault.name } }).then(reload),
+      );
+    return [
+      [h("strong", "", vault.name), h("div", "muted small", name(vault.url))],
+      name(vault.region),
+      vault.trouble
+        ? [badge("bad", "Failing"), h("div", "muted small", vault.trouble)]
+        : badge(vault.state === "active" ? "good" : "warn", words(vault.state)),
+      bytes(vault.stored_bytes),
+      session.admin && [
+        vault.state === "active" &&
+          button("Drain", act("Drain", "It gets no new objects, and its contents move elsewhere in the background."), {
+            style: "quiet",
+            about: vault.name,
+          }),
+        button(
+          "Remove",
+          act("Remove", "Its contents are copied elsewhere first, which can take long. Nothing in it is deleted."),
+          { style: "quiet caution", about: vault.name },
+        ),
+      ],
+    ];
+  };
+  return table(
+    [["Vault", "wide"], ["Region"], ["State", "key"], ["Stored", "number"], ["Actions", "tools"]],
+    health.vaults.map(row),
+  );
+}
+
+/** @param {AbortSignal} signal */
+async function scrub(signal) {
+  /** @type {Scrub | undefined} */
+  const last = await unless(get("scrub", signal), 404);
+  const { scrubbed_ms } = (await status()).health;
+  const complete = /** @type {[string, Child]} */ ([
+    "Every copy read",
+    scrubbed_ms ? `Since ${ago(scrubbed_ms)}` : "Not yet",
+  ]);
+  if (!last) return facts([complete, ["Last manual scrub", "None at this node since it started"]]);
+  const running = h(
+    "div",
+    "quota",
+    h("progress", { value: last.running_percent ?? 0, max: 100, "aria-label": "Scrub" }),
+    "Running",
+  );
+  const ended = last.error
+    ? [badge("bad", "Failed"), " ", last.error]
+    : badge(last.lost ? "bad" : "good", last.lost ? `${counted(last.lost, "object")} lost` : "Finished");
+  const affected = last.objects
+    .slice(0, AFFECTED_MAX)
+    .map(({ bucket, key, condition }) => [
+      h("a", { class: "entry", href: objectHref(bucket, key) }, name(`${bucket}/${key}`)),
+      badge("bad", words(condition)),
+    ]);
+  return [
+    facts([
+      complete,
+      ["Last manual scrub", h("div", "inline", last.done ? ended : running, `started ${ago(last.began_ms)}`)],
+      ["Checked", `${counted(last.bodies, "body", "bodies")} (${bytes(last.bytes)})`],
+      ["Copies", `${count(last.damaged)} damaged, ${count(last.repaired)} written`],
+      last.problems.length > 0 && ["Problems", last.problems.map((problem) => h("div", "", problem))],
+      last.objects.length > AFFECTED_MAX && [
+        "More",
+        ["Run ", h("code", "", "entangle scrub"), " to list all affected objects."],
+      ],
+    ]),
+    affected.length > 0 && table([["Object", "wide"], ["Condition"]], affected),
+  ];
+}
+
+function startScrub() {
+  const fields = [
+    h("p", "", "The scrub reads at full speed. Reading from a vault can cost egress fees."),
+    field("Bucket", { name: "bucket" }, "Leave it empty to scrub all buckets."),
+  ];
+  ask({ title: "Scrub now", action: "Start" }, fields, (value) =>
+    native("POST", "scrub", value("bucket") ? { bucket: value("bucket") } : null).then(reload),
+  );
+}
+
+function addVault() {
+  const fields = [
+    field(
+      "Name",
+      { name: "name", required: true },
+      "Each member reads the credentials from vaults/NAME.env in its keys directory.",
+    ),
+    field("URL", { name: "url", required: true, placeholder: "s3://bucket, gs://bucket or az://container" }),
+    field(
+      "Region",
+      { name: "region", required: true },
+      "Its failure domain. A member reads vaults in its own region first.",
+    ),
+    field("Endpoint (optional)", { name: "endpoint", type: "url" }, "For a compatible service."),
+  ];
+  ask({ title: "Add a vault", action: "Test and add" }, fields, async (value) => {
+    await native("POST", "storage", {
+      add: { name: value("name"), url: value("url"), region: value("region"), endpoint: value("endpoint") || null },
+    });
+    reload();
+  });
+}
+
+/**
+ * @param {StorageDocument} storage
+ * @param {string | undefined} bucket The cluster default if there is none.
+ */
+export function editPlacement(storage, bucket) {
+  const rule = bucket ? Object.entries(storage.buckets).find(([name]) => name === bucket)?.[1] : storage.default;
+  const usable = storage.health.vaults.filter(({ state }) => state === "active");
+  const scheme = h(
+    "div",
+    "stack",
+    h(
+      "fieldset",
+      "",
+      h("legend", "", "Vaults"),
+      usable.map((vault) =>
+        checkbox(`${vault.name} in ${vault.region}`, {
+          name: "vault",
+          value: vault.name,
+          checked: rule?.vaults.includes(vault.name),
+        }),
+      ),
+    ),
+    field(
+      "Data shards",
+      { name: "data", type: "number", min: 1, value: rule?.vaults.length ? rule.data : 1 },
+      "1 stores whole copies.",
+    ),
+    field(
+      "Parity shards",
+      { name: "parity", type: "number", min: 0, value: rule?.vaults.length ? rule.parity : 1 },
+      "So many vaults can be lost.",
+    ),
+  );
+  /** @type {[string, string][]} */
+  const kinds = [
+    ["default", "As the cluster default says"],
+    ["members", "On the disks of the members"],
+    ["vaults", "In vaults"],
+  ];
+  const offered = kinds.filter(([kind]) => (kind !== "default" || bucket) && (kind !== "vaults" || usable.length));
+  const onchange = () => (scheme.hidden = where.value !== "vaults");
+  const where = select(
+    { name: "kind", onchange },
+    offered,
+    rule ? (rule.vaults.length ? "vaults" : "members") : "default",
+  );
+  onchange();
+  const hint = usable.length
+    ? "Existing objects move in the background."
+    : "Add a vault under Storage to store objects elsewhere.";
+  ask(
+    { title: bucket ? `Placement of ${bucket}` : "Default placement", action: "Save" },
+    [labelled("Store large objects", where, hint), scheme],
+    async (value, data) => {
+      if (value("kind") === "vaults" && !data.has("vault")) throw new Error("Choose at least one vault.");
+      const inVaults = { vaults: data.getAll("vault"), data: Number(value("data")), parity: Number(value("parity")) };
+      await native("POST", "storage", {
+        placement: { bucket, ...{ default: {}, members: { vaults: [] }, vaults: inVaults }[value("kind")] },
+      });
+      reload();
+    },
+  );
+}

@@ -1,0 +1,163 @@
+// The S3 operations that the pages use, with their XML.
+
+import { ApiError, downloadUrl, encode, errorOf, parseXml, request, target, textOf } from "./api.js";
+
+/** Entries in one page of a listing. */
+export const PAGE = 100;
+
+/**
+ * @param {string} bucket
+ * @param {string} [key]
+ * @param {import("./api.js").Query} [query]
+ */
+export const address = (bucket, key, query) =>
+  target(`/${encode(bucket)}${key ? `/${key.split("/").map(encode).join("/")}` : ""}`, query);
+
+/**
+ * A request whose response is an XML document. A slow operation reports its failure inside a 200.
+ * @param {string} method
+ * @param {string} target
+ * @param {import("./api.js").Options} [options]
+ */
+export async function call(method, target, options) {
+  const text = (await (await request(method, target, options)).text()).trim();
+  const root = parseXml(text || "<Empty/>");
+  if (root.tagName === "Error") throw errorOf(500, text);
+  return root;
+}
+
+/**
+ * Sends a document with its checksum, which S3 requires for most settings.
+ * @param {string} method
+ * @param {string} target
+ * @param {string} body
+ */
+export async function sendDocument(method, target, body) {
+  const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(body)));
+  return call(method, target, { body, headers: { "x-amz-checksum-sha256": btoa(String.fromCharCode(...digest)) } });
+}
+
+/**
+ * An XML element. A string is escaped as text; an array holds results of this function.
+ * @param {string} name
+ * @param {string | string[]} content
+ */
+export function xml(name, content) {
+  const escape = (/** @type {string} */ text) => text.replace(/[&<>\r\n\t]/g, (char) => `&#${char.charCodeAt(0)};`);
+  return `<${name}>${Array.isArray(content) ? content.join("") : escape(content)}</${name}>`;
+}
+
+/**
+ * @param {Element} root
+ * @param {string[]} names
+ */
+export const childrenOf = (root, ...names) => [...root.children].filter((child) => names.includes(child.tagName));
+
+/** @param {AbortSignal} signal */
+export async function listBuckets(signal) {
+  const root = await call("GET", "/", { signal });
+  return [...root.getElementsByTagName("Bucket")].map((bucket) => ({
+    name: textOf(bucket, "Name"),
+    created_ms: Date.parse(textOf(bucket, "CreationDate")),
+  }));
+}
+
+/**
+ * One page of objects, or of versions. Pass `next` as `after` for the following page.
+ * @param {string} bucket
+ * @param {{ prefix: string, versions?: boolean, flat?: boolean, after?: Record<string, string>, signal?: AbortSignal }} options
+ */
+export async function list(bucket, { prefix, versions, flat, after, signal }) {
+  const kind = versions ? { versions: "" } : { "list-type": 2 };
+  // URL encoding, because XML cannot carry every character of a key.
+  const query = { ...kind, prefix, delimiter: flat ? null : "/", "max-keys": PAGE, "encoding-type": "url", ...after };
+  const root = await call("GET", address(bucket, "", query), { signal });
+  const name = (/** @type {Element} */ element, /** @type {string} */ tag) => decodeURIComponent(textOf(element, tag));
+  /** @type {Listed[]} */
+  const objects = childrenOf(root, "Contents", "Version", "DeleteMarker").map((entry) => ({
+    key: name(entry, "Key"),
+    size: Number(textOf(entry, "Size")),
+    modified_ms: Date.parse(textOf(entry, "LastModified")),
+    version: textOf(entry, "VersionId") || undefined,
+    latest: textOf(entry, "IsLatest") === "true",
+    marker: entry.tagName === "DeleteMarker",
+  }));
+  if (versions) objects.sort((a, b) => (a.key === b.key ? b.modified_ms - a.modified_ms : a.key < b.key ? -1 : 1));
+  /** @type {Record<string, string>} */
+  const next = versions
+    ? { "key-marker": name(root, "NextKeyMarker"), "version-id-marker": textOf(root, "NextVersionIdMarker") }
+    : { "continuation-token": textOf(root, "NextContinuationToken") };
+  return {
+    folders: childrenOf(root, "CommonPrefixes").map((folder) => name(folder, "Prefix")),
+    objects,
+    next: textOf(root, "IsTruncated") === "true" ? next : undefined,
+  };
+}
+
+/**
+ * Deletes objects, or the versions that are named.
+ * @param {string} bucket
+ * @param {{ key: string, version?: string }[]} objects
+ */
+export async function remove(bucket, objects) {
+  // XML cannot carry control characters, so such a key gets a request of its own.
+  const batch = objects.length > 1 ? objects.filter(({ key }) => !/\p{C}/u.test(key)) : [];
+  for (const { key, version } of objects.filter((object) => !batch.includes(object))) {
+    await request("DELETE", address(bucket, key, { versionId: version }));
+  }
+  for (let start = 0; start < batch.length; start += 1000) {
+    const items = batch
+      .slice(start, start + 1000)
+      .map(({ key, version }) => xml("Object", [xml("Key", key), version ? xml("VersionId", version) : ""]));
+    const root = await sendDocument(
+      "POST",
+      address(bucket, "", { delete: "" }),
+      xml("Delete", [xml("Quiet", "true"), ...items]),
+    );
+    const [failed] = childrenOf(root, "Error");
+    if (failed) {
+      const code = textOf(failed, "Code");
+      const message = `${textOf(failed, "Key")} was not deleted: ${textOf(failed, "Message")}`;
+      throw new ApiError(code === "AccessDenied" ? 403 : 400, code, message);
+    }
+  }
+}
+
+/**
+ * Has the browser stream an object to disk.
+ * @param {string} bucket
+ * @param {{ key: string, version?: string }} object
+ */
+export async function download(bucket, { key, version }) {
+  // A failed download shows no reason, so a HEAD goes first.
+  await request("HEAD", address(bucket, key, { versionId: version }));
+  const disposition = `attachment; filename*=UTF-8''${encode([...baseName(key)].slice(-60).join(""))}`;
+  save(
+    await downloadUrl(address(bucket, key, { versionId: version, "response-content-disposition": disposition })),
+    "",
+  );
+}
+
+/**
+ * @param {string} name
+ * @param {string} text
+ */
+export function saveText(name, text) {
+  const url = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
+  save(url, name);
+  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+}
+
+/**
+ * @param {string} url
+ * @param {string} name
+ */
+function save(url, name) {
+  Object.assign(document.createElement("a"), { href: url, download: name }).click();
+}
+
+/** @param {string} key */
+export const folderOf = (key) => key.slice(0, key.lastIndexOf("/") + 1);
+
+/** @param {string} key */
+export const baseName = (key) => key.slice(folderOf(key).length) || key;

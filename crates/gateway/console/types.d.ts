@@ -1,0 +1,285 @@
+// The JSON documents that the pages read, as far as they use them. docs/native.md describes the routes.
+
+interface Rights {
+  admin?: boolean;
+  monitor?: boolean;
+  allow: string[];
+  policy?: string | null;
+}
+
+interface Session {
+  principal: string;
+  admin: boolean;
+  monitor: boolean;
+  rights: Rights;
+  s3_port: number;
+  s3_tls: boolean;
+}
+
+interface RepairReport {
+  checked_ms: number;
+  bodies: number;
+  bytes: number;
+  under_replicated: number;
+  unavailable: number;
+  lost: number;
+  moving: number;
+  repaired: number;
+  damaged: number;
+  running_percent: number | null;
+}
+
+interface Scrub extends RepairReport {
+  began_ms: number;
+  done: boolean;
+  error: string | null;
+  problems: string[];
+  objects: { bucket: string; key: string; condition: string }[];
+}
+
+interface Vault {
+  name: string;
+  url: string;
+  region: string;
+  state: string;
+  trouble: string | null;
+  stored_bytes: number | null;
+}
+
+interface Health {
+  reachable: number;
+  unreachable: number[];
+  failures_tolerated: number;
+  repair: RepairReport | null;
+  scrubbed_ms: number | null;
+  vaults: Vault[];
+}
+
+interface MeshLink {
+  replica: number;
+  connected: boolean;
+  via: number | null;
+  round_trip_us: number | null;
+  direct: { round_trip_us: number; loss: number } | null;
+  key_exchange: string | null;
+  qkd: string;
+}
+
+interface MeshNode {
+  replica: number;
+  name: string;
+  region: string;
+  links: MeshLink[] | null;
+}
+
+interface Status {
+  version: string;
+  ready: boolean;
+  reason: string | null;
+  epoch: number;
+  members: number[];
+  faults: number;
+  replica: number;
+  region: string;
+  ledger: { origin: string; size: number; root: string; cut_ms: number; witnessed_size: number };
+  space: { disk_free: number; disk_reserve: number };
+  witnesses: {
+    name: string;
+    url: string;
+    size: number;
+    cosigned_ms: number;
+    trouble: string | null;
+    contradicted: boolean;
+  }[];
+  health: Health;
+  mesh?: {
+    certificate_days_left: number;
+    topology: { nodes: MeshNode[] };
+    gateways?: { address: string; token: string }[];
+  };
+}
+
+interface Latency {
+  p50_us: number;
+  p99_us: number;
+}
+
+interface Activity {
+  replica: number;
+  version: string;
+  started_ms: number;
+  reason: string | null;
+  disk_free: number;
+  disk_reserve: number;
+  traffic: {
+    reads: number[];
+    writes: number[];
+    errors: number[];
+    read_latency: Latency | null;
+    write_latency: Latency | null;
+  };
+}
+
+interface Members {
+  epoch: number;
+  faults: number;
+  logic: number;
+  logic_max: number;
+  maintenance: number | null;
+  nodes: { replica: number; name: string; region: string; mesh: string; member: boolean; departed: boolean }[];
+}
+
+interface Usage {
+  name: string;
+  objects: number | null;
+  bytes: number | null;
+  quota: { bytes: number | null; objects: number | null };
+}
+
+interface Placement {
+  vaults: string[];
+  data: number;
+  parity: number;
+}
+
+interface StorageDocument {
+  default: Placement;
+  buckets: Record<string, Placement>;
+  health: Health;
+}
+
+interface AccessKey {
+  access_key: string;
+  description: string;
+  created_ms: number;
+  kind: string;
+  expires_ms: number | null;
+  rights?: Rights;
+  secret_key?: string;
+}
+
+interface Role {
+  name: string;
+  description: string;
+  kind: string;
+  max_session_s: number;
+  rights?: Rights;
+  trusted_keys?: string[];
+  web_identity?: { issuer: string; audience: string; subjects: string[]; ca: string | null } | null;
+}
+
+interface Choice {
+  leases: number[];
+  home: number | null;
+}
+
+interface Alternative extends Choice {
+  read_ms: number;
+  write_ms: number;
+  mean_ms: number;
+}
+
+interface KeyRange {
+  prefix: string;
+  scope: string;
+  reads: number;
+  writes: number;
+  choice: Alternative;
+}
+
+interface Explanation extends KeyRange {
+  members: { replica: number; reads: number; writes: number }[];
+  runner_up: Alternative | null;
+  without: Alternative;
+}
+
+interface Decision extends Choice {
+  order: string;
+  time_ms: number;
+  bucket: string;
+  prefix: string | null;
+  reason: string;
+  before_ms: number;
+  after_ms: number;
+  model: string | null;
+}
+
+interface AutopilotStatus {
+  mode: string;
+  pilot: number | null;
+  piloting: { fallback: string | null; off_ms: number; optimizer_ms: number; learned_ms: number } | null;
+}
+
+interface Autopilot {
+  local: AutopilotStatus;
+  pilot: AutopilotStatus | null;
+  ranges: KeyRange[];
+  names: Record<string, string>;
+}
+
+interface Zone {
+  zone: string;
+  leases: string | string[];
+  home: string | null;
+}
+
+interface Change {
+  kind: string;
+  key: string;
+  time_ms: number;
+  length?: number;
+  principal?: string;
+}
+
+interface LogEntry {
+  index: number;
+  time_ms: number;
+  kind: string;
+  outcome: string;
+  principal: string;
+  bucket: string;
+  key: string;
+}
+
+interface Proven {
+  verified: true;
+  sentence: string;
+  level: "committed" | "included" | "witnessed";
+  index: number | null;
+  signers: number;
+  kind: string;
+  applied: boolean;
+  order: string;
+  time_ms: number;
+  name: [string, string] | null;
+  principal: string | null;
+  length: number | null;
+  predecessor: string | null;
+}
+
+type Verdict = Proven | { verified: false; reason: string };
+
+/** An object, a version or a delete marker in a listing. */
+interface Listed {
+  key: string;
+  size: number;
+  modified_ms: number;
+  version?: string;
+  latest?: boolean;
+  marker?: boolean;
+}
+
+/** What a page gets. The signal aborts when the user leaves it. */
+interface View {
+  session: Session;
+  path: string[];
+  query: URLSearchParams;
+  signal: AbortSignal;
+}
+
+type Child = Node | string | number | false | null | undefined | Child[];
+type Tone = "good" | "warn" | "bad" | "info" | "plain";
+
+declare var trustedTypes:
+  | { createPolicy(name: string, rules: { createHTML(text: string): string }): { createHTML(text: string): string } }
+  | undefined;
