@@ -1,0 +1,186 @@
+# Alert rules for Entangle nodes and gateways. Add this file to `rule_files` in prometheus.yml.
+# `runbook_url` is a path in the manual: put the address of your copy in front of it.
+groups:
+  - name: entangle
+    rules:
+      - alert: EntangleProcessDown
+        expr: up{job=~".*entangle.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.instance }}
+          runbook_url: docs/troubleshooting.md#entangleprocessdown
+
+      - alert: EntangleNodeNotReady
+        expr: entangle_ready == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests"
+          runbook_url: docs/troubleshooting.md#entanglenodenotready
+
+      - alert: EntangleMemberUnreachable
+        expr: entangle_members_reachable < entangle_members
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach every member"
+          runbook_url: docs/troubleshooting.md#entanglememberunreachable
+
+      - alert: EntangleNoFailureTolerated
+        expr: entangle_failures_tolerated == 0 and entangle_members > 2
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster of {{ $labels.instance }} cannot lose another member
+          runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
+
+      - alert: EntangleServerErrors
+        expr: |-
+          sum by (job, instance) (rate(entangle_s3_requests_total{status=~"500|503"}[5m]))
+            / sum by (job, instance) (rate(entangle_s3_requests_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Over 5 % of the requests at {{ $labels.instance }} fail
+          runbook_url: docs/troubleshooting.md#entangleservererrors
+
+      - alert: EntangleDiskFillingUp
+        expr: predict_linear(entangle_disk_free_bytes[6h], 24 * 3600) < entangle_disk_reserve_bytes
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.instance }} will be full within a day
+          runbook_url: docs/troubleshooting.md#entanglediskfillingup
+
+      - alert: EntangleDiskFull
+        expr: entangle_disk_free_bytes < entangle_disk_reserve_bytes
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because its disk is full"
+          runbook_url: docs/troubleshooting.md#entanglediskfull
+
+      - alert: EntangleSlowDisk
+        expr: histogram_quantile(0.9, rate(entangle_journal_flush_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Journal flushes at {{ $labels.instance }} take over 100 ms
+          runbook_url: docs/troubleshooting.md#entangleslowdisk
+
+      - alert: EntangleOverloaded
+        expr: histogram_quantile(0.9, rate(entangle_write_step_duration_seconds_bucket{step="propose"}[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Writes at {{ $labels.instance }} wait over 100 ms for the CPU
+          runbook_url: docs/troubleshooting.md#entangleoverloaded
+
+      - alert: EntangleOutOfMemoryBudget
+        expr: rate(entangle_memory_refusals_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests for lack of memory"
+          runbook_url: docs/troubleshooting.md#entangleoutofmemorybudget
+
+      - alert: EntangleLinkRelayed
+        expr: entangle_mesh_link_relayed == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $labels.peer }} through a relay"
+          runbook_url: docs/troubleshooting.md#entanglelinkrelayed
+
+      - alert: EntangleQkdUnavailable
+        expr: entangle_mesh_qkd_state{state=~"fallback|blocked"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The link from {{ $labels.instance }} to {{ $labels.peer }} has no QKD key
+          runbook_url: docs/troubleshooting.md#entangleqkdunavailable
+
+      - alert: EntangleObjectsLost
+        expr: entangle_objects_lost > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reports objects without a good copy"
+          runbook_url: docs/troubleshooting.md#entangleobjectslost
+
+      - alert: EntangleObjectsAtRisk
+        expr: entangle_objects_under_replicated + entangle_objects_unavailable > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports objects with missing copies"
+          runbook_url: docs/troubleshooting.md#entangleobjectsatrisk
+
+      - alert: EntangleVaultFailing
+        expr: entangle_vault_up == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the vault {{ $labels.vault }}"
+          runbook_url: docs/troubleshooting.md#entanglevaultfailing
+
+      - alert: EntangleQuotaNearlyFull
+        expr: |-
+          max by (job, bucket) (entangle_bucket_bytes / entangle_bucket_quota_bytes) > 0.9
+            or max by (job, bucket) (entangle_bucket_objects / entangle_bucket_quota_objects) > 0.9
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The bucket {{ $labels.bucket }} has used over 90 % of its quota
+          runbook_url: docs/troubleshooting.md#entanglequotanearlyfull
+
+      - alert: EntangleWitnessContradiction
+        expr: entangle_witness_contradictions_total > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: A witness has seen a different ledger than {{ $labels.instance }} has
+          runbook_url: docs/troubleshooting.md#entanglewitnesscontradiction
+
+      - alert: EntangleWitnessNotCosigning
+        expr: entangle_witnesses_cosigning < entangle_witnesses
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A witness does not cosign for {{ $labels.instance }}
+          runbook_url: docs/troubleshooting.md#entanglewitnessnotcosigning
+
+      - alert: EntangleCertificateExpiring
+        expr: entangle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days
+          runbook_url: docs/troubleshooting.md#entanglecertificateexpiring
+
+      - alert: EntangleGatewayWithoutMembers
+        expr: entangle_gateway_members_ready == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The gateway {{ $labels.instance }} reaches no ready member
+          runbook_url: docs/troubleshooting.md#entanglegatewaywithoutmembers

@@ -1,0 +1,311 @@
+# `promtool test rules alerts_test.yml`. Each alert fires for the instance `bad`, and not for the instance `good`.
+rule_files:
+  - alerts.yml
+
+tests:
+  - name: EntangleProcessDown
+    interval: 1m
+    input_series:
+      - { series: 'up{instance="bad",job="entangle"}', values: 0+0x90 }
+      - { series: 'up{instance="good",job="entangle"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleProcessDown
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, job: entangle }
+            exp_annotations:
+              summary: Prometheus cannot scrape bad
+              runbook_url: docs/troubleshooting.md#entangleprocessdown
+
+  - name: EntangleNodeNotReady
+    interval: 1m
+    input_series:
+      - { series: 'entangle_ready{instance="bad"}', values: 0+0x90 }
+      - { series: 'entangle_ready{instance="good"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleNodeNotReady
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: bad refuses requests
+              runbook_url: docs/troubleshooting.md#entanglenodenotready
+
+  - name: EntangleMemberUnreachable
+    interval: 1m
+    input_series:
+      - { series: 'entangle_members_reachable{instance="bad"}', values: 2+0x90 }
+      - { series: 'entangle_members{instance="bad"}', values: 3+0x90 }
+      - { series: 'entangle_members_reachable{instance="good"}', values: 3+0x90 }
+      - { series: 'entangle_members{instance="good"}', values: 3+0x90 }
+    alert_rule_test:
+      - alertname: EntangleMemberUnreachable
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: bad cannot reach every member
+              runbook_url: docs/troubleshooting.md#entanglememberunreachable
+
+  - name: EntangleNoFailureTolerated
+    interval: 1m
+    input_series:
+      - { series: 'entangle_failures_tolerated{instance="bad"}', values: 0+0x90 }
+      - { series: 'entangle_members{instance="bad"}', values: 3+0x90 }
+      - { series: 'entangle_failures_tolerated{instance="good"}', values: 0+0x90 }
+      - { series: 'entangle_members{instance="good"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleNoFailureTolerated
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: The cluster of bad cannot lose another member
+              runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
+
+  - name: EntangleServerErrors
+    interval: 1m
+    input_series:
+      - { series: 'entangle_s3_requests_total{instance="bad",status="503"}', values: 0+10x90 }
+      - { series: 'entangle_s3_requests_total{instance="bad",status="200"}', values: 0+100x90 }
+      - { series: 'entangle_s3_requests_total{instance="bad",status="501"}', values: 0+0x90 }
+      - { series: 'entangle_s3_requests_total{instance="good",status="503"}', values: 0+1x90 }
+      - { series: 'entangle_s3_requests_total{instance="good",status="200"}', values: 0+100x90 }
+      - { series: 'entangle_s3_requests_total{instance="good",status="501"}', values: 0+50x90 }
+    alert_rule_test:
+      - alertname: EntangleServerErrors
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: Over 5 % of the requests at bad fail
+              runbook_url: docs/troubleshooting.md#entangleservererrors
+
+  - name: EntangleDiskFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'entangle_disk_free_bytes{instance="bad"}', values: 100000-100x90 }
+      - { series: 'entangle_disk_reserve_bytes{instance="bad"}', values: 1000+0x90 }
+      - { series: 'entangle_disk_free_bytes{instance="good"}', values: 100000-10x90 }
+      - { series: 'entangle_disk_reserve_bytes{instance="good"}', values: 1000+0x90 }
+    alert_rule_test:
+      - alertname: EntangleDiskFillingUp
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The disk of bad will be full within a day
+              runbook_url: docs/troubleshooting.md#entanglediskfillingup
+
+  - name: EntangleDiskFull
+    interval: 1m
+    input_series:
+      - { series: 'entangle_disk_free_bytes{instance="bad"}', values: 900+0x90 }
+      - { series: 'entangle_disk_reserve_bytes{instance="bad"}', values: 1000+0x90 }
+      - { series: 'entangle_disk_free_bytes{instance="good"}', values: 1100+0x90 }
+      - { series: 'entangle_disk_reserve_bytes{instance="good"}', values: 1000+0x90 }
+    alert_rule_test:
+      - alertname: EntangleDiskFull
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: bad refuses writes because its disk is full
+              runbook_url: docs/troubleshooting.md#entanglediskfull
+
+  - name: EntangleSlowDisk
+    interval: 1m
+    input_series:
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="bad",le="0.1"}', values: 0+50x90 }
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="bad",le="0.25"}', values: 0+100x90 }
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="bad",le="+Inf"}', values: 0+100x90 }
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="good",le="0.1"}', values: 0+99x90 }
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="good",le="0.25"}', values: 0+100x90 }
+      - { series: 'entangle_journal_flush_duration_seconds_bucket{instance="good",le="+Inf"}', values: 0+100x90 }
+    alert_rule_test:
+      - alertname: EntangleSlowDisk
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: Journal flushes at bad take over 100 ms
+              runbook_url: docs/troubleshooting.md#entangleslowdisk
+
+  - name: EntangleOverloaded
+    interval: 1m
+    input_series:
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="bad",step="propose",le="0.1"}', values: 0+50x90 }
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="bad",step="propose",le="0.25"}', values: 0+100x90 }
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="bad",step="propose",le="+Inf"}', values: 0+100x90 }
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="good",step="propose",le="0.1"}', values: 0+99x90 }
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="good",step="propose",le="0.25"}', values: 0+100x90 }
+      - { series: 'entangle_write_step_duration_seconds_bucket{instance="good",step="propose",le="+Inf"}', values: 0+100x90 }
+    alert_rule_test:
+      - alertname: EntangleOverloaded
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, step: propose }
+            exp_annotations:
+              summary: Writes at bad wait over 100 ms for the CPU
+              runbook_url: docs/troubleshooting.md#entangleoverloaded
+
+  - name: EntangleOutOfMemoryBudget
+    interval: 1m
+    input_series:
+      - { series: 'entangle_memory_refusals_total{instance="bad"}', values: 0+5x90 }
+      - { series: 'entangle_memory_refusals_total{instance="good"}', values: 5+0x90 }
+    alert_rule_test:
+      - alertname: EntangleOutOfMemoryBudget
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: bad refuses requests for lack of memory
+              runbook_url: docs/troubleshooting.md#entangleoutofmemorybudget
+
+  - name: EntangleLinkRelayed
+    interval: 1m
+    input_series:
+      - { series: 'entangle_mesh_link_relayed{instance="bad",peer="b"}', values: 1+0x90 }
+      - { series: 'entangle_mesh_link_relayed{instance="good",peer="b"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleLinkRelayed
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, peer: b }
+            exp_annotations:
+              summary: bad reaches b through a relay
+              runbook_url: docs/troubleshooting.md#entanglelinkrelayed
+
+  - name: EntangleQkdUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'entangle_mesh_qkd_state{instance="bad",peer="b",state="fallback"}', values: 1+0x90 }
+      - { series: 'entangle_mesh_qkd_state{instance="bad",peer="c",state="active"}', values: 1+0x90 }
+      - { series: 'entangle_mesh_qkd_state{instance="good",peer="c",state="active"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleQkdUnavailable
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, peer: b, state: fallback }
+            exp_annotations:
+              summary: The link from bad to b has no QKD key
+              runbook_url: docs/troubleshooting.md#entangleqkdunavailable
+
+  - name: EntangleObjectsLost
+    interval: 1m
+    input_series:
+      - { series: 'entangle_objects_lost{instance="bad"}', values: 2+0x90 }
+      - { series: 'entangle_objects_lost{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleObjectsLost
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: bad reports objects without a good copy
+              runbook_url: docs/troubleshooting.md#entangleobjectslost
+
+  - name: EntangleObjectsAtRisk
+    interval: 1m
+    input_series:
+      - { series: 'entangle_objects_under_replicated{instance="bad"}', values: 2+0x90 }
+      - { series: 'entangle_objects_unavailable{instance="bad"}', values: 0+0x90 }
+      - { series: 'entangle_objects_under_replicated{instance="good"}', values: 0+0x90 }
+      - { series: 'entangle_objects_unavailable{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleObjectsAtRisk
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: bad reports objects with missing copies
+              runbook_url: docs/troubleshooting.md#entangleobjectsatrisk
+
+  - name: EntangleVaultFailing
+    interval: 1m
+    input_series:
+      - { series: 'entangle_vault_up{instance="bad",vault="aws"}', values: 0+0x90 }
+      - { series: 'entangle_vault_up{instance="good",vault="aws"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleVaultFailing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, vault: aws }
+            exp_annotations:
+              summary: bad cannot use the vault aws
+              runbook_url: docs/troubleshooting.md#entanglevaultfailing
+
+  - name: EntangleQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'entangle_bucket_bytes{instance="bad",bucket="logs"}', values: 95+0x90 }
+      - { series: 'entangle_bucket_quota_bytes{instance="bad",bucket="logs"}', values: 100+0x90 }
+      - { series: 'entangle_bucket_bytes{instance="good",bucket="photos"}', values: 85+0x90 }
+      - { series: 'entangle_bucket_quota_bytes{instance="good",bucket="photos"}', values: 100+0x90 }
+    alert_rule_test:
+      - alertname: EntangleQuotaNearlyFull
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, bucket: logs }
+            exp_annotations:
+              summary: The bucket logs has used over 90 % of its quota
+              runbook_url: docs/troubleshooting.md#entanglequotanearlyfull
+
+  - name: EntangleWitnessContradiction
+    interval: 1m
+    input_series:
+      - { series: 'entangle_witness_contradictions_total{instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_witness_contradictions_total{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleWitnessContradiction
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: A witness has seen a different ledger than bad has
+              runbook_url: docs/troubleshooting.md#entanglewitnesscontradiction
+
+  - name: EntangleWitnessNotCosigning
+    interval: 1m
+    input_series:
+      - { series: 'entangle_witnesses_cosigning{instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_witnesses{instance="bad"}', values: 2+0x90 }
+      - { series: 'entangle_witnesses_cosigning{instance="good"}', values: 2+0x90 }
+      - { series: 'entangle_witnesses{instance="good"}', values: 2+0x90 }
+    alert_rule_test:
+      - alertname: EntangleWitnessNotCosigning
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: A witness does not cosign for bad
+              runbook_url: docs/troubleshooting.md#entanglewitnessnotcosigning
+
+  - name: EntangleCertificateExpiring
+    interval: 1m
+    input_series:
+      - { series: 'entangle_certificate_expiry_timestamp_seconds{instance="bad",certificate="s3"}', values: 1100000+0x90 }
+      - { series: 'entangle_certificate_expiry_timestamp_seconds{instance="good",certificate="s3"}', values: 1400000+0x90 }
+    alert_rule_test:
+      - alertname: EntangleCertificateExpiring
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, certificate: s3 }
+            exp_annotations:
+              summary: The s3 certificate of bad expires within 14 days
+              runbook_url: docs/troubleshooting.md#entanglecertificateexpiring
+
+  - name: EntangleGatewayWithoutMembers
+    interval: 1m
+    input_series:
+      - { series: 'entangle_gateway_members_ready{instance="bad"}', values: 0+0x90 }
+      - { series: 'entangle_gateway_members_ready{instance="good"}', values: 3+0x90 }
+    alert_rule_test:
+      - alertname: EntangleGatewayWithoutMembers
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: The gateway bad reaches no ready member
+              runbook_url: docs/troubleshooting.md#entanglegatewaywithoutmembers
