@@ -56,6 +56,15 @@ impl Browser {
     }
 }
 
+impl Answer {
+    /// The console's own errors have a code, but no resource and no request ID.
+    #[track_caller]
+    fn expect_code(self, status: u16, code: &str) -> Self {
+        assert_eq!(self.element("Code"), code, "{}", self.text());
+        self.expect_status(status)
+    }
+}
+
 const ADMIN: (&str, &str, Option<&str>) = (ACCESS_KEY, SECRET_KEY, None);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,17 +77,17 @@ async fn a_session_has_exactly_the_rights_of_its_key_while_the_key_lasts() {
     assert_eq!(admin.get("/bkt/in/../k").send().await.text(), "hello");
     assert_eq!(browser.send("GET", "/api?/bkt/in/none", "").await.header("x-console-status"), "404");
     for (method, target) in [("PUT", "/bkt/out"), ("GET", "/_entangle/v1/status"), ("POST", "/_entangle/v1/keys")] {
-        browser.send(method, &format!("/api?{target}"), "").await.expect_error(403, "AccessDenied");
+        browser.send(method, &format!("/api?{target}"), "").await.expect_code(403, "AccessDenied");
     }
-    browser.send("GET", "/api?bkt", "").await.expect_error(400, "InvalidURI");
+    browser.send("GET", "/api?bkt", "").await.expect_code(400, "InvalidURI");
     // The console is on plain HTTP here, and conditions see that.
     let condition = json!({ "Bool": { "aws:SecureTransport": "false" } });
     let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::bkt/*", "Condition": condition });
     admin.put("/bkt?policy").body(json!({ "Statement": [deny] }).to_string()).send().await.expect_status(204);
-    browser.send("PUT", "/api?/bkt/in/k", "x").await.expect_error(403, "AccessDenied");
+    browser.send("PUT", "/api?/bkt/in/k", "x").await.expect_code(403, "AccessDenied");
 
     native(&admin, "POST", "keys/uploader/secret", &json!({ "grace_s": 0 })).send().await.expect_status(200);
-    browser.send("GET", "/api?/", "").await.expect_error(401, "SignedOut");
+    browser.send("GET", "/api?/", "").await.expect_code(401, "SignedOut");
     assert_eq!(parse(&browser.send("GET", "/session", "").await)["principal"], Value::Null);
     server.stop().await;
 }
@@ -101,7 +110,7 @@ async fn a_request_needs_the_cookie_the_token_and_the_origin() {
     server.client().head("/bkt").send().await.expect_status(404);
     browser.with("x-csrf-token", "").send("GET", "/api?/", "").await.expect_status(401);
     let renamed = Browser::new(&server).with("host", "example.org").with("origin", "http://example.org");
-    renamed.post("/session", json!({})).await.expect_error(403, "WrongOrigin");
+    renamed.post("/session", json!({})).await.expect_code(403, "WrongOrigin");
 
     let both = format!("{}; {}", other.header("cookie"), browser.header("cookie"));
     browser.with("cookie", &both).send("PUT", "/api?/bkt", "").await.expect_status(200);
@@ -115,7 +124,7 @@ async fn a_request_needs_the_cookie_the_token_and_the_origin() {
 async fn failed_sign_ins_look_alike_and_are_limited() {
     let server = Server::start().await;
     let (browser, mut messages) = (Browser::new(&server), std::collections::BTreeSet::new());
-    browser.send("POST", "/session", "{").await.expect_error(400, "InvalidArgument");
+    browser.send("POST", "/session", "{").await.expect_code(400, "InvalidArgument");
     for attempt in 0..1000 {
         let access_key = if attempt % 2 == 0 { ACCESS_KEY } else { "nobody" };
         let response = browser.post("/session", json!({ "access_key": access_key, "secret_key": "wrong" })).await;
@@ -124,7 +133,7 @@ async fn failed_sign_ins_look_alike_and_are_limited() {
             assert_eq!(messages.len(), 1, "{messages:?}");
             return server.stop().await;
         }
-        messages.insert(response.expect_error(403, "SignInFailed").text());
+        messages.insert(response.expect_code(403, "SignInFailed").text());
     }
     panic!("sign-ins are not limited");
 }
