@@ -136,7 +136,7 @@ export function objectPath(bucket, key) {
     .replaceAll("%2F", "/")}`;
 }
 
-async function freeUdpAddress() {
+export async function freeUdpAddress() {
   const socket = createSocket("udp4").bind(0, "127.0.0.1");
   await once(socket, "listening");
   const { port } = socket.address();

@@ -7,7 +7,7 @@ import { pathToFileURL } from "node:url";
 import { expect, test } from "@playwright/test";
 
 import { collectErrors, expectAccessible, open, signIn, visit } from "./browser.js";
-import { ADMIN, Cluster, objectPath, sha256 } from "./cluster.js";
+import { ADMIN, Cluster, freeUdpAddress, objectPath, sha256 } from "./cluster.js";
 
 const NAMES = [
   "<script>alert(1)</script>",
@@ -324,7 +324,15 @@ test("a limited key sees its limits, and loses its session with the key", async 
   await visit(page, "access");
   await button("Create key").click();
   await submit("Create", { "Access key ID": "viewer", "Bucket and prefix": "photos/trip/" });
+  const first = await dialog().locator("code").last().textContent();
+  await button("Done").click();
+  await button("Edit viewer").click();
+  await submit("Save", { Description: NAMES[1], "Expires (optional)": "2999-01-01T12:00" });
+  await expect(row(NAMES[1])).toContainText("2999");
+  await button("New secret viewer").click();
+  await submit("Replace secret");
   const secret_key = await dialog().locator("code").last().textContent();
+  expect(secret_key).not.toBe(first);
   await button("Done").click();
   await button("Sign out").click();
   await expect(button("Sign in")).toBeVisible();
@@ -355,7 +363,7 @@ test("a limited key sees its limits, and loses its session with the key", async 
   expectRefusals(401);
 });
 
-test("shows a killed node within 5 s, and keeps working without a quorum", async () => {
+test("shows a killed node within 5 s", async () => {
   await signIn(page, cluster.nodes[0].console, ADMIN);
   const health = page.getByRole("region", { name: "Health" });
   await expect(health).toContainText("Healthy");
@@ -366,9 +374,37 @@ test("shows a killed node within 5 s, and keeps working without a quorum", async
   console.log(`the killed node was shown after ${Date.now() - killed} ms`);
   await expect(health).toContainText("cannot lose another member");
   await expectAccessible(page);
-  expect(errors).toEqual([]);
+});
 
-  cluster.nodes[1].process.kill("SIGKILL");
+test("replaces that node", async () => {
+  await visit(page, "members");
+  await button("Add a node").click();
+  await dialog().getByLabel("The new node").selectOption("node");
+  await submit("Create token");
+  const token = await dialog().locator(".copyable code").first().textContent();
+  await button("Done").click();
+  const ports = ["--s3", "127.0.0.1:0", "--admin", "off", "--mesh", await freeUdpAddress()];
+  cluster.nodes[2] = await cluster.spawn(
+    "serve",
+    "--data",
+    cluster.path("node-4"),
+    "--name",
+    "node-4",
+    "--join",
+    token,
+    ...ports,
+  );
+  await expect(row("Joined, not a member")).toContainText("node-4");
+  await button("Replace node-3 (replica 3)").click();
+  await button("Replace", dialog()).click();
+  await expect(page.getByText("node-3 was replaced")).toBeVisible({ timeout: 240_000 });
+  await visit(page, "overview");
+  await expect(page.getByRole("region", { name: "Health" })).toContainText("can lose 1 more member");
+});
+
+test("says what to do without a quorum, and without a node", async () => {
+  const health = page.getByRole("region", { name: "Health" });
+  cluster.nodes.slice(1).forEach((node) => node.process.kill("SIGKILL"));
   await expect(health).toContainText("entangle cluster rescue");
   await button("Sign out").click();
   await expect(button("Sign in")).toBeVisible();

@@ -115,6 +115,10 @@ test("every page, in light and dark and on a phone", async ({ page }) => {
     await page.getByRole("button", { name: "Edit ingest" }).click();
     await page.getByRole("dialog").waitFor();
     await shoot(`dialog-${look}`);
+    await visit(page, "autopilot");
+    await page.getByRole("button", { name: "Explain app-config" }).click();
+    await page.getByRole("dialog").waitFor();
+    await shoot(`explain-${look}`);
   }
   running.abort();
   await loads;

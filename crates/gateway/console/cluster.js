@@ -46,7 +46,7 @@ export function membersOf(status) {
     const known = status.mesh?.topology.nodes.find((node) => node.replica === replica);
     const unknown = {
       replica,
-      name: own ? "This node" : `node ${replica}`,
+      name: `node ${replica}`,
       region: own ? status.region : "",
       links: null,
     };

@@ -13,7 +13,7 @@ const DECISIONS_MAX = 50;
 const MODES = {
   off: "only zones set by hand apply",
   optimizer: "the optimizer decides",
-  shadow: "optimizer decides, model is scored",
+  shadow: "the model is only scored",
   learned: "the learned model decides",
 };
 /** @type {Record<string, string>} */
