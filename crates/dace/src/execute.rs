@@ -151,7 +151,7 @@ impl Core {
             self.close_ticks(place);
         }
         self.frontier.raise(&payload.slots, place);
-        self.reads.handle_executed(&payload.slots);
+        self.stir_reads(id, &payload.slots);
         let pended = self.commands.at_mut(id).and_then(|known| known.pended.take());
         self.mark_executed(id);
         self.commands.last = self.commands.last.max(Some(place));

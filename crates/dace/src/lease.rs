@@ -17,6 +17,7 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::mutant::Mutant;
 use crate::output::Output;
+use crate::read::{BUSY_WRITES, LISTING_ROUNDS_MAX};
 use crate::reconfig::is_reconfig;
 use crate::status::Phase;
 use crate::timer::Timer;
@@ -30,6 +31,11 @@ pub struct Zone(pub Bytes);
 pub trait Zones: Send + Sync {
     /// Whether the command with this payload (behind its slots) writes in `zone`.
     fn touches(&self, payload: &[u8], zone: &Zone) -> bool;
+
+    /// Whether the `*` command with this payload changes nothing, so that no read has to wait for it.
+    fn is_barrier(&self, _payload: &[u8]) -> bool {
+        false
+    }
 }
 
 /// Every command is in every zone: right, and slow.
@@ -107,8 +113,6 @@ struct Held {
 
 /// Requests remembered per zone: an answer to an older one came too late.
 const REQUESTS_MAX: usize = 8;
-/// Times that a leased read of several slots looks for an instant without a pending write.
-const ROUNDS_MAX: u32 = 4;
 
 /// A leased read that waits for pending writes.
 #[derive(Clone)]
@@ -190,6 +194,17 @@ impl Core {
             return false;
         }
         *payload.slots == SlotSet::All || self.zones.touches(&payload.body[at..], zone)
+    }
+
+    /// Whether a command may change a key with the prefix `keys`. A barrier does not: if barriers spoiled other
+    /// listings, those would become barriers in turn.
+    pub(crate) fn may_change(&self, id: CommandId, keys: &Zone) -> bool {
+        let Some(known) = self.commands.at(id) else { return true };
+        let is_barrier = known.payload.as_ref().is_some_and(|payload| {
+            let command = slots_len(&payload.body).map(|at| &payload.body[at..]);
+            *payload.slots == SlotSet::All && command.is_some_and(|command| self.zones.is_barrier(command))
+        });
+        !is_barrier && self.touches(known, keys)
     }
 
     /// Wants the lease of a zone from now on, and renews it, until [`Core::drop_lease`]. `salt` is fresh and random.
@@ -453,9 +468,9 @@ impl Core {
     }
 
     /// Those of them that write in the zone: a read under its lease shows nothing of the others.
-    fn pending_under(&self, zone: &Zone, slots: &SlotSet) -> BTreeSet<CommandId> {
+    pub(crate) fn pending_under(&self, zone: &Zone, slots: &SlotSet) -> BTreeSet<CommandId> {
         let mut pending = self.pending_in(slots);
-        pending.retain(|id| self.commands.at(*id).is_none_or(|known| self.touches(known, zone)));
+        pending.retain(|id| self.may_change(*id, zone));
         pending
     }
 
@@ -479,7 +494,7 @@ impl Core {
                 self.outputs.push_back(Output::LeasedReady { read: *read });
                 return false;
             }
-            if open.rounds >= ROUNDS_MAX || !held {
+            if open.rounds >= LISTING_ROUNDS_MAX || pending.len() >= BUSY_WRITES || !held {
                 self.counters.contended_reads += 1;
                 self.outputs.push_back(Output::LeasedContended { read: *read });
                 return false;

@@ -11,6 +11,7 @@ use crate::command::Stage;
 use crate::core::Core;
 use crate::index::Place;
 use crate::journal::Stream;
+use crate::lease::Zone;
 use crate::output::{Output, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;
@@ -41,6 +42,8 @@ pub enum Message {
         read: u64,
         /// The slots.
         slots: SlotSet,
+        /// Of a listing: only commands that change keys with this prefix need be named. Older builds name all.
+        keys: Option<Zone>,
     },
     /// The answer to [`Message::Ask`].
     Answer {
@@ -109,7 +112,9 @@ impl Core {
             Message::Settled { id, more, cut } => {
                 more.into_iter().chain([id]).for_each(|id| self.handle_settled(id, cut));
             }
-            Message::Ask { read, slots } if are_slots(&slots) => self.handle_ask(from, read, &slots),
+            Message::Ask { read, slots, keys } if are_slots(&slots) => {
+                self.handle_ask(from, read, &slots, keys.as_ref())
+            }
             Message::Ask { .. } => {}
             Message::Answer { read, by, pending, watermark } => self.handle_answer(from, read, by, pending, watermark),
         }

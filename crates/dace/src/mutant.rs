@@ -119,6 +119,8 @@ mutants! {
     ReadWithoutWatermark = "read_without_watermark",
     /// Quorum reads: a read of several slots takes any instant.
     TornListing = "torn_listing",
+    /// Listings: a reply leaves out the writes in the range that are executed and not cut yet.
+    ListingOmitsExecuted = "listing_omits_executed",
     /// Clocks: a restart does not begin above the clock ceiling.
     RestartBelowCeiling = "restart_below_ceiling",
     /// Trimming and snapshots: trimming forgets the ballots joined (an id below the watermark is voted on again).

@@ -8,10 +8,13 @@
 //! began, and this replica may have heard of the second only. So its state must be the same at the end of a
 //! round of replies as it was when the round began: then every write finished before that instant is in it.
 //! It tries again a few times, and then gives up: the driver orders the read as a `*` command.
+//!
+//! A listing names the prefix that it shows. Only commands that change keys with that prefix are named in
+//! replies, and only they spoil a round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::limits::READS_MAX;
+use types::limits::{READS_MAX, ZONE_LEN_MAX};
 use types::{CommandId, Incarnation, Now, ReplicaId, SlotSet, Timestamp};
 
 use crate::command::Stage;
@@ -19,6 +22,7 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::index::Place;
 use crate::journal::{Opened, Stream};
+use crate::lease::Zone;
 use crate::message::{Message, Watermark};
 use crate::mutant::Mutant;
 use crate::output::Output;
@@ -29,6 +33,10 @@ use crate::timer::Timer;
 
 /// Rounds of replies that a read of several slots tries.
 const ROUNDS_MAX: u32 = 4;
+/// Attempts that a listing makes, by quorum or under a lease. Further ones would take longer than a `*` command.
+pub(crate) const LISTING_ROUNDS_MAX: u32 = 2;
+/// With this many writes pending in its range, a listing is unlikely to find a quiet round and does not try.
+pub(crate) const BUSY_WRITES: usize = 2;
 
 /// A read under way.
 #[derive(Clone)]
@@ -36,14 +44,23 @@ struct Read {
     /// The number that the driver knows it by.
     read: u64,
     slots: SlotSet,
+    /// Of a listing: the prefix of everything that it shows.
+    keys: Option<Zone>,
     /// Rounds begun.
     rounds: u32,
-    /// Something was executed in its slots since the round began.
+    /// Something that it shows was changed since the round began.
     stirred: bool,
     /// Whether the state at the end must be that of one instant.
     whole: bool,
     /// Replies by member, and what of each is still missing here.
     replies: BTreeMap<Member, Reply>,
+}
+
+impl Read {
+    /// A listing does not wait for the end of a spoiled round.
+    fn is_abandoned(&self) -> bool {
+        self.stirred && self.keys.is_some()
+    }
 }
 
 #[derive(Clone)]
@@ -62,6 +79,8 @@ pub(crate) struct Reads {
     open: BTreeMap<u64, Read>,
     /// The rounds that an execution may bring nearer to their end. The others wait for a message, and across regions they are thousands.
     watched: BTreeSet<u64>,
+    /// The rounds that need the state of one instant, and that no execution has spoiled yet.
+    quiet: BTreeSet<u64>,
 }
 
 impl Reads {
@@ -70,24 +89,25 @@ impl Reads {
         self.last = u64::from(incarnation.0) << 32;
     }
 
-    /// Something is executed in `slots`.
-    pub(crate) fn handle_executed(&mut self, slots: &SlotSet) {
-        for open in self.open.values_mut() {
-            open.stirred |= open.slots.meets(slots);
+    fn stir(&mut self, round: u64) {
+        self.quiet.remove(&round);
+        let open = self.open.get_mut(&round).expect("only open rounds are quiet");
+        open.stirred = true;
+        if open.is_abandoned() {
+            self.watched.insert(round);
         }
     }
 
     /// No read of this epoch is answered any more: those that wait.
     pub(crate) fn end(&mut self) -> Vec<u64> {
         self.watched.clear();
+        self.quiet.clear();
         std::mem::take(&mut self.open).into_values().map(|open| open.read).collect()
     }
 
     /// The state is another one.
     pub(crate) fn handle_snapshot(&mut self) {
-        for open in self.open.values_mut() {
-            open.stirred = true;
-        }
+        std::mem::take(&mut self.quiet).into_iter().for_each(|round| self.stir(round));
     }
 }
 
@@ -96,16 +116,24 @@ impl Core {
     /// local state may be read.
     pub fn handle_read(&mut self, now: Now, slots: SlotSet) -> Result<u64, SubmitError> {
         let whole = !matches!(&slots, SlotSet::Some(slots) if slots.len() == 1);
-        self.begin_read(now, slots, whole)
+        self.begin_read(now, slots, None, whole)
+    }
+
+    /// Begins a linearizable read of all keys with the prefix `keys`, as of one instant. Writes of other keys do not
+    /// delay it. If the range itself is busy, it soon ends in [`Output::ReadContended`].
+    pub fn handle_listing(&mut self, now: Now, keys: &Zone) -> Result<u64, SubmitError> {
+        // A shorter prefix covers more keys, so cutting it is safe.
+        let keys = Zone(keys.0.slice(..keys.0.len().min(ZONE_LEN_MAX)));
+        self.begin_read(now, SlotSet::All, Some(keys), true)
     }
 
     /// Asks to be told, by [`Output::ReadReady`], when the state here has all that anyone was told of before now: of every slot,
     /// and of no one instant. So it ends under any load, once this replica has caught up.
     pub fn handle_catch_up(&mut self, now: Now) -> Result<u64, SubmitError> {
-        self.begin_read(now, SlotSet::All, false)
+        self.begin_read(now, SlotSet::All, None, false)
     }
 
-    fn begin_read(&mut self, now: Now, slots: SlotSet, whole: bool) -> Result<u64, SubmitError> {
+    fn begin_read(&mut self, now: Now, slots: SlotSet, keys: Option<Zone>, whole: bool) -> Result<u64, SubmitError> {
         if self.phase != Phase::Running {
             return Err(SubmitError::NotStarted);
         }
@@ -117,15 +145,27 @@ impl Core {
         }
         self.clock.advance(now);
         let read = self.reads.last + 1;
-        self.begin_round(Read { read, slots, rounds: 0, stirred: false, whole, replies: BTreeMap::new() });
+        let whole = whole && !self.mutates(Mutant::TornListing);
+        self.begin_round(Read { read, slots, keys, rounds: 0, stirred: false, whole, replies: BTreeMap::new() });
         self.advance();
         Ok(read)
     }
 
+    /// Asks the members, or gives the read up if another round is not worth trying.
     fn begin_round(&mut self, mut open: Read) {
         self.reads.last += 1;
         let round = self.reads.last;
-        let (pending, watermark) = self.answer(&open.slots);
+        let is_busy = |keys: &Zone| self.pending_under(keys, &open.slots).len() >= BUSY_WRITES;
+        let rounds_max = if open.keys.is_some() { LISTING_ROUNDS_MAX } else { ROUNDS_MAX };
+        if open.rounds >= rounds_max || (open.whole && open.keys.as_ref().is_some_and(is_busy)) {
+            self.counters.contended_reads += 1;
+            self.outputs.push_back(Output::ReadContended { read: open.read });
+            return;
+        }
+        if open.whole {
+            self.reads.quiet.insert(round);
+        }
+        let (pending, watermark) = self.answer(&open.slots, open.keys.as_ref());
         let by = self.hello().expect("a replica that reads has opened its incarnation");
         if !pending.is_empty() || self.read_quorum() <= 1 {
             self.reads.watched.insert(round);
@@ -138,6 +178,16 @@ impl Core {
         self.ask_again(round);
     }
 
+    /// A command is being executed: it spoils the rounds of the reads that would show its effect.
+    pub(crate) fn stir_reads(&mut self, id: CommandId, slots: &SlotSet) {
+        let is_stirred = |round: &u64| {
+            let open = &self.reads.open[round];
+            open.slots.meets(slots) && open.keys.as_ref().is_none_or(|keys| self.may_change(id, keys))
+        };
+        let stirred: Vec<u64> = self.reads.quiet.iter().copied().filter(is_stirred).collect();
+        stirred.into_iter().for_each(|round| self.reads.stir(round));
+    }
+
     /// Asks those whose answer is missing in this round, or names what is not executed here yet: what a snapshot
     /// brought was never known here by its id.
     pub(crate) fn ask_again(&mut self, read: u64) {
@@ -146,7 +196,7 @@ impl Core {
             let replied = open.replies.get(member).filter(|reply| self.reads_journal(*member, reply.by));
             let replied = replied.is_some_and(|reply| reply.pending.is_empty());
             if !replied {
-                let message = Message::Ask { read, slots: open.slots.clone() };
+                let message = Message::Ask { read, slots: open.slots.clone(), keys: open.keys.clone() };
                 self.outputs.push_back(Output::Send { to: self.config.members[*member], message });
             }
         }
@@ -155,8 +205,9 @@ impl Core {
         }
     }
 
-    /// What is durably attached in `slots` and not executed here, and how far they are executed.
-    fn answer(&self, slots: &SlotSet) -> (Vec<CommandId>, Watermark) {
+    /// What is durably attached in `slots` and not executed here, and how far they are executed. With `keys`, only the
+    /// commands that may change them are named.
+    fn answer(&self, slots: &SlotSet, keys: Option<&Zone>) -> (Vec<CommandId>, Watermark) {
         let own = &self.journals[self.me];
         let durable = |id: &CommandId| {
             let attach = self.commands.at(*id).and_then(|known| known.attaches[self.me]);
@@ -172,15 +223,18 @@ impl Core {
                 let uncut = self.commands.iter().filter(|(_, known)| {
                     known.stage == Stage::Executed && known.decision.is_some_and(|decision| decision.timestamp > cut)
                 });
-                pending.extend(uncut.map(|(id, _)| id));
+                if keys.is_none() || !self.mutates(Mutant::ListingOmitsExecuted) {
+                    pending.extend(uncut.map(|(id, _)| id));
+                }
                 Watermark::Cut(cut)
             }
         };
-        (pending.into_iter().collect(), watermark)
+        let is_shown = |id: &CommandId| keys.is_none_or(|keys| self.may_change(*id, keys));
+        (pending.into_iter().filter(is_shown).collect(), watermark)
     }
 
-    pub(crate) fn handle_ask(&mut self, to: ReplicaId, read: u64, slots: &SlotSet) {
-        let (pending, watermark) = self.answer(slots);
+    pub(crate) fn handle_ask(&mut self, to: ReplicaId, read: u64, slots: &SlotSet, keys: Option<&Zone>) {
+        let (pending, watermark) = self.answer(slots, keys);
         let Some(by) = self.hello() else { return };
         let message = Message::Answer { read, by, pending, watermark };
         self.outputs.push_back(Output::Send { to, message });
@@ -250,23 +304,21 @@ impl Core {
                     && self.reads_journal(*member, reply.by);
                 satisfied += usize::from(is_here);
             }
-            if satisfied >= needed {
+            if satisfied >= needed || open.is_abandoned() {
                 finished.push(*round);
             }
         }
         for round in &finished {
             self.reads.watched.remove(round);
+            self.reads.quiet.remove(round);
         }
         let finished: Vec<Read> = finished.iter().filter_map(|round| open.remove(round)).collect();
         self.reads.open = open;
         for open in finished {
-            if !open.whole || !open.stirred || self.mutates(Mutant::TornListing) {
-                self.outputs.push_back(Output::ReadReady { read: open.read });
-            } else if open.rounds < ROUNDS_MAX {
+            if open.stirred {
                 self.begin_round(open);
             } else {
-                self.counters.contended_reads += 1;
-                self.outputs.push_back(Output::ReadContended { read: open.read });
+                self.outputs.push_back(Output::ReadReady { read: open.read });
             }
         }
     }

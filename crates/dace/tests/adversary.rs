@@ -201,7 +201,7 @@ fn lie() -> impl Strategy<Value = Lie> {
                 decision: Some(timestamp),
             }),
             2 => Message::Settled { id, more: Vec::new(), cut: timestamp },
-            3 => Message::Ask { read: number, slots: SlotSet::Some(vec![Slot(slot)]) },
+            3 => Message::Ask { read: number, slots: SlotSet::Some(vec![Slot(slot)]), keys: None },
             _ => {
                 // The `Open` is put in when it is given.
                 let by = Hello { incarnation: Incarnation(0), opened: 0, opened_at: Timestamp::ZERO };

@@ -14,7 +14,7 @@ use arc_swap::ArcSwap;
 use dace::Zone;
 use types::command::PutZone;
 use types::limits::SLOTS;
-use types::{Command, Epoch, Now, ReplicaId, Slot, SlotSet};
+use types::{Command, Epoch, Now, Op, ReplicaId, Slot, SlotSet};
 
 use crate::clock_watch::ClockOffset;
 
@@ -26,6 +26,10 @@ impl dace::Zones for CatalogZones {
         // A command that cannot be decoded may touch any zone.
         zone.0.is_empty()
             || Command::from_bytes(payload).map_or(true, |command| catalog::zone::touches(&zone.0, &command))
+    }
+
+    fn is_barrier(&self, payload: &[u8]) -> bool {
+        Command::from_bytes(payload).is_ok_and(|command| matches!(command.op, Op::Barrier))
     }
 }
 

@@ -1,13 +1,15 @@
 //! Linearizable reads that need the core: under a lease with a write pending, by quorum, or behind a barrier.
 //!
-//! A read of many slots needs a moment in which none of them is written. If it finds none, it becomes a barrier: a command
-//! that touches every slot and changes nothing. When the barrier is executed, the state holds exactly what was ordered
-//! before it, which includes every write acknowledged before the read began.
+//! A listing needs a moment in which none of its keys is written. If it finds none, it waits for a barrier: a command that
+//! touches every slot and changes nothing. When the barrier is executed, the state holds exactly what was ordered before
+//! it, which includes every write acknowledged before the barrier was proposed. Listings therefore share the next barrier,
+//! and never one that is already in flight.
 
 use std::collections::BTreeMap;
 
-use dace::Zone;
-use types::limits::SUBMIT_QUEUE_MAX;
+use bytes::Bytes;
+use dace::{SubmitError, Zone};
+use types::limits::{READS_MAX, SUBMIT_QUEUE_MAX};
 use types::{CommandId, Epoch, Op, SlotSet};
 
 use crate::context::Context;
@@ -17,6 +19,9 @@ use crate::writes::propose_own;
 
 /// How often a read looks for a quiet moment if a member's build is too old for barriers.
 const TRIES_MAX: u32 = 16;
+/// While one of this replica's barriers is in flight, the next one follows no sooner than this. Every barrier delays the
+/// writes ordered after it, so their number must not grow with the rate of listings.
+const BARRIER_GAP_NS: u64 = 10_000_000;
 
 /// A request to be told when the state may be read.
 #[derive(Debug)]
@@ -25,7 +30,8 @@ pub struct Read<R> {
     pub slots: SlotSet,
     /// A zone that contains what is read, and whose lease may be held here.
     pub zone: Option<Zone>,
-    /// A prefix inside `zone` that contains what is read. Under a lease, only writes with this prefix delay the read.
+    /// A prefix that contains what is read, inside `zone` if there is one. Only writes with this prefix delay a listing
+    /// or a read under a lease.
     pub keys: Option<Zone>,
     /// Whether it needs all its slots as of one instant, as a listing does.
     pub is_atomic: bool,
@@ -52,18 +58,28 @@ struct Waiting<R> {
     tries: u32,
 }
 
-/// The first two maps are bounded by the core's limits on reads and commands in flight.
+/// At most [`READS_MAX`] reads wait in the core, and as many for barriers.
 pub(crate) struct Reads<R> {
     /// By epoch and the core's number for the read.
     in_core: BTreeMap<(Epoch, u64), Waiting<R>>,
-    barriers: BTreeMap<CommandId, (Epoch, Waiting<R>)>,
+    barriers: BTreeMap<CommandId, (Epoch, Vec<Waiting<R>>)>,
+    /// They wait for the next barrier.
+    unordered: Vec<Waiting<R>>,
+    /// See [`BARRIER_GAP_NS`].
+    barrier_due_ns: u64,
     /// To be tried again. New reads are rejected once [`SUBMIT_QUEUE_MAX`] wait here.
     held: Vec<Waiting<R>>,
 }
 
 impl<R> Reads<R> {
     pub(crate) fn new() -> Self {
-        Self { in_core: BTreeMap::new(), barriers: BTreeMap::new(), held: Vec::new() }
+        Self {
+            in_core: BTreeMap::new(),
+            barriers: BTreeMap::new(),
+            unordered: Vec::new(),
+            barrier_due_ns: 0,
+            held: Vec::new(),
+        }
     }
 
     pub(crate) fn handle_read<W>(&mut self, context: &mut Context<W, R>, read: Read<R>) {
@@ -81,26 +97,52 @@ impl<R> Reads<R> {
             }
             read.zone = None;
         }
-        let begun = if read.is_atomic || read.slots != SlotSet::All {
-            context.consensus.handle_read(now, read.slots.clone())
-        } else {
-            context.consensus.handle_catch_up(now)
+        let begun = match (&read.slots, read.is_atomic) {
+            (SlotSet::All, false) => context.consensus.handle_catch_up(now),
+            (SlotSet::All, true) if has_barriers(context) => {
+                context.consensus.handle_listing(now, read.keys.as_ref().unwrap_or(&Zone(Bytes::new())))
+            }
+            (slots, _) => context.consensus.handle_read(now, slots.clone()),
         };
         match begun {
             Ok(number) => drop(self.in_core.insert(number, waiting)),
-            Err(error) if context.is_transient(error, read.since_ns) && self.held.len() < SUBMIT_QUEUE_MAX => {
-                self.held.push(waiting);
-            }
-            Err(error) => reject(context, waiting, Rejection::Core(error)),
+            Err(error) => self.refused(context, waiting, error),
+        }
+    }
+
+    fn refused<W>(&mut self, context: &mut Context<W, R>, waiting: Waiting<R>, error: SubmitError) {
+        if context.is_transient(error, waiting.read.since_ns) && self.held.len() < SUBMIT_QUEUE_MAX {
+            self.held.push(waiting);
+        } else {
+            reject(context, waiting, Rejection::Core(error));
         }
     }
 
     pub(crate) fn has_held(&self) -> bool {
-        !self.held.is_empty()
+        !self.held.is_empty() || !self.unordered.is_empty()
     }
 
     pub(crate) fn retry<W>(&mut self, context: &mut Context<W, R>) {
         core::mem::take(&mut self.held).into_iter().for_each(|waiting| self.begin(context, waiting));
+        self.propose_barrier(context);
+    }
+
+    /// Proposes one barrier for all listings that wait for one.
+    fn propose_barrier<W>(&mut self, context: &mut Context<W, R>) {
+        let is_early = !self.barriers.is_empty() && context.now.mono_ns < self.barrier_due_ns;
+        if self.unordered.is_empty() || is_early {
+            return;
+        }
+        let listings = core::mem::take(&mut self.unordered);
+        let ordered: usize = self.barriers.values().map(|(_, listings)| listings.len()).sum();
+        let is_full = ordered + listings.len() > READS_MAX;
+        match if is_full { Err(SubmitError::Full) } else { propose_own(context, Op::Barrier) } {
+            Ok((epoch, id)) => {
+                self.barriers.insert(id, (epoch, listings));
+                self.barrier_due_ns = context.now.mono_ns + BARRIER_GAP_NS;
+            }
+            Err(error) => listings.into_iter().for_each(|waiting| self.refused(context, waiting, error)),
+        }
     }
 
     pub(crate) fn ready<W>(&mut self, context: &mut Context<W, R>, number: (Epoch, u64)) {
@@ -110,23 +152,18 @@ impl<R> Reads<R> {
         }
     }
 
-    /// A read found no quiet moment in several round trips, or its lease ended.
+    /// A read found no quiet moment, or its lease ended.
     pub(crate) fn contended<W>(&mut self, context: &mut Context<W, R>, number: (Epoch, u64)) {
         let Some(mut waiting) = self.in_core.remove(&number) else { return };
         let was_leased = waiting.read.zone.take().is_some();
         context.observe(Observation::ReadContended { was_leased });
         waiting.tries += u32::from(!was_leased);
-        let has_barriers = context.membership.logic >= catalog::LOGIC_WITH_BARRIERS;
-        if was_leased || (!has_barriers && waiting.tries < TRIES_MAX) {
-            return self.held.push(waiting);
-        }
-        if !has_barriers {
-            return reject(context, waiting, Rejection::Contended);
-        }
-        match propose_own(context, Op::Barrier) {
-            Ok((epoch, id)) => drop(self.barriers.insert(id, (epoch, waiting))),
-            Err(error) if context.is_transient(error, waiting.read.since_ns) => self.held.push(waiting),
-            Err(error) => reject(context, waiting, Rejection::Core(error)),
+        if !was_leased && has_barriers(context) {
+            self.unordered.push(waiting);
+        } else if waiting.tries < TRIES_MAX {
+            self.held.push(waiting);
+        } else {
+            reject(context, waiting, Rejection::Contended);
         }
     }
 
@@ -140,18 +177,19 @@ impl<R> Reads<R> {
 
     /// A command is executed, and none after it yet.
     pub(crate) fn executed<W>(&mut self, context: &mut Context<W, R>, id: CommandId) {
-        if let Some((_, waiting)) = self.barriers.remove(&id) {
+        for waiting in self.barriers.remove(&id).into_iter().flat_map(|(_, listings)| listings) {
             context.emit(Effect::ReadReady(waiting.read.reader, ReadPath::Barrier(id)));
         }
     }
 
-    /// A command will not be executed here. If it is a barrier, its read starts over.
+    /// A command will not be executed here. If it is a barrier, its listings start over.
     pub(crate) fn abandoned(&mut self, id: CommandId) {
-        self.held.extend(self.barriers.remove(&id).map(|(_, waiting)| waiting));
+        self.held.extend(self.barriers.remove(&id).into_iter().flat_map(|(_, listings)| listings));
     }
 
     pub(crate) fn close_epoch<W>(&mut self, context: &mut Context<W, R>, epoch: Epoch) {
-        self.held.extend(self.barriers.extract_if(.., |_, (of, _)| *of == epoch).map(|(_, (_, waiting))| waiting));
+        self.held
+            .extend(self.barriers.extract_if(.., |_, (of, _)| *of == epoch).flat_map(|(_, (_, listings))| listings));
         for (_, waiting) in self.in_core.extract_if(.., |(of, _), _| *of == epoch) {
             reject(context, waiting, Rejection::MembersChanged);
         }
@@ -167,9 +205,13 @@ impl<R> Reads<R> {
     }
 
     pub(crate) fn into_waiting(self) -> impl Iterator<Item = R> {
-        let barriers = self.barriers.into_values().map(|(_, waiting)| waiting);
+        let barriers = self.barriers.into_values().flat_map(|(_, listings)| listings).chain(self.unordered);
         self.in_core.into_values().chain(barriers).chain(self.held).map(|waiting| waiting.read.reader)
     }
+}
+
+fn has_barriers<W, R>(context: &Context<W, R>) -> bool {
+    context.membership.logic >= catalog::LOGIC_WITH_BARRIERS
 }
 
 fn reject<W, R>(context: &mut Context<W, R>, waiting: Waiting<R>, rejection: Rejection) {

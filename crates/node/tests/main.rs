@@ -21,6 +21,7 @@ mod fresh;
 mod group;
 mod leases;
 mod lifecycle;
+mod listings;
 mod members;
 mod mesh;
 mod node;

@@ -118,6 +118,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_reconfigured: arguments.reconfigs.into(),
             is_leased: arguments.leases || arguments.drift == Drift::Beyond,
             is_calm: arguments.calm,
+            is_skewed: arguments.skew,
             autopilot: arguments.autopilot,
             trace: arguments.trace,
             ..Options::new(seed, *nodes, *faults)
@@ -206,6 +207,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
     let mutant = arguments.mutant.as_ref().map_or(String::new(), |mutant| format!(" --mutant {mutant}"));
     let calm = if arguments.calm { " --calm" } else { "" };
     let leases = if arguments.leases { " --leases" } else { "" };
+    let skew = if arguments.skew { " --skew" } else { "" };
     let reconfigs = match arguments.reconfigs {
         Reconfigs::Some => "",
         Reconfigs::Always => " --reconfigs always",
@@ -218,7 +220,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
         None => "",
     };
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{reconfigs}{drift}{autopilot}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{reconfigs}{drift}{autopilot}",
         failure.seed
     );
 }

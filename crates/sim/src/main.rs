@@ -56,6 +56,9 @@ struct Arguments {
     /// Of a group: leases in every run, and not only in half of them.
     #[arg(long)]
     leases: bool,
+    /// Of a group: clocks 500 ms apart in every run, and not only in a quarter of them.
+    #[arg(long)]
+    skew: bool,
     /// Of a group: runs an autopilot, which chooses lease holders and homes.
     #[arg(long, value_enum)]
     autopilot: Option<sim::group::Piloting>,

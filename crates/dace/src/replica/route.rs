@@ -150,6 +150,12 @@ impl Replica {
         Ok((epoch, result?))
     }
 
+    /// Begins a listing in the newest epoch ([`Core::handle_listing`]).
+    pub fn handle_listing(&mut self, now: Now, keys: &Zone) -> Result<(Epoch, u64), SubmitError> {
+        let (epoch, result) = self.at_present(now, |core| core.handle_listing(now, keys)).ok_or(self.absent())?;
+        Ok((epoch, result?))
+    }
+
     /// Asks to be told when the state here has all that anyone was told of before ([`Core::handle_catch_up`]).
     pub fn handle_catch_up(&mut self, now: Now) -> Result<(Epoch, u64), SubmitError> {
         let (epoch, result) = self.at_present(now, |core| core.handle_catch_up(now)).ok_or(self.absent())?;

@@ -267,7 +267,7 @@ fn said_to(message: &Message) -> String {
             let ids: Vec<String> = more.iter().chain([id]).map(ToString::to_string).collect();
             format!("settled {} cut={}", ids.join(" "), time(*cut))
         }
-        Message::Ask { read, slots } => format!("ask read {read} slots={}", list(slots)),
+        Message::Ask { read, slots, .. } => format!("ask read {read} slots={}", list(slots)),
         Message::Answer { read, pending, watermark, .. } => {
             let watermark = match watermark {
                 Watermark::Slots(places) => places.iter().map(|(t, _)| time(*t)).collect::<Vec<_>>().join(","),

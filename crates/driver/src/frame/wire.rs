@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use dace::{
     Beat, Claim, Claims, Entry, EpochClaim, Fetched, Hello, Membership, Message, Notice, PeerBase, Record, Standing,
-    Vouch, Watermark,
+    Vouch, Watermark, Zone,
 };
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::journal::{BatchHead, RecordHeader};
 use types::limits::{PEER_FRAME_LEN_MAX, SLOTS};
@@ -158,7 +159,7 @@ enum WireMessage {
     #[n(2)]
     Settled(#[n(0)] CommandId, #[n(1)] Timestamp, #[n(2)] Option<Vec<CommandId>>),
     #[n(3)]
-    Ask(#[n(0)] u64, #[n(1)] Vec<u16>),
+    Ask(#[n(0)] u64, #[n(1)] Vec<u16>, #[n(2)] Option<ByteVec>),
     #[n(4)]
     Answer(#[n(0)] WireAnswer),
 }
@@ -419,7 +420,9 @@ impl From<&Message> for WireMessage {
                 decision: fetched.decision,
             }),
             Message::Settled { id, more, cut } => Self::Settled(*id, *cut, (!more.is_empty()).then(|| more.clone())),
-            Message::Ask { read, slots } => Self::Ask(*read, from_slots(slots)),
+            Message::Ask { read, slots, keys } => {
+                Self::Ask(*read, from_slots(slots), keys.as_ref().map(|keys| keys.0.to_vec().into()))
+            }
             Message::Answer { read, by, pending, watermark } => {
                 let (slots, cut) = match watermark {
                     Watermark::Slots(places) => {
@@ -449,7 +452,9 @@ impl TryFrom<WireMessage> for Message {
                 decision: fetched.decision,
             }),
             WireMessage::Settled(id, cut, more) => Self::Settled { id, more: more.unwrap_or_default(), cut },
-            WireMessage::Ask(read, slots) => Self::Ask { read, slots: to_slots(slots)? },
+            WireMessage::Ask(read, slots, keys) => {
+                Self::Ask { read, slots: to_slots(slots)?, keys: keys.map(|keys| Zone(Vec::from(keys).into())) }
+            }
             WireMessage::Answer(answer) => {
                 let watermark = match (answer.slots, answer.cut) {
                     (Some(places), None) => {

@@ -15,7 +15,7 @@ use types::attributes::{BucketChange, CannedAcl, DocumentKind, Ownership};
 use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 use types::limits::BUCKETS_MAX;
 
-use super::list::blocking;
+use super::list::of_view;
 use super::permissions::ownership;
 use super::{Call, Frontend, tags, timestamp};
 use crate::context::RequestContext;
@@ -123,7 +123,9 @@ impl Frontend {
                 .ok_or_else(|| s3_error!(InvalidArgument, "max-buckets must be between 1 and {BUCKETS_MAX}"))?,
         };
         let after = input.continuation_token.as_deref().map(read_token).transpose()?;
-        let all = blocking(&self.node, None, |view| query::buckets(view)).await?;
+        // Only commands on every slot change buckets, so one slot is enough to be current.
+        self.catch_up_shared().await?;
+        let all = of_view(self.node.read(), |view| query::buckets(view)).await?;
         let (principal, claim) = (self.identities.principal(&context.caller)?, context.claim()?);
         let prefix = input.prefix.as_deref().unwrap_or_default();
         // Every bucket is in the region of this node.

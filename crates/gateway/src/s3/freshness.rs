@@ -86,10 +86,16 @@ impl Frontend {
         self.catch_up(bucket, key).await
     }
 
-    /// The state that a listing of a bucket asks for.
-    pub(super) async fn view(&self, context: &RequestContext, headers: &HeaderMap, bucket: &str) -> S3Result<ReadView> {
+    /// The state that a listing of the keys with a prefix asks for.
+    pub(super) async fn view(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        bucket: &str,
+        prefix: &str,
+    ) -> S3Result<ReadView> {
         if Freshness::of(headers)? == Freshness::Linearizable {
-            return self.node.read_caught_up(Some(bucket)).await.map_err(|error| error::write(&error));
+            return self.node.read_prefix(bucket, prefix).await.map_err(|error| error::write(&error));
         }
         self.refresh(context, headers, bucket, "").await?;
         Ok(self.node.read())

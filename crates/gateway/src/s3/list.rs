@@ -62,16 +62,18 @@ pub(super) fn page_len(asked: Option<i32>, name: &str) -> S3Result<usize> {
     Ok(len.min(LIST_PAGE_MAX))
 }
 
-/// Runs a query of a bucket, or of all buckets, that may go through many rows where it blocks nobody.
+/// Runs a query of the keys with a prefix, which may go through many rows, where it blocks nobody.
 pub(super) async fn blocking<T: Send + 'static>(
     node: &Node,
-    bucket: Option<&str>,
+    bucket: &str,
+    prefix: Option<&str>,
     query: impl FnOnce(&ReadView) -> Result<T, ReadError> + Send + 'static,
 ) -> S3Result<T> {
-    of_view(node.read_caught_up(bucket).await.map_err(|error| error::write(&error))?, query).await
+    of_view(node.read_prefix(bucket, prefix.unwrap_or_default()).await.map_err(|error| error::write(&error))?, query)
+        .await
 }
 
-async fn of_view<T: Send + 'static>(
+pub(super) async fn of_view<T: Send + 'static>(
     view: ReadView,
     query: impl FnOnce(&ReadView) -> Result<T, ReadError> + Send + 'static,
 ) -> S3Result<T> {
@@ -90,7 +92,7 @@ struct Page<'a> {
 impl Frontend {
     async fn list_page(&self, context: &RequestContext, headers: &HeaderMap, page: Page<'_>) -> S3Result<ObjectsPage> {
         self.expect_bucket(page.bucket).await?;
-        let view = self.view(context, headers, page.bucket).await?;
+        let view = self.view(context, headers, page.bucket, page.prefix.unwrap_or_default()).await?;
         let owned = |text: Option<&str>| text.unwrap_or_default().to_owned();
         let (bucket, prefix, delimiter) = (page.bucket.to_owned(), owned(page.prefix), owned(page.delimiter));
         let (after, max) = (page.after, page.max);

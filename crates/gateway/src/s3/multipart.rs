@@ -260,7 +260,7 @@ impl Frontend {
         self.expect_bucket(&input.bucket).await?;
         let upload = upload_id(&input.upload_id)?;
         let (bucket, key) = (input.bucket.clone(), input.key.clone());
-        let page = blocking(&self.node, Some(&input.bucket), move |view| {
+        let page = blocking(&self.node, &input.bucket, Some(&input.key), move |view| {
             query::list_parts(view, &bucket, &key, upload, after, max)
         })
         .await?

@@ -30,7 +30,7 @@ impl Frontend {
         };
         let (bucket, prefix) = (input.bucket.clone(), input.prefix.clone().unwrap_or_default());
         let delimiter = input.delimiter.clone().unwrap_or_default();
-        let page = blocking(&self.node, Some(&input.bucket), move |view| {
+        let page = blocking(&self.node, &input.bucket, input.prefix.as_deref(), move |view| {
             query::list_uploads(
                 view,
                 &query::ListUploads {

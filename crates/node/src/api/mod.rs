@@ -138,7 +138,12 @@ impl Node {
     /// A linearizable view of the whole state ([`Node::read`]) that has every write of which anyone was told before. `bucket`:
     /// what is to be listed; all buckets if there is none.
     pub async fn read_caught_up(&self, bucket: Option<&str>) -> Result<ReadView, WriteError> {
-        self.group().reads.caught_up_view(bucket).await.map(ReadView::new)
+        self.group().reads.caught_up_view(bucket.map(|bucket| (bucket, ""))).await.map(ReadView::new)
+    }
+
+    /// A view that is linearizable for the keys of `bucket` that begin with `prefix`. Writes of other keys do not delay it.
+    pub async fn read_prefix(&self, bucket: &str, prefix: &str) -> Result<ReadView, WriteError> {
+        self.group().reads.caught_up_view(Some((bucket, prefix))).await.map(ReadView::new)
     }
 
     /// As of when a read of this key from the state here, made behind this call, has every write that anyone was told of. It asks nobody

@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_questions_of_many_readers_are_not_dropped_and_what_waits_is_bounded() {
-        let question = Frame::Message(Epoch(1), dace::Message::Ask { read: 1, slots: SlotSet::All });
+        let question = Frame::Message(Epoch(1), dace::Message::Ask { read: 1, slots: SlotSet::All, keys: None });
         assert_eq!(heard(&question, 1000), 1000);
         assert_eq!(heard(&question, 2 * PEER_FRAMES_MAX), PEER_FRAMES_MAX);
         let long = Frame::Refused { session: 1, reason: "x".repeat(60_000) };

@@ -88,8 +88,8 @@ impl World {
         let answer = match &self.judge.history.operations[operation].ask {
             Ask::Get { bucket, key } => query::object(state, bucket, key, None)
                 .map(|row| Answer::Object(row.filter(|row| !row.marker).map(|row| (row.order, row.etag())))),
-            Ask::List { bucket } => {
-                let list = ListObjects { bucket, max: LIST_PAGE_MAX, ..ListObjects::default() };
+            Ask::List { bucket, prefix } => {
+                let list = ListObjects { bucket, prefix, max: LIST_PAGE_MAX, ..ListObjects::default() };
                 query::list_objects(state, &list)
                     .map(|page| Answer::Objects(page.objects.into_iter().map(|(key, row)| (key, row.order)).collect()))
             }

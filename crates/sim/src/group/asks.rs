@@ -99,7 +99,7 @@ impl World {
         let slots = self.judge.history.operations[reader.1].slots.clone();
         let keys = match &self.judge.history.operations[reader.1].ask {
             Ask::Get { bucket, key } => Some(Zone(format!("{bucket}/{key}").into())),
-            Ask::List { bucket } => Some(Zone(format!("{bucket}/").into())),
+            Ask::List { bucket, prefix } => Some(Zone(format!("{bucket}/{prefix}").into())),
             Ask::Write(_) => None,
         };
         let Some(life) = self.machines[at].life.as_mut() else { return };

@@ -69,7 +69,7 @@ impl World {
         let Some(cockpit) = self.machines[at].life.as_ref().map(|life| &life.cockpit) else { return at };
         let (access, (bucket, key)) = match ask {
             Ask::Get { bucket, key } => (Access::Read, (bucket.as_str(), key.as_str())),
-            Ask::List { bucket } => (Access::Read, (bucket.as_str(), "")),
+            Ask::List { bucket, .. } => (Access::Read, (bucket.as_str(), "")),
             Ask::Write(command) => (Access::Write, command.op.first_key().unwrap_or_default()),
         };
         cockpit.observer.count(access, bucket, key);

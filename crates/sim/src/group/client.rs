@@ -165,7 +165,7 @@ impl Mix {
                 let op = self.bucket_op();
                 self.write(&principal, op)
             }
-            7 => Ask::List { bucket },
+            7 => self.list(bucket, &key),
             _ => {
                 let op = self.transact(region);
                 self.write(&principal, op)
@@ -198,7 +198,13 @@ impl Mix {
     pub(crate) fn read(&mut self, region: usize) -> Ask {
         let bucket = (if self.random.one_in(6) { WILD_BUCKET } else { STABLE_BUCKET }).to_owned();
         let key = self.key(region);
-        if self.random.one_in(12) { Ask::List { bucket } } else { Ask::Get { bucket, key } }
+        if self.random.one_in(12) { self.list(bucket, &key) } else { Ask::Get { bucket, key } }
+    }
+
+    /// A listing of the whole bucket, or of the keys that begin like `key`.
+    fn list(&self, bucket: String, key: &str) -> Ask {
+        let len = if self.made.is_multiple_of(2) { 0 } else { 2 };
+        Ask::List { bucket, prefix: key[..len].to_owned() }
     }
 
     /// A put of a key, whatever is there.

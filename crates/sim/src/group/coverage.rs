@@ -53,6 +53,8 @@ coverage! {
     seeds,
     /// Runs with the distances of real regions.
     earthly,
+    /// Runs that begin with clocks 500 ms apart.
+    skewed,
     /// Simulated time in ns.
     simulated_ns,
     /// Commands that were executed.
@@ -210,6 +212,7 @@ coverage! {
 /// What has to happen somewhere in a set of runs.
 const MUST_MEET: &[&str] = &[
     "earthly",
+    "skewed",
     "reads_contended",
     "reads_ordered",
     "retries",

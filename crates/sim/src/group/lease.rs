@@ -105,9 +105,9 @@ impl Leases {
     pub(crate) fn set_up(&self) -> impl Fn(&mut Core) + Send + Sync + use<> {
         let timing = self.is_on.then_some(self.timing);
         move |core| {
+            core.set_zones(Arc::new(CatalogZones));
             if let Some(timing) = timing {
                 core.set_lease_timing(timing);
-                core.set_zones(Arc::new(CatalogZones));
                 core.publish_pending();
             }
         }
@@ -383,7 +383,7 @@ impl World {
 fn holds(zone: &Zone, ask: &Ask) -> bool {
     match ask {
         Ask::Get { bucket, key } => catalog::zone::holds_key(&zone.0, bucket, key),
-        Ask::List { bucket } => catalog::zone::holds_bucket(&zone.0, bucket),
+        Ask::List { bucket, prefix } => catalog::zone::holds_key(&zone.0, bucket, prefix),
         Ask::Write(_) => false,
     }
 }

@@ -84,6 +84,8 @@ pub struct Options {
     pub autopilot: Option<Piloting>,
     /// Whether the group changes; `None`: the seed decides.
     pub is_reconfigured: Option<bool>,
+    /// Clocks begin 500 ms apart whatever the seed says: else in a quarter of the runs.
+    pub is_skewed: bool,
     /// Nothing breaks.
     pub is_calm: bool,
     /// Whether to keep the lines of the trace.
@@ -104,6 +106,7 @@ impl Options {
             is_leased: false,
             autopilot: None,
             is_reconfigured: None,
+            is_skewed: false,
             is_calm: false,
             trace: false,
         }

@@ -37,6 +37,9 @@ pub(crate) enum Phase {
     Probing,
 }
 
+/// How far the slowest wall clock is behind the fastest in a skewed run.
+const SKEW_NS: i64 = 500_000_000;
+
 /// A run.
 pub(crate) struct World {
     pub(crate) options: Options,
@@ -93,8 +96,25 @@ impl World {
             net,
             clients,
         };
+        world.spread_clocks();
         world.skew_clocks();
         world
+    }
+
+    /// In a quarter of the runs, sets the members' wall clocks evenly over [`SKEW_NS`]. A write can then get a lower
+    /// timestamp than one that finished before it began.
+    fn spread_clocks(&mut self) {
+        let (mut random, nodes) = (Random::new(self.options.seed, "group skew"), self.options.nodes);
+        if !(random.one_in(4) || self.options.is_skewed) {
+            return;
+        }
+        self.coverage.skewed += 1;
+        let first = random.index(nodes);
+        for (at, machine) in self.machines.iter_mut().take(nodes).enumerate() {
+            let [rank, last] =
+                [(first + at) % nodes, (nodes - 1).max(1)].map(|n| i64::try_from(n).expect("few replicas"));
+            machine.clock.jump(SKEW_NS * rank / last - SKEW_NS / 2);
+        }
     }
 
     /// Runs to the end.

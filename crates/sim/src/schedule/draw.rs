@@ -321,7 +321,8 @@ impl Drawing<'_> {
             Kind::Message => self.message()?,
             Kind::Get => {
                 let (at, slots) = (self.any(), self.slots());
-                self.step(Step::Get(at, slots))?;
+                let read = if self.random.one_in(2) { Step::Get } else { Step::List };
+                self.step(read(at, slots))?;
             }
             Kind::Store => self.step_anywhere(Step::Store)?,
             Kind::Trim => self.step_anywhere(Step::Trim)?,

@@ -1,7 +1,7 @@
 //! Reads of a schedule, with leases and without.
 
 use bytes::Bytes;
-use dace::Zone;
+use dace::{Zone, Zones};
 use types::SlotSet;
 
 use super::world::{Applied, World};
@@ -14,7 +14,34 @@ pub(super) fn zone() -> Zone {
     Zone(Bytes::new())
 }
 
+/// Each slot holds one key. A payload is the mask of the keys that it writes, and a zone that is not empty is such a mask.
+pub(super) struct OneKeyPerSlot;
+
+impl Zones for OneKeyPerSlot {
+    fn touches(&self, payload: &[u8], zone: &Zone) -> bool {
+        payload.first().zip(zone.0.first()).is_none_or(|(written, keys)| written & keys != 0)
+    }
+}
+
+/// The mask of the keys in some slots.
+pub(super) fn keys_of(slots: &SlotSet) -> u8 {
+    match slots {
+        SlotSet::All => u8::MAX,
+        SlotSet::Some(slots) => slots.iter().fold(0, |mask, slot| mask | 1 << slot.0),
+    }
+}
+
 impl World {
+    pub(super) fn list(&mut self, at: usize, slots: &SlotSet) -> Applied {
+        let node = &mut self.nodes[at];
+        let (now, keys) = (node.now, Zone(vec![keys_of(slots)].into()));
+        let Ok(read) = node.core().handle_listing(now, &keys) else { return Ok(false) };
+        node.reads.insert(read, slots.clone());
+        self.judge.read_begun(at, read);
+        self.drain(at)?;
+        Ok(true)
+    }
+
     pub(super) fn get(&mut self, at: usize, slots: &SlotSet) -> Applied {
         let node = &mut self.nodes[at];
         let now = node.now;

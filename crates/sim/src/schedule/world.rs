@@ -1,6 +1,7 @@
 //! The world of a schedule: applies steps to cores, and shows the judge what they put out.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use dace::{Beat, Config, Core, LeaseTiming, Message, Mutant, Record, Restore, StreamError, Submission, Timing};
@@ -9,6 +10,7 @@ use types::{CommandId, Epoch, GroupId, Now, ReplicaId, SlotSet, Timestamp};
 
 use super::check::Judge;
 use super::node::{Fate, Item, Node};
+use super::reads::{OneKeyPerSlot, keys_of};
 use super::step::Step;
 use super::{Done, Setting};
 use crate::group::Violation;
@@ -116,6 +118,7 @@ impl World {
             Step::Give(from, to) => self.give(*from, *to)?,
             Step::Drop(from, to) => self.take_message(*from, *to).is_some(),
             Step::Get(at, slots) => self.is_up(*at) && self.get(*at, slots)?,
+            Step::List(at, slots) => self.is_up(*at) && self.list(*at, slots)?,
             Step::Want(at) => self.is_up(*at) && self.want(*at)?,
             Step::Unwant(at) => self.is_up(*at) && self.unwant(*at)?,
             Step::Leased(at, slots) => self.is_up(*at) && self.leased(*at, slots)?,
@@ -175,7 +178,7 @@ impl World {
             return Ok(false);
         }
         let salt = [7; 32];
-        let body = Bytes::from(encode_proposal(slots, b"x"));
+        let body = Bytes::from(encode_proposal(slots, &[keys_of(slots)]));
         let body_hash = body_hash(&salt, &body);
         let submission = Submission { slots: slots.clone(), salt, body, body_hash };
         let node = &mut self.nodes[at];
@@ -428,6 +431,7 @@ impl World {
             Err(error) => return violation("restart", format!("replica {} cannot be restored: {error}", at + 1)),
         };
         core.set_timing(TIMING);
+        core.set_zones(Arc::new(OneKeyPerSlot));
         core.set_lease_timing(LEASE_TIMING);
         if let Some(mutant) = self.setting.mutant {
             core.set_mutant(mutant);

@@ -80,7 +80,8 @@ impl Reads {
         }
     }
 
-    pub(crate) async fn caught_up_view(&self, bucket: Option<&str>) -> Result<View, WriteError> {
+    /// A view that is linearizable for the keys of a bucket with a prefix, or for all keys.
+    pub(crate) async fn caught_up_view(&self, range: Option<(&str, &str)>) -> Result<View, WriteError> {
         if self.readiness.is_alone() {
             self.host.running()?;
             return Ok(self.state.view());
@@ -91,9 +92,9 @@ impl Reads {
             self.ask_leader(leader).await?;
             return Ok(self.state.view());
         }
-        let holds = |zone: &[u8]| bucket.is_none_or(|bucket| catalog::zone::holds_bucket(zone, bucket));
-        bucket.into_iter().for_each(|bucket| self.observer.count(Access::Read, bucket, ""));
-        let lease = (self.leased.held(holds, clock::now().mono_ns), bucket.map(|bucket| prefix(bucket, "")));
+        let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_key(zone, bucket, keys));
+        range.into_iter().for_each(|(bucket, _)| self.observer.count(Access::Read, bucket, ""));
+        let lease = (self.leased.held(holds, clock::now().mono_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));
         let view = self.ask(SlotSet::All, lease, true).await?;
         view.ok_or_else(|| WriteError::Failed("a read got no view".to_owned()))
     }

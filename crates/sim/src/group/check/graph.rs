@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use types::SlotSet;
+use types::{Op, SlotSet};
 
 use super::history::{Ask, History, Operation, Read};
 use super::order::Order;
@@ -165,9 +165,10 @@ fn place_read(
         SlotSet::All => (0..order.chains().len()).collect(),
         SlotSet::Some(slots) => slots.iter().map(|slot| order.chain_of(*slot)).collect(),
     };
+    let is_by_keys = operation.is_leased || matches!(operation.ask, Ask::List { .. });
     for chain in chains {
         let (places, at) = (&order.chains()[chain], read.reading.in_chain(chain));
-        let matters = |place: &&Place| !operation.is_leased || may_change(history, place, &operation.ask);
+        let matters = |place: &&Place| !is_by_keys || may_change(history, place, &operation.ask);
         if let Some(seen) = places[..at].iter().rev().find(matters) {
             graph.edge(nodes[seen], node);
         }
@@ -181,11 +182,11 @@ fn place_read(
 fn may_change(history: &History, place: &Place, ask: &Ask) -> bool {
     let Some(command) = history.command(place.1) else { return true };
     if command.slots() == SlotSet::All {
-        return true;
+        return !matches!(command.op, Op::Barrier);
     }
     super::search::written(command).into_iter().any(|(in_bucket, written)| match ask {
         Ask::Get { bucket, key } => in_bucket == bucket && written == key,
-        Ask::List { bucket } => in_bucket == bucket,
+        Ask::List { bucket, prefix } => in_bucket == bucket && written.starts_with(prefix),
         Ask::Write(_) => false,
     })
 }

@@ -20,10 +20,12 @@ pub(crate) enum Ask {
         /// The key.
         key: String,
     },
-    /// All keys of a bucket.
+    /// The keys of a bucket that have a prefix.
     List {
         /// The bucket.
         bucket: String,
+        /// The prefix.
+        prefix: String,
     },
 }
 
@@ -147,7 +149,7 @@ impl History {
             }
         }
         let buckets: BTreeSet<String> = keys.iter().map(|(_, bucket, _)| bucket.clone()).collect();
-        let listings = buckets.into_iter().map(|bucket| Ask::List { bucket });
+        let listings = buckets.into_iter().map(|bucket| Ask::List { bucket, prefix: String::new() });
         listings.chain(keys.into_iter().map(|(_, bucket, key)| Ask::Get { bucket, key })).collect()
     }
 

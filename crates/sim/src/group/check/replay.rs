@@ -76,8 +76,8 @@ fn plan<'a>(
     };
     match ask {
         Ask::Get { bucket, key } => look_at(bucket, key),
-        Ask::List { bucket } => {
-            for key in keys.get(bucket.as_str()).into_iter().flatten() {
+        Ask::List { bucket, prefix } => {
+            for key in keys.get(bucket.as_str()).into_iter().flatten().filter(|key| key.starts_with(prefix)) {
                 look_at(bucket, key);
             }
         }
