@@ -13,12 +13,17 @@ pub const SWITCH_LAG: f64 = 0.6;
 const READ_MS: f64 = 0.5;
 /// The flushes and the local work of a write.
 const WRITE_MS: f64 = 3.5;
+/// The additional flush of an echo commit.
+const ECHO_MS: f64 = 1.0;
+/// How much network time an echo commit must save for a coordinator to use it.
+const ECHO_MARGIN_MS: f64 = 2.0;
 /// A typical lease term. Writes wait this long for a holder that has died or was just dropped.
 pub(crate) const LEASE_TERM_S: f64 = 0.8;
-/// How long a conflict delays a write, in round trips to the other writers: with `f = 1`, and with more.
+/// How long a conflict delays a write, in round trips to the other writers: where unequal acks cost nothing (`f = 1`, or
+/// echo commit), and where they cost the slow path.
 const CONFLICT_TRIPS: [f64; 2] = [0.6, 1.6];
 /// The same if a home coordinates all writes.
-const HOME_CONFLICT_TRIPS: [f64; 2] = [0.1, 0.1];
+const HOME_CONFLICT_TRIPS: f64 = 0.1;
 /// For how many such round trips two writes of a key can conflict.
 const CONFLICT_WINDOW_TRIPS: f64 = 1.0;
 /// How long a read that meets a pending write of its key waits, in commit times: under a lease, and by quorum.
@@ -129,8 +134,41 @@ pub struct Network {
     pub(crate) round_trips_ms: Vec<Vec<f64>>,
     /// For each member, the round trip to its nearest majority.
     majority_ms: Vec<f64>,
-    /// For each member, the time to commit a write that waits for no holder.
+    /// For each member, the time to commit a write without echoes that waits for no holder.
     commit_ms: Vec<f64>,
+    /// For each member, its echo quorum if that is quicker.
+    echoes: Vec<Option<Echo>>,
+}
+
+/// The members of an echo quorum, including the coordinator, and the time to commit with them.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct Echo {
+    members: u32,
+    commit_ms: f64,
+}
+
+impl Echo {
+    /// The quorum that a coordinator's driver picks. From each first member, it adds the one that lengthens the longest
+    /// trip through two members least.
+    fn nearest(from: usize, members: &[Member], round_trips_ms: &[Vec<f64>]) -> Option<Self> {
+        let own_ms = &round_trips_ms[from];
+        let others = |taken: u32| (0..members.len()).filter(move |to| taken >> to & 1 == 0 && members[*to].is_up);
+        let grow = |first: usize| {
+            let (mut echo, mut next) = (Self { members: 1 << from, commit_ms: 0.0 }, first);
+            let mut trips_ms = own_ms.clone();
+            loop {
+                echo = Self { members: echo.members | 1 << next, commit_ms: echo.commit_ms.max(trips_ms[next]) };
+                if echo.members.count_ones() as usize > members.len() / 2 {
+                    return Some(echo);
+                }
+                for (to, trip_ms) in trips_ms.iter_mut().enumerate() {
+                    *trip_ms = trip_ms.max((own_ms[next] + round_trips_ms[next][to] + own_ms[to]) / 2.0);
+                }
+                next = others(echo.members).min_by(|a, b| trips_ms[*a].total_cmp(&trips_ms[*b]))?;
+            }
+        };
+        others(1 << from).filter_map(grow).min_by(|a, b| a.commit_ms.total_cmp(&b.commit_ms))
+    }
 }
 
 impl Network {
@@ -147,8 +185,14 @@ impl Network {
             // Without a fast quorum, a write takes two round trips.
             (majority_ms, nearest.get(fast - 1).copied().unwrap_or(2.0 * majority_ms))
         };
-        let (majority_ms, commit_ms) = (0..n).map(quorums).unzip();
-        Self { members, faults, round_trips_ms, majority_ms, commit_ms }
+        let (majority_ms, commit_ms): (Vec<f64>, Vec<f64>) = (0..n).map(quorums).unzip();
+        let echo = |from: usize| {
+            let echo = (fast > majority).then(|| Echo::nearest(from, &members, &round_trips_ms)).flatten()?;
+            (echo.commit_ms + ECHO_MARGIN_MS <= commit_ms[from])
+                .then_some(Echo { commit_ms: echo.commit_ms + ECHO_MS, ..echo })
+        };
+        let echoes = (0..n).map(echo).collect();
+        Self { members, faults, round_trips_ms, majority_ms, commit_ms, echoes }
     }
 
     /// The number of members.
@@ -186,12 +230,18 @@ impl Network {
     }
 
     pub(crate) fn leased(&self, holders: u32) -> Leased {
-        let mut leased = Leased { holders, commit_ms: [0.0; MEMBERS_MAX], stall_ms: 0.0 };
+        let mut leased = Leased { holders, commit_ms: [0.0; MEMBERS_MAX], echoing: 0, stall_ms: 0.0 };
         leased.commit_ms[..self.size()].copy_from_slice(&self.commit_ms);
         for holder in members_of(holders) {
             leased.stall_ms += self.stall_ms(holder);
             for (commit_ms, round_trips_ms) in leased.commit_ms.iter_mut().zip(&self.round_trips_ms) {
                 *commit_ms = commit_ms.max(round_trips_ms[holder]);
+            }
+        }
+        for (coordinator, echo) in self.echoes.iter().enumerate() {
+            if let Some(echo) = echo.filter(|echo| holders & !echo.members == 0) {
+                leased.commit_ms[coordinator] = echo.commit_ms;
+                leased.echoing |= 1 << coordinator;
             }
         }
         leased
@@ -217,6 +267,8 @@ pub(crate) struct Leased {
     holders: u32,
     /// By coordinator.
     commit_ms: [f64; MEMBERS_MAX],
+    /// The coordinators that commit by echo, which they do if their echo quorum includes the holders.
+    echoing: u32,
     stall_ms: f64,
 }
 
@@ -279,12 +331,11 @@ pub(crate) struct Priced<'a> {
 impl Priced<'_> {
     pub(crate) fn cost(&self, home: Option<usize>) -> Cost {
         let Self { demand, leased, .. } = self;
-        let path = usize::from(demand.network.faults > 1);
         let (commits, extra) = match home {
-            None => (dot(&demand.load.writes, &leased.commit_ms), CONFLICT_TRIPS[path] * demand.conflict_trips),
+            None => (dot(&demand.load.writes, &leased.commit_ms), self.trips_per_conflict() * demand.conflict_trips),
             Some(home) => {
                 let forwarding = demand.forwarding[home] + demand.writes * demand.network.stall_ms(home);
-                (demand.writes * leased.commit_ms[home], forwarding + HOME_CONFLICT_TRIPS[path] * demand.conflict_trips)
+                (demand.writes * leased.commit_ms[home], forwarding + HOME_CONFLICT_TRIPS * demand.conflict_trips)
             }
         };
         let commit_ms = ratio(commits, demand.writes);
@@ -293,6 +344,16 @@ impl Priced<'_> {
             reads: self.unhindered_reads + self.waiting_reads * wait_ms,
             writes: commits + extra + demand.writes * (WRITE_MS + leased.stall_ms),
         }
+    }
+
+    /// [`CONFLICT_TRIPS`], weighted by the share of writes that can take the slow path.
+    fn trips_per_conflict(&self) -> f64 {
+        let (Self { demand, leased, .. }, [least, most]) = (self, CONFLICT_TRIPS);
+        if demand.network.faults < 2 {
+            return least;
+        }
+        let echoed: f64 = members_of(leased.echoing).filter_map(|member| demand.load.writes.get(member)).sum();
+        most - (most - least) * ratio(echoed, demand.writes)
     }
 }
 
@@ -308,4 +369,27 @@ pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
 /// Roughly the probability of at least one event, where so many are expected.
 fn saturate(expected: f64) -> f64 {
     expected / (1.0 + expected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_commits_by_echo_unless_a_holder_is_outside_its_quorum() {
+        // Virginia, Dublin, Tokyo, Oregon and Frankfurt.
+        let round_trips_ms = [
+            [0, 70, 152, 72, 86],
+            [70, 0, 204, 127, 24],
+            [152, 204, 0, 101, 244],
+            [72, 127, 101, 0, 158],
+            [86, 24, 244, 158, 0],
+        ];
+        let round_trips_ms = round_trips_ms.iter().map(|row| row.map(f64::from).to_vec()).collect();
+        let network = Network::new(vec![Member::HEALTHY; 5], 2, round_trips_ms);
+        let commit_ms = |holders: u32, coordinator: usize| network.leased(holders).commit_ms[coordinator];
+        assert_eq!(commit_ms(0, 0), 86.0, "the fast path is quicker from Virginia");
+        assert_eq!([commit_ms(0, 1), commit_ms(0b10001, 1)], [90.0 + ECHO_MS; 2]);
+        assert_eq!([commit_ms(0b01000, 1), commit_ms(0b00100, 1)], [127.0, 204.0]);
+    }
 }

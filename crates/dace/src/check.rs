@@ -101,12 +101,14 @@ impl Core {
         }
         let owns = ballot > 0 && (ballot - 1) % n == member as u64;
         let first = ballot == self.first_ballot(header.id);
+        let has_echoes = self.config.f() >= 2;
         let fits = match header.kind {
             K::Prepare => owns && ballot > n,
             K::Accept => owns && (ballot > n || first),
+            K::Accepted if ballot == 0 => has_echoes && header.id.replica != self.config.members[member],
             K::Accepted => ballot > n || first,
             K::Report => match said(header) {
-                Some(Said::Accepted(accepted, _)) => accepted > 0 && accepted < ballot,
+                Some(Said::Accepted(accepted, _)) => (accepted > 0 || has_echoes) && accepted < ballot,
                 Some(_) => ballot > 0,
                 None => false,
             },
@@ -124,6 +126,11 @@ impl Core {
         let other = known.and_then(|known| known.attaches[member]).is_some_and(|at| at.timestamp != header.timestamp);
         if attached && other {
             return Some("a second attach of a command");
+        }
+        let quorum = known.map_or(0, |known| known.quorum);
+        let may_echo = quorum == 0 || (self.config.is_echo_quorum(quorum) && quorum & bit(member) != 0);
+        if header.kind == K::Accepted && header.ballot == 0 && !may_echo {
+            return Some("an echo that the proposal did not ask for");
         }
         let decides = header.kind == K::Commit && !self.may_be_decided(header.id, header.timestamp);
         decides.then_some("a decision that contradicts another, or a cut")

@@ -54,7 +54,7 @@ pub(crate) enum Said {
 pub(crate) enum Lead {
     /// Nothing: another coordinates it, or it is decided.
     None,
-    /// As the first coordinator: waits for the acks of all of `Q`. Entered by the proposal; left to
+    /// As the first coordinator: waits for the acks of all of `Q`, or their echoes. Entered by the proposal; left to
     /// `Accepting` (unequal acks, or a member given up), or by the decision.
     Collecting,
     /// Recovery: a `Prepare` at `ballot` is out. Left to `Accepting`, by the decision, or by a higher ballot.
@@ -115,6 +115,9 @@ pub(crate) struct Known {
     pub(crate) joined: u64,
     /// The highest ballot at which a value was accepted here, and the value.
     pub(crate) accepted: Option<(u64, Timestamp)>,
+    /// Of an own command: the members whose echo is durable, as a mask, and the timestamp that they echo.
+    pub(crate) echoes: u64,
+    pub(crate) echoed: Timestamp,
     pub(crate) lead: Lead,
     /// Set when the own `Commit` is appended, or when one counts.
     pub(crate) decision: Option<Decision>,
@@ -156,6 +159,8 @@ impl Known {
             attached: None,
             joined: 0,
             accepted: None,
+            echoes: 0,
+            echoed: Timestamp::ZERO,
             lead: Lead::None,
             decision: None,
             stage: Stage::Undecided,

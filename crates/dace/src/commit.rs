@@ -36,6 +36,10 @@ impl Core {
             self.decide_without(id);
             return;
         }
+        if self.is_echoed(known) {
+            self.check_echoes(id);
+            return;
+        }
         let quorum = known.quorum;
         let acks: Vec<Timestamp> = known.acks(quorum).map(|(_, timestamp)| timestamp).collect();
         if acks.len() < quorum.count_ones() as usize {
@@ -57,7 +61,7 @@ impl Core {
         }
     }
 
-    fn is_far_ahead(&self, timestamp: Timestamp) -> bool {
+    pub(crate) fn is_far_ahead(&self, timestamp: Timestamp) -> bool {
         !self.is_alone() && timestamp > self.clock.reading().plus_ns(CLOCK_AHEAD_NS_MAX)
     }
 

@@ -114,6 +114,11 @@ impl Config {
         self.majority().max(self.n() / 2 + self.f())
     }
 
+    /// Whether a command with this `Q`, as a mask, commits by echo: a majority, but less than `F`.
+    pub(crate) fn is_echo_quorum(&self, quorum: u64) -> bool {
+        (self.majority()..self.fast_size()).contains(&(quorum.count_ones() as usize))
+    }
+
     /// `f + 1`: how many `Accepted` decide.
     pub(crate) fn accept_size(&self) -> usize {
         self.f() + 1

@@ -64,6 +64,8 @@ pub struct Core {
     pub(crate) publishes: bool,
     /// The other members, those that fast quorums prefer first.
     pub(crate) preference: Vec<Member>,
+    /// The `Q` for echo commit, as a mask, if that is preferred.
+    pub(crate) echo_quorum: Option<u64>,
     /// Members under suspicion, as a mask.
     pub(crate) suspects: u64,
     /// How far the promise stays behind the clock, in ns.
@@ -183,6 +185,7 @@ impl Core {
             zones: everywhere(),
             publishes: false,
             preference: (0..n).filter(|member| *member != me).collect(),
+            echo_quorum: None,
             suspects: 0,
             promise_lag_ns: 0,
             ahead_ns: 0,

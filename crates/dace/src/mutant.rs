@@ -57,6 +57,16 @@ mutants! {
     UndurableCommit = "undurable_commit",
     /// Deciding: the value of the n-f slow path shows before its `Accept` is durable.
     UndurableAccept = "undurable_accept",
+    /// Echo commit: equal acks of a bare majority decide without echoes.
+    EqualAcksForEchoes = "equal_acks_for_echoes",
+    /// Echo commit: one echo too few decides.
+    TooFewEchoes = "too_few_echoes",
+    /// Echo commit: a member echoes after it has joined a higher ballot.
+    EchoAfterJoining = "echo_after_joining",
+    /// Echo commit: recovery applies rule 4.
+    EchoKeepsRule4 = "echo_keeps_rule4",
+    /// Echo commit: no ceiling covers the floor that an echo promises.
+    EchoAboveCeiling = "echo_above_ceiling",
     /// Attaching: acks ballot 0 after having joined another one.
     AckAfterReport = "ack_after_report",
     /// Executing: stability of one journal too few.

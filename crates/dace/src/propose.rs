@@ -104,9 +104,12 @@ impl Core {
     }
 
     /// The own replica, the holders of the command's zones, and the preferred others, those under suspicion last, up
-    /// to `F`.
+    /// to `F`. Or the preferred echo quorum, if it has the holders and no suspect.
     fn fast_quorum(&self, id: CommandId) -> u64 {
         let holders = self.commands.at(id).map_or(0, |known| self.quorum_holders(known));
+        if let Some(quorum) = self.echo_quorum.filter(|quorum| holders & !quorum == 0 && quorum & self.suspects == 0) {
+            return quorum;
+        }
         let size = self.config.fast_size() - usize::from(self.mutates(Mutant::SmallFastQuorum));
         let (good, suspected): (Vec<Member>, Vec<Member>) =
             self.preference.iter().copied().partition(|member| self.suspects & bit(*member) == 0);

@@ -271,6 +271,8 @@ impl Core {
             && !self.mutates(Mutant::NoRule3Coordinator);
         excluded |= attached.iter().any(|(member, _, by)| *by == By::Report && known.quorum & bit(*member) != 0)
             && !self.mutates(Mutant::NoRule3Report);
+        // The same holds of an echo commit of which nobody here has accepted anything.
+        excluded |= self.is_echoed(known) && !self.mutates(Mutant::EchoKeepsRule4);
         if excluded && !self.mutates(Mutant::NoRule3) {
             let mut timestamps: Vec<Timestamp> = attached.iter().map(|(_, timestamp, _)| *timestamp).collect();
             timestamps.sort_unstable();

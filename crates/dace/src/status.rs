@@ -24,6 +24,8 @@ pub enum Phase {
 pub struct Counters {
     /// Decisions on the fast path.
     pub fast: u64,
+    /// Decisions on echoes.
+    pub echoed: u64,
     /// Slow paths because the acks differed.
     pub slow: u64,
     /// Slow paths on any `n - f` acks, a member of `Q` given up.

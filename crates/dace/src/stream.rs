@@ -517,17 +517,20 @@ impl Core {
                     self.check_acks(id);
                 } else {
                     self.consider(id);
+                    self.echo(id);
                 }
             }
             RecordKind::Ack => {
                 self.count_attach(member, id);
                 self.check_acks(id);
+                self.echo(id);
             }
             RecordKind::Commit => self.handle_commit(member, header),
             RecordKind::Raise => self.count_raise(member, id, header.timestamp),
             RecordKind::Prepare => self.handle_prepare(member, header),
             RecordKind::Report => self.handle_report(member, header),
             RecordKind::Accept => self.handle_accept(member, header),
+            RecordKind::Accepted if header.ballot == 0 => self.handle_echo(member, header),
             RecordKind::Accepted => self.handle_accepted(member, header),
             _ => {}
         }

@@ -68,6 +68,8 @@ pub struct Timers {
     pub trim_ns: u64,
     /// How long a lost quorum, or missing clock readings, count as a brief interruption that requests wait out.
     pub grace_ns: u64,
+    /// How much network time an echo commit must save. It takes one more flush and more records than the fast path.
+    pub echo_margin_ns: u64,
 }
 
 impl Timers {
@@ -88,6 +90,7 @@ impl Timers {
         snapshot_ns: 500 * MS,
         trim_ns: 100 * MS,
         grace_ns: 1_000 * MS,
+        echo_margin_ns: 2 * MS,
     };
 
     pub(crate) fn detector(&self) -> Patience {

@@ -20,6 +20,7 @@ mod clock_watch;
 mod config;
 mod context;
 mod driver;
+mod echo;
 mod effect;
 mod feed;
 mod frame;
@@ -40,6 +41,7 @@ mod writes;
 
 pub use self::config::{Config, Timers};
 pub use self::driver::{Driver, ReconfigRefused};
+pub use self::echo::nearest_echo_quorum;
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep};
 pub use self::frame::{Frame, FrameError, Piece, Seal, SignedHead, VERSION as PROTOCOL_VERSION};

@@ -13,6 +13,7 @@ mod autopilot;
 mod backup;
 mod cosigned;
 mod distance;
+mod echo;
 mod encryption;
 mod erase;
 mod evidence;

@@ -21,6 +21,22 @@ fn an_answer_takes_one_round_trip_and_three_flushes() {
 }
 
 #[test]
+fn five_members_that_tolerate_two_failures_beat_the_best_leader() {
+    let scenario = Scenario::new(Regions::aws(5), 2, Load::Apart { gap_ns: 200_000_000 }, 500);
+    let (samples, regions) = (scenario.run(), &scenario.regions);
+    let (mut own_ns, mut raft_ns) = (0, 0);
+    for region in 0..5 {
+        let (latencies, limit) = (samples.latencies_ns(region), scenario.limit_ns(region));
+        let (least, most) = (*latencies.first().unwrap(), *latencies.last().unwrap());
+        assert!(least >= limit && most * 100 <= limit * 105, "{least} to {most} ns, the limit is {limit} ns");
+        own_ns += latencies[latencies.len() / 2];
+        raft_ns += regions.raft_ns(region, regions.raft_home());
+    }
+    assert!(raft_ns * 100 >= own_ns * 125, "{own_ns} ns against {raft_ns} ns");
+    assert_eq!(samples.costs.slow, 0);
+}
+
+#[test]
 fn a_home_answers_in_one_round_trip_at_any_rate() {
     for (regions, gap_ns) in [(Regions::gcp(3), 2_000_000), (Regions::gcp(3), 10_000_000), (Regions::aws(5), 2_000_000)]
     {

@@ -21,7 +21,8 @@ fn schedules_hold() {
             }
         }
         // A world in which nothing happens holds, too.
-        let recovered: u64 = met.decided[3..].iter().sum();
+        let recovered: u64 = met.decided[3..7].iter().sum();
+        assert_eq!(met.decided[7] > 20, faults > 1, "decisions by echo: {met:?}");
         assert!(met.executed > 100 && met.cuts > 100 && met.reads > 20 && recovered > 50, "{met:?}");
     }
 }

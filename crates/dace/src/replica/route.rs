@@ -8,6 +8,7 @@ use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 use super::{Replica, Stored};
 use crate::base::Base;
 use crate::core::Core;
+use crate::echo::LOGIC_WITH_ECHO;
 use crate::lease::{LeaseError, Zone};
 use crate::message::Message;
 use crate::mutant::Mutant;
@@ -299,6 +300,12 @@ impl Replica {
     pub fn prefer(&mut self, nearest_first: &[ReplicaId]) {
         self.preference = nearest_first.to_vec();
         self.served.values_mut().for_each(|served| served.core.prefer(nearest_first));
+    }
+
+    /// See [`Core::prefer_echo`]. Has no effect on an epoch below [`LOGIC_WITH_ECHO`], or on one that begins later.
+    pub fn prefer_echo(&mut self, others: &[ReplicaId]) {
+        let able = self.served.values_mut().filter(|served| served.membership.logic >= LOGIC_WITH_ECHO);
+        able.for_each(|served| served.core.prefer_echo(others));
     }
 
     /// See [`Core::set_ahead`] and [`Core::set_promise_lag`].

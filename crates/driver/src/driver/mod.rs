@@ -16,6 +16,7 @@ use crate::bootstrap::Bootstrap;
 use crate::clock_watch::ClockOffset;
 use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
+use crate::echo::RoundTrips;
 use crate::effect::{Effect, Observation};
 use crate::frame::Frame;
 use crate::journals::Journals;
@@ -37,6 +38,7 @@ use turn::{TURN, Task};
 pub struct Driver<W, R> {
     context: Context<W, R>,
     peers: Peers,
+    round_trips: RoundTrips,
     streams: Streams,
     journals: Journals,
     rollback_check: RollbackCheck,
@@ -78,6 +80,7 @@ impl<W, R> Driver<W, R> {
         let mut entropy = Entropy::new(config.seed);
         Self {
             peers: Peers::new(now.mono_ns),
+            round_trips: RoundTrips::default(),
             streams: Streams::default(),
             journals: Journals::new(&consensus),
             rollback_check: RollbackCheck::new(entropy.number(), now.mono_ns),
@@ -200,6 +203,7 @@ impl<W, R> Driver<W, R> {
                 context.consensus.handle_message(now, from, epoch, message);
             }
             Frame::Message(..) => {}
+            Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
         }
     }
 

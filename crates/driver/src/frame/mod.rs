@@ -7,8 +7,8 @@ mod wire;
 
 use dace::{Beat, Claims, Entry, Hello, Message, Notice, PeerBase, Record, Vouch};
 use minicbor::{Decode, Encode};
-use types::Epoch;
 use types::journal::BatchHead;
+use types::{Epoch, ReplicaId};
 
 pub use wire::{FrameError, VERSION};
 
@@ -37,6 +37,9 @@ pub enum Frame {
     Unvouched { life: u64, reason: String },
     /// The epochs that the sender knows, and the ledger heads that it has signed, in rising order.
     Notice(Notice, Vec<SignedHead>),
+    /// The members that the sender can reach, with its round trips to them in nanoseconds. Sent only in epochs that may
+    /// use echo commit.
+    RoundTrips(Vec<(ReplicaId, u64)>),
 }
 
 /// Consecutive records of a journal.

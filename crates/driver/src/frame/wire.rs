@@ -8,8 +8,8 @@ use dace::{
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::journal::{BatchHead, RecordHeader};
-use types::limits::{PEER_FRAME_LEN_MAX, SLOTS};
-use types::{CommandId, Epoch, Incarnation, Slot, SlotSet, Timestamp};
+use types::limits::{MEMBERS_MAX, PEER_FRAME_LEN_MAX, SLOTS};
+use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
 use super::{Frame, Piece, Seal, SignedHead};
 use crate::tail::len_of;
@@ -53,6 +53,8 @@ enum Wire {
     Unvouched(#[n(0)] u64, #[n(1)] String),
     #[n(9)]
     Notice(#[n(0)] Vec<WireStanding>, #[n(1)] Epoch, #[n(2)] Option<Vec<SignedHead>>),
+    #[n(10)]
+    RoundTrips(#[n(0)] Vec<(ReplicaId, u64)>),
 }
 
 #[derive(Encode, Decode)]
@@ -218,6 +220,7 @@ impl Frame {
             }
             Self::Vouch { life, vouch } => Wire::Vouch(*life, vouch.epochs.clone(), vouch.over),
             Self::Unvouched { life, reason } => Wire::Unvouched(*life, reason.clone()),
+            Self::RoundTrips(report) => Wire::RoundTrips(report.clone()),
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -253,6 +256,8 @@ impl Frame {
             }
             Wire::Vouch(life, epochs, over) => Self::Vouch { life, vouch: Vouch { epochs, over } },
             Wire::Unvouched(life, reason) => Self::Unvouched { life, reason },
+            Wire::RoundTrips(report) if report.len() > MEMBERS_MAX => return Err(malformed(&"too many round trips")),
+            Wire::RoundTrips(report) => Self::RoundTrips(report),
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())

@@ -253,6 +253,7 @@ const MUST_MEET: &[&str] = &[
 /// The same, of what the cores count.
 const MUST_MEET_IN_CORE: &[&str] = &[
     "fast",
+    "echoed",
     "slow",
     "slow_given_up",
     "rule1",
@@ -322,7 +323,7 @@ impl Coverage {
         let is_wanted = |name: &str| self.reconfigured > 0 && (name != "reconfigs_f" || faults > 1);
         let changes =
             self.plain().into_iter().filter(|(name, _)| MUST_MEET_OF_RECONFIGS.contains(name) && is_wanted(name));
-        let core = MUST_MEET_IN_CORE.iter().filter(|name| **name != "slow" || faults > 1);
+        let core = MUST_MEET_IN_CORE.iter().filter(|name| !["slow", "echoed"].contains(*name) || faults > 1);
         let core = core.map(|name| (*name, self.core.get(name).copied().unwrap_or(0)));
         let unmet = plain.chain(changes).chain(core).filter(|(_, count)| *count == 0).map(|(name, _)| name.to_owned());
         let kinds = Fault::ALL.iter().filter(|kind| !self.faults.contains_key(kind)).map(|kind| format!("{kind:?}"));
@@ -339,6 +340,7 @@ impl Coverage {
         let [first, second, third, fourth] = counters.rules;
         for (name, count) in [
             ("fast", counters.fast),
+            ("echoed", counters.echoed),
             ("slow", counters.slow),
             ("slow_given_up", counters.slow_given_up),
             ("prepares", counters.prepares),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dace::{Entry, Mutant, Reconfig};
-use types::journal::decode_proposal;
+use types::journal::{RecordKind, decode_proposal};
 use types::{Command, CommandId, Epoch, Timestamp};
 
 use super::check::{Checked, ensure, violation};
@@ -60,6 +60,10 @@ impl World {
                 at = at + 1
             )
         });
+        if kind == RecordKind::Accepted && header.ballot == 0 {
+            let has_echo = self.reconf.epochs.get(&epoch).is_none_or(|of| of.logic >= dace::LOGIC_WITH_ECHO);
+            ensure(has_echo, "epochs", || format!("r{} echoes in epoch {epoch}, which may have older builds", at + 1))?;
+        }
         *self.coverage.records.entry(kind).or_default() += 1;
         self.tail(at, epoch).push(record.clone());
         self.machines[at].disk.append(epoch, Item::Said(record));

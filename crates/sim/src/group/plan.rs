@@ -192,6 +192,7 @@ fn timers(random: &mut Random, longest: u64, trip: u64) -> Timers {
         bootstrap_ns: *random.pick(&[0, 8 * trip]),
         snapshot_ns: preference_ns,
         trim_ns: 20 * MS,
+        echo_margin_ns: 0,
         ..Timers::DEFAULT
     }
 }

@@ -105,7 +105,11 @@ impl Reconfigs {
         let members = (1..=options.nodes).map(|number| ReplicaId(u32::try_from(number).expect("few replicas")));
         let f = u32::try_from(options.faults).expect("few faults");
         // The first cluster version has no barriers, so contended listings are retried and then rejected.
-        let logic = if random.one_in(8) { 1 } else { catalog::LOGIC_VERSION };
+        let is_oldest = random.one_in(8);
+        // Some groups get echo commit only by a change of their version.
+        let is_before_echo = Random::new(options.seed, "group version").one_in(6);
+        let newer = if is_before_echo { dace::LOGIC_WITH_ECHO - 1 } else { catalog::LOGIC_VERSION };
+        let logic = if is_oldest { 1 } else { newer };
         let first = Membership { epoch: EPOCH, members: members.collect(), f, logic, entry: None };
         let traps = if options.is_calm { 0 } else { *random.pick(&[0, 1, 3]) };
         Self {

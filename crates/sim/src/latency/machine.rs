@@ -40,6 +40,9 @@ impl Machine {
         let mut core = Core::new(config, Restore::default()).expect("a group of regions is a group");
         let nearest: Vec<ReplicaId> = regions.nearest(at).into_iter().map(replica).collect();
         core.prefer(&nearest);
+        if let Some((quorum, _)) = scenario.echo_quorum(at) {
+            core.prefer_echo(&quorum.into_iter().map(replica).collect::<Vec<_>>());
+        }
         let others = scenario.quorum_size() - 1;
         core.set_promise_lag(scenario.promise_lag_ns.unwrap_or_else(|| promise_lag_ns(scenario, at)));
         if let Some(leases) = scenario.leases {

@@ -106,10 +106,27 @@ impl Scenario {
         if self.leases.is_some() { self.regions.count() } else { self.fast_size() }
     }
 
-    /// What no answer in `region` can beat: the round trip to the nearest quorum and three flushes.
+    /// What no answer in `region` can beat: the round trip to the nearest quorum and three flushes, or the trip around
+    /// its echo quorum and four.
     #[must_use]
     pub fn limit_ns(&self, region: usize) -> u64 {
+        self.echo_quorum(region).map_or(self.fast_limit_ns(region), |(_, limit_ns)| limit_ns)
+    }
+
+    fn fast_limit_ns(&self, region: usize) -> u64 {
         self.regions.nearest_ns(region, self.fast_size() - 1) + 3 * FLUSH_NS
+    }
+
+    /// The other members of a region's echo quorum and the time of a commit, if that beats the fast path.
+    pub(crate) fn echo_quorum(&self, region: usize) -> Option<(Vec<usize>, u64)> {
+        let regions = &self.regions;
+        let others: Vec<_> =
+            regions.nearest(region).into_iter().map(|to| (to, regions.round_trip_ns(region, to))).collect();
+        let (quorum, trip_ns) =
+            driver::nearest_echo_quorum(&others, regions.count() / 2, |a, b| Some(regions.round_trip_ns(a, b)))?;
+        let limit_ns = trip_ns + 4 * FLUSH_NS;
+        (self.faults > 1 && self.leases.is_none() && limit_ns < self.fast_limit_ns(region))
+            .then_some((quorum, limit_ns))
     }
 
     /// The same where every replica holds the lease of everything: the round trip to the farthest of them.

@@ -23,7 +23,7 @@ pub struct Costs {
     pub kept: u64,
     /// Calls of a core: a record, a beat read or made, a flush, a deadline, a submission.
     pub events: u64,
-    /// Decisions on the fast path.
+    /// Decisions on the fast path or by echo.
     pub fast: u64,
     /// Decisions on the slow path.
     pub slow: u64,

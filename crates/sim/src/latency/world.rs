@@ -132,7 +132,7 @@ impl<'a> World<'a> {
         }
         for machine in &self.machines {
             let counters = machine.core.counters();
-            self.samples.costs.fast += counters.fast;
+            self.samples.costs.fast += counters.fast + counters.echoed;
             self.samples.costs.slow += counters.slow + counters.slow_given_up + counters.prepares;
         }
         self.samples

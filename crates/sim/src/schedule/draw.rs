@@ -7,7 +7,7 @@ use types::{Slot, SlotSet};
 
 use super::step::Step;
 use super::world::{MS, World};
-use super::{Done, SLOTS, Setting, asserted};
+use super::{Done, SLOTS, Setting, asserted, echo};
 use crate::group::{Violation, panics};
 use crate::random::Random;
 
@@ -228,7 +228,11 @@ impl Drawing<'_> {
         if let Some(holder) = self.plan.holder.filter(|_| !self.random.one_in(4)) {
             self.lease(holder)?;
         }
-        if self.plan.is_late {
+        if self.world.setting.faults > 1 && self.random.one_in(2) {
+            for step in echo::race(self.world.setting, &mut self.random) {
+                self.step(step)?;
+            }
+        } else if self.plan.is_late {
             self.late()?;
         }
         for _ in 0..self.plan.len {

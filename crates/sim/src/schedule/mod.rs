@@ -9,6 +9,7 @@
 
 mod check;
 mod draw;
+mod echo;
 mod node;
 mod output;
 mod reads;
@@ -69,8 +70,8 @@ pub struct Done {
     pub cuts: usize,
     /// Quorum reads finished.
     pub reads: usize,
-    /// Decisions by fast path, slow path, without a member; recoveries by rule 1 to 4.
-    pub decided: [u64; 7],
+    /// Decisions by fast path, slow path, without a member; recoveries by rule 1 to 4; decisions by echo.
+    pub decided: [u64; 8],
 }
 
 impl Done {

@@ -58,6 +58,8 @@ pub enum Step {
     Trust(usize, usize),
     /// `prefer 1 3,2`: replica 1 prefers these for its fast quorums.
     Prefer(usize, Vec<usize>),
+    /// `echo 1 2,3`: until its next crash, replica 1 commits by echo with these.
+    Echo(usize, Vec<usize>),
     /// `rollback 1 5`: the disk of replica 1, which is down, loses its last five items though they were durable.
     RollBack(usize, usize),
     /// `settle`, `settle without 1,2`: everything is mended but those named, which are gone for good; then what a live
@@ -122,6 +124,7 @@ impl FromStr for Step {
             ["suspect", at, of] => Self::Suspect(replica(at)?, replica(of)?),
             ["trust", at, of] => Self::Trust(replica(at)?, replica(of)?),
             ["prefer", at, order] => Self::Prefer(replica(at)?, replicas(order)?),
+            ["echo", at, others] => Self::Echo(replica(at)?, replicas(others)?),
             ["rollback", at, count] => Self::RollBack(replica(at)?, number(count)?),
             ["settle"] => Self::Settle(Vec::new()),
             ["settle", "without", gone] => Self::Settle(replicas(gone)?),
@@ -160,6 +163,7 @@ impl fmt::Display for Step {
             Self::Suspect(at, of) => write!(f, "suspect {} {}", at + 1, of + 1),
             Self::Trust(at, of) => write!(f, "trust {} {}", at + 1, of + 1),
             Self::Prefer(at, order) => write!(f, "prefer {} {}", at + 1, List(order)),
+            Self::Echo(at, others) => write!(f, "echo {} {}", at + 1, List(others)),
             Self::RollBack(at, count) => write!(f, "rollback {} {count}", at + 1),
             Self::Settle(gone) if gone.is_empty() => write!(f, "settle"),
             Self::Settle(gone) => write!(f, "settle without {}", List(gone)),
@@ -249,7 +253,7 @@ mod tests {
     fn steps_are_read_back_as_they_are_written() {
         let text = "submit 1 0,5\nsubmit 2 *\nflush 1\nflush 1 but 2\nread 1>2\nread 1>2 3\nbeat 3\ntick 2\nadvance 100ms\n\
                     advance 2 1500us\ncrash 1\ncrash 1 keep 2\nstart 1\ngive 1>2\ndrop 3>1\nget 2 5\nget 2 *\nlist 2 0,1\nwant 3\nunwant 3\nleased 3 0\nstore 1\ntrim 1\n\
-                    snapshot 2>3\nsuspect 1 2\ntrust 1 2\nprefer 1 3,2\nrollback 1 5\nsettle\nsettle without 1,2\nsettle deaf 3\n";
+                    snapshot 2>3\nsuspect 1 2\ntrust 1 2\nprefer 1 3,2\necho 1 2,3\nrollback 1 5\nsettle\nsettle without 1,2\nsettle deaf 3\n";
         let steps = parse(text).unwrap();
         let written: String = steps.iter().map(|step| format!("{step}\n")).collect();
         assert_eq!(written, text);

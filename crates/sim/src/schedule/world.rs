@@ -56,7 +56,7 @@ pub(super) struct World {
     open: BTreeSet<(usize, usize)>,
     pub(super) judge: Judge,
     applied: usize,
-    decided: [u64; 7],
+    decided: [u64; 8],
     /// Whether anybody ever wanted a lease.
     pub(super) has_leases: bool,
     /// Whether clocks run at different rates.
@@ -90,7 +90,7 @@ impl World {
             open: BTreeSet::new(),
             judge: Judge::new(setting.replicas, setting.faults),
             applied: 0,
-            decided: [0; 7],
+            decided: [0; 8],
             has_leases: false,
             drifts: false,
             is_traced: false,
@@ -128,6 +128,7 @@ impl World {
             Step::Suspect(at, of) => self.is_up(*at) && self.is_member(*of) && self.suspect(*at, *of, true)?,
             Step::Trust(at, of) => self.is_up(*at) && self.is_member(*of) && self.suspect(*at, *of, false)?,
             Step::Prefer(at, order) => self.is_up(*at) && self.prefer(*at, order),
+            Step::Echo(at, others) => self.is_up(*at) && self.prefer_echo(*at, others),
             Step::RollBack(at, items) => self.is_member(*at) && self.roll_back(*at, *items),
             Step::Settle(gone) => self.settle(gone, None).map(|()| true)?,
             Step::SettleDeaf(at) => self.is_member(*at) && self.settle(&[], Some(*at)).map(|()| true)?,
@@ -412,7 +413,7 @@ impl World {
         let Some(core) = &self.nodes[at].core else { return };
         let counters = core.counters();
         let [one, two, three, four] = counters.rules;
-        let now = [counters.fast, counters.slow, counters.slow_given_up, one, two, three, four];
+        let now = [counters.fast, counters.slow, counters.slow_given_up, one, two, three, four, counters.echoed];
         self.decided.iter_mut().zip(now).for_each(|(sum, more)| *sum += more);
     }
 

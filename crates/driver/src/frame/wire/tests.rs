@@ -106,6 +106,7 @@ fn frames() -> Vec<Frame> {
             Notice { epochs: Vec::new(), over: Epoch(1) },
             vec![SignedHead { size: 3, root: [7; 32], signature: [8; 72] }],
         ),
+        Frame::RoundTrips(vec![(ReplicaId(2), 1_000)]),
     ]
 }
 
