@@ -66,8 +66,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let gate = Gate::new();
     while let Some(incoming) = shared.quinn.accept().await {
         let address = incoming.remote_address();
-        let is_expected = relay::peer_at(address).is_some() || shared.is_expected(address.ip());
-        match gate.admit(is_expected, incoming.remote_address_validated()) {
+        match gate.admit(is_expected(&shared, address), incoming.remote_address_validated()) {
             Admission::Enter(room) => {
                 shared.tasks.spawn(receive(shared.clone(), incoming, address, room));
             }
@@ -82,6 +81,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
+fn is_expected(shared: &Shared, address: SocketAddr) -> bool {
+    relay::peer_at(address).is_some() || shared.is_expected(address.ip())
+}
+
 /// How long the library remembers a connection that is closed: three probe time-outs of a path whose delay it does not know
 /// (RFC 9000, section 10.2; RFC 9002, section 6.2.2).
 const DRAIN: Duration = Duration::from_secs(3);
@@ -90,7 +93,12 @@ const DRAIN: Duration = Duration::from_secs(3);
 async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: SocketAddr, room: OwnedSemaphorePermit) {
     let work = async {
         let mut is_link = false;
-        let connection = match incoming.accept() {
+        let accepted = if is_expected(&shared, address) {
+            incoming.accept_with(shared.server_config_for_members())
+        } else {
+            incoming.accept()
+        };
+        let connection = match accepted {
             Ok(connecting) => connecting.await,
             Err(error) => Err(error),
         };

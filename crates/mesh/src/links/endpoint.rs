@@ -99,6 +99,8 @@ struct Own {
     identity: Identity,
     authority: Option<Arc<Authority>>,
     client: quinn::ClientConfig,
+    /// For accepting members.
+    server: Arc<quinn::ServerConfig>,
 }
 
 #[derive(Default)]
@@ -148,6 +150,7 @@ impl Endpoint {
         }
         let authority = config.authority.clone();
         let (server, client) = tls(&config, &identity, authority.is_some()).map_err(|error| unusable(&error))?;
+        let for_members = transport::for_members(server.clone(), config.idle_timeout);
         let not_bound = |source| BindError::Socket { address: config.bind, source };
         let socket = transport::socket(config.bind).map_err(not_bound)?;
         let socket = Arc::new(RelaySocket::new(socket, config.routing.relay_rate).map_err(not_bound)?);
@@ -161,7 +164,7 @@ impl Endpoint {
             router,
             closing: CancellationToken::new(),
             tasks: TaskTracker::new(),
-            own: RwLock::new(Own { identity, authority, client }),
+            own: RwLock::new(Own { identity, authority, client, server: for_members }),
             changing_identity: Mutex::default(),
             trust_version: AtomicU64::new(0),
             state: Mutex::default(),
@@ -366,6 +369,10 @@ impl Shared {
         self.own.read().client.clone()
     }
 
+    pub(super) fn server_config_for_members(&self) -> Arc<quinn::ServerConfig> {
+        self.own.read().server.clone()
+    }
+
     pub(super) fn link(&self, peer: ReplicaId) -> Option<Link> {
         self.state.lock().peers.get(&peer)?.link.clone()
     }
@@ -399,8 +406,9 @@ impl Shared {
         authority: Option<Arc<Authority>>,
     ) -> Result<(), rustls::Error> {
         let (server, client) = tls(&self.config, &identity, authority.is_some())?;
-        self.quinn.set_server_config(Some(server));
-        *self.own.write() = Own { identity, authority, client };
+        self.quinn.set_server_config(Some(server.clone()));
+        let server = transport::for_members(server, self.config.idle_timeout);
+        *self.own.write() = Own { identity, authority, client, server };
         Ok(())
     }
 

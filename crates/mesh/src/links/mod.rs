@@ -55,3 +55,4 @@ pub use link::{Link, SendError};
 pub use refusal::{Refusal, RefusalKind};
 pub use relay::RelayCounters;
 pub use request::{RequestError, Responder, Response};
+pub use transport::MEMBER_STREAM_WINDOW_LEN;

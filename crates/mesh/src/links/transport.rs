@@ -40,6 +40,11 @@ const PACKET_LEN_MAX: u16 = 6500;
 /// missed after a second; what is sent again too early on a longer path does no harm.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 
+/// Bytes of one stream that may be unread on a link between members. A journal is one stream, so this limits it to 80 MiB/s
+/// at a round trip of 200 ms. Below that, congestion control sizes what is in flight by the path's bandwidth and delay.
+/// Gateways and unknown addresses get [`MESH_STREAM_WINDOW_LEN`].
+pub const MEMBER_STREAM_WINDOW_LEN: u32 = 16 * 1024 * 1024;
+
 /// Silence after which a gateway takes a member for dead.
 const GATEWAY_IDLE_TIMEOUT_MS: u32 = 3000;
 /// Bytes of one response that a gateway holds for a client that is not reading.
@@ -49,7 +54,7 @@ const GATEWAY_STREAM_WINDOW_LEN: u32 = 512 * 1024;
 ///
 /// The connection's window holds those of all streams that may be left unread, so that these hold up no other; and one more for
 /// brief requests, which are read as they come. That is the most that one peer can make us keep.
-fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
+fn transport(idle_timeout: Duration, stream_window_len: u32) -> Arc<TransportConfig> {
     let streams = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX + 1;
     let idle_timeout = IdleTimeout::try_from(idle_timeout).unwrap_or(IdleTimeout::from(VarInt::from_u32(3000)));
     let mut congestion = CubicConfig::default();
@@ -69,8 +74,8 @@ fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
             MESH_REQUESTS_MAX + MESH_BRIEF_REQUESTS_MAX + SPARE_STREAMS + EXTRA_STREAMS_MAX,
         ))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
-        .stream_receive_window(VarInt::from_u32(MESH_STREAM_WINDOW_LEN))
-        .receive_window(VarInt::from_u32(MESH_STREAM_WINDOW_LEN * streams))
+        .stream_receive_window(VarInt::from_u32(stream_window_len))
+        .receive_window(VarInt::from_u32(stream_window_len * streams))
         .send_window(u64::from(MESH_STREAM_WINDOW_LEN) * u64::from(2 * streams))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_LEN))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_LEN);
@@ -80,7 +85,7 @@ fn transport(idle_timeout: Duration) -> Arc<TransportConfig> {
 /// For dialling.
 pub(super) fn client_config(tls: QuicClientConfig, idle_timeout: Duration) -> ClientConfig {
     let mut config = ClientConfig::new(Arc::new(tls));
-    config.transport_config(transport(idle_timeout));
+    config.transport_config(transport(idle_timeout, MEMBER_STREAM_WINDOW_LEN));
     config
 }
 
@@ -107,13 +112,19 @@ pub(super) fn gateway_config(tls: QuicClientConfig) -> ClientConfig {
 pub(super) fn server_config(tls: QuicServerConfig, idle_timeout: Duration) -> ServerConfig {
     let mut config = ServerConfig::with_crypto(Arc::new(tls));
     config
-        .transport_config(transport(idle_timeout))
+        .transport_config(transport(idle_timeout, MESH_STREAM_WINDOW_LEN))
         .max_incoming(MESH_INCOMING_MAX)
         .incoming_buffer_size(MESH_INCOMING_LEN_MAX)
         .incoming_buffer_size_total(MESH_INCOMING_TOTAL_LEN_MAX)
         // a peer's address is known; one that moves is dialled again
         .migration(false);
     config
+}
+
+/// For accepting from an address at which a member is expected.
+pub(super) fn for_members(mut config: ServerConfig, idle_timeout: Duration) -> Arc<ServerConfig> {
+    config.transport_config(transport(idle_timeout, MEMBER_STREAM_WINDOW_LEN));
+    Arc::new(config)
 }
 
 /// Binds a UDP socket with large buffers.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::support::{Cluster, Node, eventually, pair, within};
 use bytes::Bytes;
 use mesh::links::emulate::{Path, Sea};
-use mesh::links::{Event, Link};
+use mesh::links::{Event, Link, MEMBER_STREAM_WINDOW_LEN};
 use types::ReplicaId;
 use types::limits::{
     MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX, MESH_RECEIVED_LEN_MAX,
@@ -101,7 +101,7 @@ async fn a_journal_that_is_not_read_stops_its_sender_within_bounds_and_nothing_e
     };
     let held_len: usize = held.iter().map(|bytes| bytes.len()).sum();
     assert_eq!(held_len, MESH_RECEIVED_LEN_MAX, "what the reader may have in hand");
-    let bound = MESH_JOURNAL_QUEUE_LEN_MAX + MESH_STREAM_WINDOW_LEN as usize + MESH_RECEIVED_LEN_MAX + 2 * FRAME_LEN;
+    let bound = MESH_JOURNAL_QUEUE_LEN_MAX + MEMBER_STREAM_WINDOW_LEN as usize + MESH_RECEIVED_LEN_MAX + 2 * FRAME_LEN;
     assert!(taken > held_len && taken <= bound, "{taken} bytes taken, at most {bound}");
     assert!(from_two.observation().journal_waiting_len > 0);
     // the other classes of that link, and the other link, go on
@@ -123,6 +123,20 @@ async fn a_journal_that_is_not_read_stops_its_sender_within_bounds_and_nothing_e
     }
     assert_eq!(held_len + rest, taken);
     eventually(|| from_two.observation().journal_waiting_len == 0).await;
+}
+
+#[tokio::test]
+async fn members_that_know_each_other_get_the_large_window_in_both_directions() {
+    const FRAME_LEN: usize = 1024 * 1024;
+    let cluster = Cluster::new(1);
+    let (mut one, mut two) = (cluster.node(1), cluster.node(2));
+    one.dial(&[(2, two.address())]);
+    two.dial(&[(1, one.address())]);
+    // Neither reads. The queues and a small window would not take this much.
+    let frames = (MESH_RECEIVED_LEN_MAX + MEMBER_STREAM_WINDOW_LEN as usize) / FRAME_LEN;
+    for link in [one.up(2).await, two.up(1).await] {
+        assert_eq!(fill_journal(&link, FRAME_LEN, frames, frames).await, frames);
+    }
 }
 
 #[tokio::test]
@@ -173,7 +187,8 @@ async fn requests_beyond_the_bound_wait_and_an_answer_nobody_reads_holds_up_no_o
     }
     // the first answer is long and is not read
     let mut first = responders.remove(0);
-    let stuck = tokio::spawn(async move { first.send(Bytes::from(vec![0; 16 * 1024 * 1024])).await });
+    let stuck =
+        tokio::spawn(async move { first.send(Bytes::from(vec![0; 2 * MEMBER_STREAM_WINDOW_LEN as usize])).await });
     responders.remove(0).finish().await.unwrap();
     let second = open.remove(1);
     assert_eq!(second.collect(10).await.unwrap(), "");

@@ -77,12 +77,15 @@ pub(super) async fn serve(
         Request::Hold => encode(&hold_all(group).await?),
         Request::Snapshot => snapshots.offer().await?,
         Request::Rows(number, table, after, until) => {
-            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from))).await?
+            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), None).await?
+        }
+        Request::RowsPiece(number, table, after, until, index) => {
+            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), Some(index)).await?
         }
         Request::Compare(number, table, after, spans) => {
             snapshots.compare(number, table, after.map(Vec::from), spans).await?
         }
-        Request::Entries(number, from) => snapshots.entries(number, from).await?,
+        Request::Entries(number, from, until) => snapshots.entries(number, from, until).await?,
         Request::Release(number) => {
             snapshots.release(number);
             Bytes::new()

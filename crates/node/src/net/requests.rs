@@ -28,9 +28,12 @@ pub(crate) enum Request {
     /// Rows of a table of a snapshot, behind this key, up to that one and with it (`Rows`).
     #[n(3)]
     Rows(#[n(0)] u64, #[n(1)] u8, #[n(2)] Option<ByteVec>, #[n(3)] Option<ByteVec>),
-    /// Entries of the log of a snapshot, from this one on (`Entries`).
+    /// Entries of the log of a snapshot, from this one on and below that one (`Entries`). Older builds ignore the end.
     #[n(4)]
-    Entries(#[n(0)] u64, #[n(1)] u64),
+    Entries(#[n(0)] u64, #[n(1)] u64, #[n(2)] Option<u64>),
+    /// Like [`Request::Rows`], but the piece of those rows that has this index. Only if the `Offer` allows it.
+    #[n(100)]
+    RowsPiece(#[n(0)] u64, #[n(1)] u8, #[n(2)] Option<ByteVec>, #[n(3)] Option<ByteVec>, #[n(4)] u32),
     /// Have every body that the state refers to in the own vault: how many chunks were fetched for that.
     #[n(5)]
     Hold,

@@ -10,16 +10,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use catalog::digest::StateDigest;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ledger::Entry;
 use ledger::tree::{Frontier, leaf_hash};
 use minicbor::Decode;
+use minicbor::bytes::ByteVec;
 use store::log::{LogFiles, LogRow};
 use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
 use types::state::{StateRead as _, Table, Write};
 use types::{OrderKey, Timestamp};
 
+use super::pipeline::Pipeline;
 use super::serve::{Entries, Offer, Rows, Same, TABLES, row_len};
 use crate::group::state::StateStore;
 use crate::host::Host;
@@ -38,8 +39,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_LEN_MAX: usize = SNAPSHOT_PIECE_LEN_MAX + (1 << 20);
 /// Bytes of the spans that are compared in one request: below what a request may have.
 const SPANS_LEN_MAX: usize = 40 << 10;
-/// Ranges that are fetched at a time.
-const AT_A_TIME: usize = 4;
+/// Log entries that are requested together. Typical ones then fit into one response.
+const ENTRIES_PER_REQUEST: u64 = 2048;
 
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
@@ -133,7 +134,7 @@ impl Fetcher {
     ) -> Result<(), FetchError> {
         let mut last = FetchError::Nobody;
         for link in links {
-            match self.bring_up_from(staged, link.as_ref(), wanted).await {
+            match self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await {
                 Ok(()) => return Ok(()),
                 Err(error) => {
                     if matches!(error, FetchError::Unsound(_) | FetchError::Store(_)) {
@@ -147,23 +148,11 @@ impl Fetcher {
         Err(last)
     }
 
-    async fn ask<T: for<'b> Decode<'b, ()>>(&self, link: &dyn Link, request: &Request) -> Result<T, FetchError> {
-        self.host.running().map_err(not_stored)?;
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, link.request(request.to_bytes(), ANSWER_LEN_MAX)).await;
-        let answer = answer.map_err(|_| RequestFailed("no answer in time".to_owned()))??;
-        decode(&answer).map_err(unsound)
-    }
-
-    async fn bring_up_from(
-        &self,
-        kept: &mut Option<Staged>,
-        link: &dyn Link,
-        wanted: Timestamp,
-    ) -> Result<(), FetchError> {
-        let offer: Offer = self.ask(link, &Request::Snapshot).await?;
-        let outcome = self.take(kept, link, &offer, wanted).await;
+    async fn bring_up_from(&self, kept: &mut Option<Staged>, peer: &Peer, wanted: Timestamp) -> Result<(), FetchError> {
+        let offer: Offer = peer.clone().ask(Request::Snapshot).await?;
+        let outcome = self.take(kept, peer, &offer, wanted).await;
         // A few are held at a time; one of which nothing is heard is let go of after a while.
-        let released = link.request(Request::Release(offer.number).to_bytes(), 64);
+        let released = peer.link.request(Request::Release(offer.number).to_bytes(), 64);
         let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
         outcome
     }
@@ -171,7 +160,7 @@ impl Fetcher {
     async fn take(
         &self,
         kept: &mut Option<Staged>,
-        link: &dyn Link,
+        peer: &Peer,
         offer: &Offer,
         wanted: Timestamp,
     ) -> Result<(), FetchError> {
@@ -191,7 +180,12 @@ impl Fetcher {
             Some(staged) => staged,
             None => kept.insert(self.begin(log_len.min(frontier.size())).await?),
         };
-        let from = Source { fetcher: self, link, number: offer.number, state: staged.state.clone() };
+        let from = Source {
+            peer: peer.clone(),
+            number: offer.number,
+            has_piece_indices: offer.has_piece_indices == Some(true),
+            state: staged.state.clone(),
+        };
         for (index, table) in (0..).zip(TABLES) {
             from.take_table(index, table).await?;
         }
@@ -249,15 +243,51 @@ fn free_folder(present: &StateFolder, handed: Option<&StateFolder>) -> StateFold
 /// A range of a table's rows: behind the first key, up to the second and with it.
 type Range = (Option<Vec<u8>>, Option<Vec<u8>>);
 
+/// The member that serves a snapshot. Each request owns a clone, so that it can run as a task.
+#[derive(Clone)]
+struct Peer {
+    host: Arc<Host>,
+    link: Arc<dyn Link>,
+}
+
+impl Peer {
+    fn pipeline<T: Send + 'static>(&self) -> Pipeline<T> {
+        Pipeline::new(self.link.round_trip())
+    }
+
+    async fn ask<T: for<'b> Decode<'b, ()>>(self, request: Request) -> Result<T, FetchError> {
+        self.host.running().map_err(not_stored)?;
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.link.request(request.to_bytes(), ANSWER_LEN_MAX)).await;
+        let answer = answer.map_err(|_| RequestFailed("no answer in time".to_owned()))??;
+        decode(&answer).map_err(unsound)
+    }
+
+    /// Exactly the log entries in `from..until`. Large ones take several requests, and an older build sends too many.
+    async fn entries(self, number: u64, from: u64, until: u64) -> Result<Entries, FetchError> {
+        let (count, mut entries) = (usize::try_from(until - from).unwrap_or(usize::MAX), Vec::new());
+        while entries.len() < count {
+            let piece: Entries =
+                self.clone().ask(Request::Entries(number, from + entries.len() as u64, Some(until))).await?;
+            if piece.entries.is_empty() {
+                return Err(unsound("it lacks entries of its log"));
+            }
+            entries.extend(piece.entries);
+        }
+        entries.truncate(count);
+        Ok(Entries { entries })
+    }
+}
+
 /// Where the state comes from, and where to.
-struct Source<'a> {
-    fetcher: &'a Fetcher,
-    link: &'a dyn Link,
+struct Source {
+    peer: Peer,
     number: u64,
+    /// See [`Offer::has_piece_indices`].
+    has_piece_indices: bool,
     state: FjallState,
 }
 
-impl Source<'_> {
+impl Source {
     /// Brings the rows of a table to where the snapshot's are.
     async fn take_table(&self, index: u8, table: Table) -> Result<(), FetchError> {
         let (mut behind, mut differing): (Option<Vec<u8>>, Vec<Range>) = (None, Vec::new());
@@ -267,7 +297,7 @@ impl Source<'_> {
             let (spans, is_last) = spans.await.map_err(not_stored)??;
             if !spans.is_empty() {
                 let request = Request::Compare(self.number, index, behind.clone().map(Into::into), spans.clone());
-                let Same { same } = self.fetcher.ask(self.link, &request).await?;
+                let Same { same } = self.peer.clone().ask(request).await?;
                 if same.len() != spans.len() {
                     return Err(unsound("it did not compare what it was asked to"));
                 }
@@ -289,43 +319,81 @@ impl Source<'_> {
             Some((_, until)) => *until = None,
             None => differing.push((behind, None)),
         }
-        let ranges = differing.into_iter().map(|range| self.take_range((index, table), range));
-        stream::iter(ranges).buffer_unordered(AT_A_TIME).try_collect::<Vec<()>>().await?;
+        for rest in self.take_first_pieces((index, table), differing).await? {
+            self.take_range((index, table), rest).await?;
+        }
         Ok(())
     }
 
-    async fn take_range(&self, (index, table): (u8, Table), (mut behind, until): Range) -> Result<(), FetchError> {
+    /// Fetches the first piece of each range, which is all of most ranges. Returns what is left of the others.
+    async fn take_first_pieces(
+        &self,
+        (index, table): (u8, Table),
+        ranges: Vec<Range>,
+    ) -> Result<Vec<Range>, FetchError> {
+        let (mut pipeline, mut ranges, mut left) = (self.peer.pipeline(), ranges.into_iter(), Vec::new());
         loop {
-            let (after, last) = (behind.clone().map(Into::into), until.clone().map(Into::into));
-            let piece: Rows = self.fetcher.ask(self.link, &Request::Rows(self.number, index, after, last)).await?;
-            let is_sound = piece.is_between(behind.as_deref(), until.as_deref());
-            if !is_sound || (piece.rows.is_empty() && !piece.is_last) {
-                return Err(unsound("its rows are out of order"));
+            while !pipeline.is_full()
+                && let Some(range) = ranges.next()
+            {
+                let (peer, (after, until)) = (self.peer.clone(), range.clone());
+                let request = Request::Rows(self.number, index, after.map(Into::into), until.map(Into::into));
+                pipeline.push(async move { (range, peer.ask::<Rows>(request).await) });
             }
-            self.fetcher.host.has_space().map_err(not_stored)?;
-            self.fetcher.host.metrics.fetched_state(piece.rows.iter().map(|(key, value)| row_len(key, value)).sum());
-            let is_last = piece.is_last;
-            let end = if is_last { until.clone() } else { piece.rows.last().map(|(key, _)| key.to_vec()) };
-            let (state, start, covered) = (self.state.clone(), behind.clone(), end.clone());
-            let replaced = blocking(move || replace(&state, table, (start, covered), piece));
-            replaced.await.map_err(not_stored)??;
-            if is_last {
-                return Ok(());
-            }
-            behind = end;
+            let Some((range, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(left) };
+            left.extend(self.store(table, range, piece?).await?);
         }
     }
 
-    async fn take_entries(&self, staged: &mut Staged, size: u64) -> Result<(), FetchError> {
-        while staged.entries_from + staged.entries_len < size {
-            let (mut next, mut last) = (staged.entries_from + staged.entries_len, staged.last);
-            let piece: Entries = self.fetcher.ask(self.link, &Request::Entries(self.number, next)).await?;
-            if piece.entries.is_empty() {
-                return Err(unsound("it lacks entries of its log"));
+    async fn take_range(&self, (index, table): (u8, Table), range: Range) -> Result<(), FetchError> {
+        if !self.has_piece_indices {
+            let mut left = vec![range];
+            while !left.is_empty() {
+                left = self.take_first_pieces((index, table), left).await?;
             }
+            return Ok(());
+        }
+        let (after, until) = (range.0.clone().map(ByteVec::from), range.1.clone().map(ByteVec::from));
+        let (mut pipeline, mut requested, mut left) = (self.peer.pipeline(), 0, Some(range));
+        while let Some(range) = left {
+            while !pipeline.is_full() {
+                let request = Request::RowsPiece(self.number, index, after.clone(), until.clone(), requested);
+                pipeline.push(self.peer.clone().ask::<Rows>(request));
+                requested += 1;
+            }
+            let piece = pipeline.next().await.map_err(not_stored)?.expect("the window has just been filled");
+            left = self.store(table, range, piece?).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the first piece of a range. Returns the rest of the range, if there is one.
+    async fn store(&self, table: Table, (after, until): Range, piece: Rows) -> Result<Option<Range>, FetchError> {
+        if !piece.is_between(after.as_deref(), until.as_deref()) || (piece.rows.is_empty() && !piece.is_last) {
+            return Err(unsound("its rows are out of order"));
+        }
+        self.peer.host.has_space().map_err(not_stored)?;
+        self.peer.host.metrics.fetched_state(piece.rows.iter().map(|(key, value)| row_len(key, value)).sum());
+        let end = if piece.is_last { until.clone() } else { piece.rows.last().map(|(key, _)| key.to_vec()) };
+        let rest = (!piece.is_last).then(|| (end.clone(), until));
+        let state = self.state.clone();
+        blocking(move || replace(&state, table, (after, end), piece)).await.map_err(not_stored)??;
+        Ok(rest)
+    }
+
+    async fn take_entries(&self, staged: &mut Staged, size: u64) -> Result<(), FetchError> {
+        let (mut pipeline, mut requested) = (self.peer.pipeline(), staged.entries_from + staged.entries_len);
+        loop {
+            while !pipeline.is_full() && requested < size {
+                let until = size.min(requested + ENTRIES_PER_REQUEST);
+                pipeline.push(self.peer.clone().entries(self.number, requested, until));
+                requested = until;
+            }
+            let Some(piece) = pipeline.next().await.map_err(not_stored)? else { return Ok(()) };
+            let (piece, mut next, mut last) = (piece?, staged.entries_from + staged.entries_len, staged.last);
             let mut writes = Vec::with_capacity(piece.entries.len());
-            for (entry, side) in piece.entries.into_iter().take(usize::try_from(size - next).unwrap_or(usize::MAX)) {
-                self.fetcher.host.metrics.fetched_state(row_len(&entry, &side));
+            for (entry, side) in piece.entries {
+                self.peer.host.metrics.fetched_state(row_len(&entry, &side));
                 let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has another length"))?;
                 // The root covers the entry, and nothing else the side record.
                 check_side(&entry, &side).map_err(|error| unsound(format!("entry {next}: {error}")))?;
@@ -342,7 +410,6 @@ impl Source<'_> {
             blocking(move || apply(&state, writes)).await.map_err(not_stored)??;
             (staged.entries_len, staged.last) = (next - staged.entries_from, last);
         }
-        Ok(())
     }
 }
 

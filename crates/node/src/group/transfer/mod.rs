@@ -3,6 +3,8 @@
 
 pub(crate) mod fetch;
 pub(crate) mod learner;
+mod pieces;
+mod pipeline;
 pub(crate) mod serve;
 
 use std::sync::Arc;

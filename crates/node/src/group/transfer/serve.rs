@@ -17,6 +17,7 @@ use store::state::{Snapshot, StateError};
 use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use types::state::{ReadError, Table};
 
+use super::pieces::{Pieces, RowRange};
 use crate::group::state::StateStore;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
@@ -39,6 +40,9 @@ pub(crate) struct Offer {
     /// The seal marker that it was stored with.
     #[n(1)]
     pub(crate) marker: ByteVec,
+    /// Whether rows can be requested by the index of their piece. Absent from older builds.
+    #[n(2)]
+    pub(crate) has_piece_indices: Option<bool>,
 }
 
 /// A piece of a table, in key order.
@@ -78,11 +82,13 @@ pub(crate) struct Entries {
     pub(crate) entries: Vec<(ByteVec, ByteVec)>,
 }
 
+#[derive(Clone)]
 struct Held {
     number: u64,
     state: Snapshot,
     /// Entries of the log below the cut.
     size: u64,
+    pieces: Arc<Pieces>,
     used: Instant,
 }
 
@@ -132,31 +138,27 @@ impl Snapshots {
         let frontier = SealMarker::from_bytes(&marker)?.frontier;
         let size = Frontier::from_bytes(&frontier).map_err(|error| ServeError::Frontier(error.to_string()))?.size();
         let number = self.hold(state, size)?;
-        Ok(encode(&Offer { number, marker: marker.into() }))
+        Ok(encode(&Offer { number, marker: marker.into(), has_piece_indices: Some(true) }))
     }
 
-    /// Gives rows of a snapshot that is held: those behind a key, up to another and with it.
+    /// Gives rows of a snapshot that is held: those behind a key, up to another and with it. Without an `index`,
+    /// gives their first piece.
     pub(crate) async fn rows(
         &self,
         number: u64,
         table: u8,
         (after, until): (Option<Vec<u8>>, Option<Vec<u8>>),
+        index: Option<u32>,
     ) -> Result<Bytes, ServeError> {
-        let (state, _) = self.find(number)?;
+        let Held { state, pieces, .. } = self.find(number)?;
         let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
+        let range = RowRange { table, after, until };
         let read = move || {
-            let (start, end) = (behind(after), behind(until));
-            let (mut piece, mut len) = (Rows { rows: Vec::new(), is_last: true }, 0);
-            state.scan(table, &start, &end, &mut |key, value| {
-                if len >= SNAPSHOT_PIECE_LEN_MAX {
-                    piece.is_last = false;
-                    return ControlFlow::Break(());
-                }
-                len += row_len(key, value);
-                piece.rows.push((key.to_vec().into(), value.to_vec().into()));
-                ControlFlow::Continue(())
-            })?;
-            Ok(encode(&piece))
+            let piece = match index {
+                Some(index) => pieces.read(state.as_ref(), &range, index as usize),
+                None => range.first_piece(state.as_ref()),
+            };
+            Ok(encode(&piece?))
         };
         blocking(read).await?
     }
@@ -169,7 +171,7 @@ impl Snapshots {
         after: Option<Vec<u8>>,
         spans: Vec<SpanHash>,
     ) -> Result<Bytes, ServeError> {
-        let (state, _) = self.find(number)?;
+        let Held { state, .. } = self.find(number)?;
         let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
         if !spans.is_sorted_by(|a, b| a.end < b.end) {
             return Err(ServeError::Unsorted);
@@ -200,12 +202,12 @@ impl Snapshots {
     }
 
     /// Gives entries of the log of a snapshot that is held.
-    pub(crate) async fn entries(&self, number: u64, from: u64) -> Result<Bytes, ServeError> {
-        let (_, size) = self.find(number)?;
+    pub(crate) async fn entries(&self, number: u64, from: u64, until: Option<u64>) -> Result<Bytes, ServeError> {
+        let end = self.find(number)?.size.min(until.unwrap_or(u64::MAX));
         let log = self.log.clone();
         let read = move || {
             let (mut piece, mut len) = (Entries { entries: Vec::new() }, 0);
-            for index in from..size {
+            for index in from..end {
                 let entry = log.entries(index..index + 1)?;
                 let side = log.side(index)?;
                 len += row_len(&entry, &side);
@@ -236,20 +238,20 @@ impl Snapshots {
             return Err(ServeError::TooMany);
         }
         let number = u64::from_be_bytes(random());
-        held.push(Held { number, state, size, used: Instant::now() });
+        held.push(Held { number, state, size, pieces: Arc::default(), used: Instant::now() });
         Ok(number)
     }
 
-    fn find(&self, number: u64) -> Result<(Snapshot, u64), ServeError> {
+    fn find(&self, number: u64) -> Result<Held, ServeError> {
         let mut held = self.held.lock();
         let held = held.iter_mut().find(|held| held.number == number).ok_or(ServeError::Expired)?;
         held.used = Instant::now();
-        Ok((held.state.clone(), held.size))
+        Ok(held.clone())
     }
 }
 
 /// The first key behind this one; nothing where there is none, as a scan takes it.
-fn behind(key: Option<Vec<u8>>) -> Vec<u8> {
+pub(super) fn behind(key: Option<Vec<u8>>) -> Vec<u8> {
     key.map_or(Vec::new(), |mut key| {
         key.push(0);
         key
