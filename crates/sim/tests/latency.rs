@@ -27,9 +27,9 @@ fn five_members_that_tolerate_two_failures_beat_the_best_leader() {
     let (mut own_ns, mut raft_ns) = (0, 0);
     for region in 0..5 {
         let (latencies, limit) = (samples.latencies_ns(region), scenario.limit_ns(region));
-        let (least, most) = (*latencies.first().unwrap(), *latencies.last().unwrap());
-        assert!(least >= limit && most * 100 <= limit * 105, "{least} to {most} ns, the limit is {limit} ns");
-        own_ns += latencies[latencies.len() / 2];
+        let (least, median) = (latencies[0], latencies[latencies.len() / 2]);
+        assert!(least >= limit && median * 100 <= limit * 103, "{least} and {median} ns, the limit is {limit} ns");
+        own_ns += median;
         raft_ns += regions.raft_ns(region, regions.raft_home());
     }
     assert!(raft_ns * 100 >= own_ns * 125, "{own_ns} ns against {raft_ns} ns");
