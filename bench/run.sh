@@ -2,7 +2,7 @@
 # Measures Entangle beside Raft, etcd and Garage, and ends with the tables: some 40 minutes, after the builds.
 #
 #   bench/run.sh                    versus and saturation
-#   bench/run.sh node ledger        others, of: node versus saturation leased wan ledger peers; each is a script beside this one
+#   bench/run.sh node ledger        others, of: node versus saturation leased wan ledger peers listings transfer; each is a script beside this one
 #   BENCH_SECONDS=15 BENCH_ROUNDS=5 bench/run.sh    longer measurements, and more
 #   BENCH_RESULTS=DIR bench/run.sh  keeps tables, JSON and pictures there; default: bench-results
 #
@@ -17,10 +17,10 @@ results=$(cd "$results" && pwd)
 
 measure() {
     case $1 in
-    node | peers | leased) bash "bench/$1.sh" ;;
+    node | peers | leased | listings | transfer) bash "bench/$1.sh" ;;
     versus | wan) bash "bench/$1.sh" ${BENCH_SECONDS:+--seconds "$BENCH_SECONDS"} --out "$results" ;;
     saturation | ledger) bash "bench/$1.sh" ${BENCH_SECONDS:+--seconds "$BENCH_SECONDS"} ${BENCH_ROUNDS:+--rounds "$BENCH_ROUNDS"} --out "$results" ;;
-    *) echo "no such measurement: $1; there are node, versus, saturation, leased, wan, ledger and peers" >&2 && return 2 ;;
+    *) echo "no such measurement: $1; there are node, versus, saturation, leased, wan, ledger, peers, listings and transfer" >&2 && return 2 ;;
     esac
 }
 

@@ -35,7 +35,7 @@ class Dace(regions.Entangle):
 
 
 class DaceTwoFaults(Dace):
-    """... two of five may fail, as it comes and as with Raft: the fast quorum has four members."""
+    """... two of five may fail, as it comes and as with Raft: a fast quorum of four, or an echo quorum of three."""
 
     faults_of_five = None
 

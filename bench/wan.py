@@ -11,6 +11,7 @@ import csv
 import ctypes
 import datetime
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -350,12 +351,21 @@ def limits(wan, measured, faults, leases):
     majority, fast = n // 2 + 1, max(n // 2 + 1, n // 2 + faults)
     size = n if leases else fast
     by_matrix = lambda a, b: (wan.matrix[a][b] + wan.matrix[b][a]) / 2
+
+    def limit(trips, region):
+        """The round trip to a fast quorum, or the longest trip through two members of the best echo quorum."""
+        around = lambda a, b: (trips(region, a) + trips(a, b) + trips(b, region)) / 2
+        others = [other for other in wan.regions if other != region]
+        quorums = itertools.combinations(others, majority - 1) if fast > majority and not leases else []
+        echoes = [max(around(a, b) for a, b in itertools.combinations(quorum, 2)) for quorum in quorums]
+        return min([nearest(trips, region, wan.regions, size), *echoes])
+
     found = {}
     for region in wan.regions:
         found[region] = {
             "majority_ms": nearest(by_matrix, region, wan.regions, majority),
-            "limit_ms": nearest(by_matrix, region, wan.regions, size),
-            "limit_measured_ms": nearest(lambda a, b: measured[a, b], region, wan.regions, size),
+            "limit_ms": limit(by_matrix, region),
+            "limit_measured_ms": limit(lambda a, b: measured[a, b], region),
         }
     return found
 
@@ -409,7 +419,7 @@ def show(out, result):
     count = len(result["regions"])
     print(f"### {result['set']}: {count} regions, f = {result['faults']}, {what}{flush}\n", file=out)
     print(f"Every region at once, {result['rate']} requests a second each, 1 KiB, distinct keys; milliseconds.", file=out)
-    print("Limit: round trip to the " + ("farthest holder" if result["leases"] else "nearest fast quorum"), end="", file=out)
+    print("Limit: round trip to the " + ("farthest holder" if result["leases"] else "nearest fast quorum, or around an echo quorum"), end="", file=out)
     print(" (as measured by `wan check` in brackets); bound: limit + 5 % + 5 ms.\n", file=out)
     rows = []
     for region, one in result["regions"].items():
