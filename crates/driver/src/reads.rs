@@ -106,15 +106,10 @@ impl<R> Reads<R> {
         };
         match begun {
             Ok(number) => drop(self.in_core.insert(number, waiting)),
-            Err(error) => self.refused(context, waiting, error),
-        }
-    }
-
-    fn refused<W>(&mut self, context: &mut Context<W, R>, waiting: Waiting<R>, error: SubmitError) {
-        if context.is_transient(error, waiting.read.since_ns) && self.held.len() < SUBMIT_QUEUE_MAX {
-            self.held.push(waiting);
-        } else {
-            reject(context, waiting, Rejection::Core(error));
+            Err(error) if context.is_transient(error, read.since_ns) && self.held.len() < SUBMIT_QUEUE_MAX => {
+                self.held.push(waiting);
+            }
+            Err(error) => reject(context, waiting, Rejection::Core(error)),
         }
     }
 
@@ -141,7 +136,16 @@ impl<R> Reads<R> {
                 self.barriers.insert(id, (epoch, listings));
                 self.barrier_due_ns = context.now.mono_ns + BARRIER_GAP_NS;
             }
-            Err(error) => listings.into_iter().for_each(|waiting| self.refused(context, waiting, error)),
+            // They do not start over: each attempt looks through all pending writes, and one follows every input.
+            Err(error) => {
+                for waiting in listings {
+                    if context.is_transient(error, waiting.read.since_ns) {
+                        self.unordered.push(waiting);
+                    } else {
+                        reject(context, waiting, Rejection::Core(error));
+                    }
+                }
+            }
         }
     }
 
