@@ -370,26 +370,3 @@ pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
 fn saturate(expected: f64) -> f64 {
     expected / (1.0 + expected)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_commits_by_echo_unless_a_holder_is_outside_its_quorum() {
-        // Virginia, Dublin, Tokyo, Oregon and Frankfurt.
-        let round_trips_ms = [
-            [0, 70, 152, 72, 86],
-            [70, 0, 204, 127, 24],
-            [152, 204, 0, 101, 244],
-            [72, 127, 101, 0, 158],
-            [86, 24, 244, 158, 0],
-        ];
-        let round_trips_ms = round_trips_ms.iter().map(|row| row.map(f64::from).to_vec()).collect();
-        let network = Network::new(vec![Member::HEALTHY; 5], 2, round_trips_ms);
-        let commit_ms = |holders: u32, coordinator: usize| network.leased(holders).commit_ms[coordinator];
-        assert_eq!(commit_ms(0, 0), 86.0, "the fast path is quicker from Virginia");
-        assert_eq!([commit_ms(0, 1), commit_ms(0b10001, 1)], [90.0 + ECHO_MS; 2]);
-        assert_eq!([commit_ms(0b01000, 1), commit_ms(0b00100, 1)], [127.0, 204.0]);
-    }
-}

@@ -4,5 +4,6 @@
 mod cluster;
 
 mod decisions;
+mod latency;
 mod limits;
 mod model;
