@@ -8,6 +8,7 @@ use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 use super::{Replica, Stored};
 use crate::base::Base;
 use crate::core::Core;
+use crate::echo::LOGIC_WITH_ECHO;
 use crate::lease::{LeaseError, Zone};
 use crate::message::Message;
 use crate::mutant::Mutant;
@@ -147,6 +148,12 @@ impl Replica {
     /// Begins a linearizable read in the newest epoch ([`Core::handle_read`]). Reads are numbered per epoch.
     pub fn handle_read(&mut self, now: Now, slots: SlotSet) -> Result<(Epoch, u64), SubmitError> {
         let (epoch, result) = self.at_present(now, |core| core.handle_read(now, slots)).ok_or(self.absent())?;
+        Ok((epoch, result?))
+    }
+
+    /// Begins a listing in the newest epoch ([`Core::handle_listing`]).
+    pub fn handle_listing(&mut self, now: Now, keys: &Zone) -> Result<(Epoch, u64), SubmitError> {
+        let (epoch, result) = self.at_present(now, |core| core.handle_listing(now, keys)).ok_or(self.absent())?;
         Ok((epoch, result?))
     }
 
@@ -293,6 +300,12 @@ impl Replica {
     pub fn prefer(&mut self, nearest_first: &[ReplicaId]) {
         self.preference = nearest_first.to_vec();
         self.served.values_mut().for_each(|served| served.core.prefer(nearest_first));
+    }
+
+    /// See [`Core::prefer_echo`]. Has no effect on an epoch below [`LOGIC_WITH_ECHO`], or on one that begins later.
+    pub fn prefer_echo(&mut self, others: &[ReplicaId]) {
+        let able = self.served.values_mut().filter(|served| served.membership.logic >= LOGIC_WITH_ECHO);
+        able.for_each(|served| served.core.prefer_echo(others));
     }
 
     /// See [`Core::set_ahead`] and [`Core::set_promise_lag`].

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use dace::{
     Beat, Claim, Claims, Entry, EpochClaim, Fetched, Hello, Membership, Message, Notice, PeerBase, Record, Standing,
-    Vouch, Watermark,
+    Vouch, Watermark, Zone,
 };
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::journal::{BatchHead, RecordHeader};
-use types::limits::{PEER_FRAME_LEN_MAX, SLOTS};
-use types::{CommandId, Epoch, Incarnation, Slot, SlotSet, Timestamp};
+use types::limits::{MEMBERS_MAX, PEER_FRAME_LEN_MAX, SLOTS};
+use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
 use super::{Frame, Piece, Seal, SignedHead};
 use crate::tail::len_of;
@@ -52,6 +53,8 @@ enum Wire {
     Unvouched(#[n(0)] u64, #[n(1)] String),
     #[n(9)]
     Notice(#[n(0)] Vec<WireStanding>, #[n(1)] Epoch, #[n(2)] Option<Vec<SignedHead>>),
+    #[n(10)]
+    RoundTrips(#[n(0)] Vec<(ReplicaId, u64)>),
 }
 
 #[derive(Encode, Decode)]
@@ -158,7 +161,7 @@ enum WireMessage {
     #[n(2)]
     Settled(#[n(0)] CommandId, #[n(1)] Timestamp, #[n(2)] Option<Vec<CommandId>>),
     #[n(3)]
-    Ask(#[n(0)] u64, #[n(1)] Vec<u16>),
+    Ask(#[n(0)] u64, #[n(1)] Vec<u16>, #[n(2)] Option<ByteVec>),
     #[n(4)]
     Answer(#[n(0)] WireAnswer),
 }
@@ -217,6 +220,7 @@ impl Frame {
             }
             Self::Vouch { life, vouch } => Wire::Vouch(*life, vouch.epochs.clone(), vouch.over),
             Self::Unvouched { life, reason } => Wire::Unvouched(*life, reason.clone()),
+            Self::RoundTrips(report) => Wire::RoundTrips(report.clone()),
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -252,6 +256,8 @@ impl Frame {
             }
             Wire::Vouch(life, epochs, over) => Self::Vouch { life, vouch: Vouch { epochs, over } },
             Wire::Unvouched(life, reason) => Self::Unvouched { life, reason },
+            Wire::RoundTrips(report) if report.len() > MEMBERS_MAX => return Err(malformed(&"too many round trips")),
+            Wire::RoundTrips(report) => Self::RoundTrips(report),
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())
@@ -419,7 +425,9 @@ impl From<&Message> for WireMessage {
                 decision: fetched.decision,
             }),
             Message::Settled { id, more, cut } => Self::Settled(*id, *cut, (!more.is_empty()).then(|| more.clone())),
-            Message::Ask { read, slots } => Self::Ask(*read, from_slots(slots)),
+            Message::Ask { read, slots, keys } => {
+                Self::Ask(*read, from_slots(slots), keys.as_ref().map(|keys| keys.0.to_vec().into()))
+            }
             Message::Answer { read, by, pending, watermark } => {
                 let (slots, cut) = match watermark {
                     Watermark::Slots(places) => {
@@ -449,7 +457,9 @@ impl TryFrom<WireMessage> for Message {
                 decision: fetched.decision,
             }),
             WireMessage::Settled(id, cut, more) => Self::Settled { id, more: more.unwrap_or_default(), cut },
-            WireMessage::Ask(read, slots) => Self::Ask { read, slots: to_slots(slots)? },
+            WireMessage::Ask(read, slots, keys) => {
+                Self::Ask { read, slots: to_slots(slots)?, keys: keys.map(|keys| Zone(Vec::from(keys).into())) }
+            }
             WireMessage::Answer(answer) => {
                 let watermark = match (answer.slots, answer.cut) {
                     (Some(places), None) => {

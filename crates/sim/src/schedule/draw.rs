@@ -7,7 +7,7 @@ use types::{Slot, SlotSet};
 
 use super::step::Step;
 use super::world::{MS, World};
-use super::{Done, SLOTS, Setting, asserted};
+use super::{Done, SLOTS, Setting, asserted, echo};
 use crate::group::{Violation, panics};
 use crate::random::Random;
 
@@ -228,7 +228,11 @@ impl Drawing<'_> {
         if let Some(holder) = self.plan.holder.filter(|_| !self.random.one_in(4)) {
             self.lease(holder)?;
         }
-        if self.plan.is_late {
+        if self.world.setting.faults > 1 && self.random.one_in(2) {
+            for step in echo::race(self.world.setting, &mut self.random) {
+                self.step(step)?;
+            }
+        } else if self.plan.is_late {
             self.late()?;
         }
         for _ in 0..self.plan.len {
@@ -321,7 +325,8 @@ impl Drawing<'_> {
             Kind::Message => self.message()?,
             Kind::Get => {
                 let (at, slots) = (self.any(), self.slots());
-                self.step(Step::Get(at, slots))?;
+                let read = if self.random.one_in(2) { Step::Get } else { Step::List };
+                self.step(read(at, slots))?;
             }
             Kind::Store => self.step_anywhere(Step::Store)?,
             Kind::Trim => self.step_anywhere(Step::Trim)?,

@@ -1,6 +1,7 @@
 //! The world of a schedule: applies steps to cores, and shows the judge what they put out.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use dace::{Beat, Config, Core, LeaseTiming, Message, Mutant, Record, Restore, StreamError, Submission, Timing};
@@ -9,6 +10,7 @@ use types::{CommandId, Epoch, GroupId, Now, ReplicaId, SlotSet, Timestamp};
 
 use super::check::Judge;
 use super::node::{Fate, Item, Node};
+use super::reads::{OneKeyPerSlot, keys_of};
 use super::step::Step;
 use super::{Done, Setting};
 use crate::group::Violation;
@@ -54,7 +56,7 @@ pub(super) struct World {
     open: BTreeSet<(usize, usize)>,
     pub(super) judge: Judge,
     applied: usize,
-    decided: [u64; 7],
+    decided: [u64; 8],
     /// Whether anybody ever wanted a lease.
     pub(super) has_leases: bool,
     /// Whether clocks run at different rates.
@@ -88,7 +90,7 @@ impl World {
             open: BTreeSet::new(),
             judge: Judge::new(setting.replicas, setting.faults),
             applied: 0,
-            decided: [0; 7],
+            decided: [0; 8],
             has_leases: false,
             drifts: false,
             is_traced: false,
@@ -116,6 +118,7 @@ impl World {
             Step::Give(from, to) => self.give(*from, *to)?,
             Step::Drop(from, to) => self.take_message(*from, *to).is_some(),
             Step::Get(at, slots) => self.is_up(*at) && self.get(*at, slots)?,
+            Step::List(at, slots) => self.is_up(*at) && self.list(*at, slots)?,
             Step::Want(at) => self.is_up(*at) && self.want(*at)?,
             Step::Unwant(at) => self.is_up(*at) && self.unwant(*at)?,
             Step::Leased(at, slots) => self.is_up(*at) && self.leased(*at, slots)?,
@@ -125,6 +128,7 @@ impl World {
             Step::Suspect(at, of) => self.is_up(*at) && self.is_member(*of) && self.suspect(*at, *of, true)?,
             Step::Trust(at, of) => self.is_up(*at) && self.is_member(*of) && self.suspect(*at, *of, false)?,
             Step::Prefer(at, order) => self.is_up(*at) && self.prefer(*at, order),
+            Step::Echo(at, others) => self.is_up(*at) && self.prefer_echo(*at, others),
             Step::RollBack(at, items) => self.is_member(*at) && self.roll_back(*at, *items),
             Step::Settle(gone) => self.settle(gone, None).map(|()| true)?,
             Step::SettleDeaf(at) => self.is_member(*at) && self.settle(&[], Some(*at)).map(|()| true)?,
@@ -175,7 +179,7 @@ impl World {
             return Ok(false);
         }
         let salt = [7; 32];
-        let body = Bytes::from(encode_proposal(slots, b"x"));
+        let body = Bytes::from(encode_proposal(slots, &[keys_of(slots)]));
         let body_hash = body_hash(&salt, &body);
         let submission = Submission { slots: slots.clone(), salt, body, body_hash };
         let node = &mut self.nodes[at];
@@ -409,7 +413,7 @@ impl World {
         let Some(core) = &self.nodes[at].core else { return };
         let counters = core.counters();
         let [one, two, three, four] = counters.rules;
-        let now = [counters.fast, counters.slow, counters.slow_given_up, one, two, three, four];
+        let now = [counters.fast, counters.slow, counters.slow_given_up, one, two, three, four, counters.echoed];
         self.decided.iter_mut().zip(now).for_each(|(sum, more)| *sum += more);
     }
 
@@ -428,6 +432,7 @@ impl World {
             Err(error) => return violation("restart", format!("replica {} cannot be restored: {error}", at + 1)),
         };
         core.set_timing(TIMING);
+        core.set_zones(Arc::new(OneKeyPerSlot));
         core.set_lease_timing(LEASE_TIMING);
         if let Some(mutant) = self.setting.mutant {
             core.set_mutant(mutant);

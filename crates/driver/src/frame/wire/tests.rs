@@ -93,8 +93,9 @@ fn frames() -> Vec<Frame> {
         message(Message::Fetched(fetched)),
         message(Message::Settled { id: id(1), more: Vec::new(), cut: Timestamp(9) }),
         message(Message::Settled { id: id(1), more: vec![id(2), id(3)], cut: Timestamp(9) }),
-        message(Message::Ask { read: 1, slots: SlotSet::All }),
-        message(Message::Ask { read: 1, slots: SlotSet::of(vec![Slot(1), Slot(4095)]) }),
+        message(Message::Ask { read: 1, slots: SlotSet::All, keys: None }),
+        message(Message::Ask { read: 1, slots: SlotSet::of(vec![Slot(1), Slot(4095)]), keys: None }),
+        message(Message::Ask { read: 1, slots: SlotSet::All, keys: Some(Zone(Bytes::from_static(b"b/k"))) }),
         message(answer(Watermark::Cut(Timestamp(8)))),
         message(answer(Watermark::Slots(vec![(Timestamp(8), id(1))]))),
         Frame::Claims { life: 5, claims: Claims { epochs: vec![claim], over: Epoch(1) } },
@@ -105,6 +106,7 @@ fn frames() -> Vec<Frame> {
             Notice { epochs: Vec::new(), over: Epoch(1) },
             vec![SignedHead { size: 3, root: [7; 32], signature: [8; 72] }],
         ),
+        Frame::RoundTrips(vec![(ReplicaId(2), 1_000)]),
     ]
 }
 
