@@ -62,6 +62,19 @@ pub fn decode(shards: &[(Shape, Bytes)], (data, parity): (u8, u8), len: usize) -
 mod tests {
     use super::*;
 
+    /// The vectors of `docs/formats/vault.md`. Stored shards stop decoding if an update of the library changes the parity.
+    #[test]
+    fn parity_is_the_documented_one() {
+        let chunk: Bytes = (0..5000).map(|at| (at * 7 % 251) as u8).collect();
+        let documented = include_str!("../../../../docs/formats/vault.md");
+        let row = |(data, parity): (u8, u8)| {
+            let shards = encode(&chunk, (data, parity)).unwrap();
+            format!("| {data}+{parity} | `{}` |", blake3::hash(&shards[data.into()..].concat()))
+        };
+        let rows = [(2, 1), (3, 2), (2, 3), (10, 4)].map(row).join("\n");
+        assert!(documented.contains(&rows), "{rows}");
+    }
+
     #[test]
     fn any_three_of_five_shards_give_the_chunk() {
         for len in [1, 63, 192, 193, 5000] {
