@@ -155,6 +155,8 @@ impl http_body::Body for CountedBody {
                 self.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
             }
             Poll::Ready(Some(Err(error))) => {
+                // The client has seen a successful status, but the metrics and the access log record the failure.
+                self.status = StatusCode::INTERNAL_SERVER_ERROR.as_u16();
                 tracing::error!(%error, request = self.context.id.as_str(), "an answer broke off");
             }
             Poll::Ready(None) | Poll::Pending => {}

@@ -54,6 +54,29 @@ async fn the_admin_port_tells_and_does_nothing() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_download_that_fails_after_its_first_chunk_counts_as_an_error() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/k").body(vec![7; (4 << 20) + 1]).send().await.expect_status(200);
+    let directories = std::fs::read_dir(server.node.config().data.join("vault")).unwrap().flatten();
+    let chunks = directories.filter_map(|directory| directory.path().read_dir().ok()).flatten().flatten();
+    let last = chunks.map(|chunk| chunk.path()).find(|path| path.metadata().unwrap().len() == 1).unwrap();
+    std::fs::remove_file(last).unwrap();
+    let ((mut stream, _), mut received) = (client.get("/bkt/k").open().await, Vec::new());
+    // The connection may end with a reset.
+    let _ = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut received).await;
+    let request = b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    let counted = "entangle_s3_requests_total{operation=\"GetObject\",status=";
+    let metrics = loop {
+        match send_raw(server.admin, request, "GET").await.text() {
+            metrics if metrics.contains(counted) => break metrics,
+            _ => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    };
+    assert!(metrics.contains(&format!("{counted}\"500\"}} 1")), "{metrics}");
+    server.stop().await;
+}
+
 /// Whatever a client stops in the middle of, it does not keep its place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_on_which_nothing_happens_are_closed() {
