@@ -29,7 +29,9 @@ const DATAGRAM_BUFFER_LEN: usize = 16 * 1024;
 const SOCKET_BUFFER_LEN: usize = 4 * 1024 * 1024;
 /// Bytes that may be under way on a link that has carried little so far. The window grows only while it is full, so with the usual ten
 /// packets a burst of some dozen small writes waits for round trips of slow start. Loss makes it smaller as ever.
-const INITIAL_WINDOW_LEN: u64 = 256 * 1024;
+///
+/// The window also sets the pacing rate, 1.25 windows per round trip. At this size a body of 200 kB leaves in 0.08 round trips.
+const INITIAL_WINDOW_LEN: u64 = 2 * 1024 * 1024;
 /// Packets that may come before one has to be acknowledged at once. With the usual one, every third packet of a link is a bare
 /// acknowledgement, and costs as much as any other.
 const UNACKNOWLEDGED_MAX: u32 = 7;
