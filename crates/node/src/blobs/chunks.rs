@@ -65,14 +65,14 @@ impl Blobs {
         self.put_chunk(chunk, bytes).await
     }
 
-    /// Makes sure that the local vault has a good copy. Returns `false` if no source has one.
+    /// Makes sure that the local vault has a good copy. Returns `false` if no source has one, or the body was erased.
     pub(crate) async fn acquire(&self, chunk: WireChunk) -> Result<bool, ChunkError> {
         if self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() {
             return Ok(true);
         }
         self.host.has_space()?;
         let Some(bytes) = self.fetch_from_any(chunk).await else { return Ok(false) };
-        self.put_chunk(chunk, bytes).await.map(|()| true)
+        self.rewrite_chunk(chunk, bytes).await
     }
 }
 

@@ -109,8 +109,9 @@ impl Blobs {
 
     pub(crate) async fn replace_damaged(&self, chunk: WireChunk, bytes: Bytes, found: &VaultError) {
         self.health.count(|counters| counters.damaged_copies += 1);
-        match self.put_chunk(chunk, bytes).await {
-            Ok(()) => tracing::warn!("{found}: it was replaced by the copy of another member; check the disk"),
+        match self.rewrite_chunk(chunk, bytes).await {
+            Ok(false) => {}
+            Ok(true) => tracing::warn!("{found}: it was replaced by the copy of another member; check the disk"),
             Err(error) => {
                 self.health.suspect(chunk);
                 tracing::error!(%error, "{found}, and a good copy cannot be put in its place");

@@ -3,6 +3,7 @@
 
 mod cache;
 mod chunks;
+mod erased;
 pub(crate) mod fetch;
 pub(crate) mod health;
 mod range;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use ::store::vault::Vault;
 use dace::Membership;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, watch};
 use types::ReplicaId;
 use types::limits::BODIES_MAX;
 use types::state::{ReadError, StateRead};
@@ -57,6 +58,8 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
+    /// Read-locked while a chunk is written again (`erased.rs`).
+    rewrites: RwLock<()>,
 }
 
 impl Blobs {
@@ -75,6 +78,7 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
+            rewrites: RwLock::default(),
             host,
             vault,
             links,

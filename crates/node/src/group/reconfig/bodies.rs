@@ -82,7 +82,7 @@ pub(crate) async fn hold_all(group: &Group) -> Result<u64, HoldError> {
     let fetch = |chunk: WireChunk| async move {
         group.host.has_space()?;
         let bytes = group.blobs.fetch_from_any(chunk).await.ok_or(HoldError::Unavailable)?;
-        Ok::<(), HoldError>(group.blobs.put_chunk(chunk, bytes).await?)
+        Ok::<(), HoldError>(group.blobs.rewrite_chunk(chunk, bytes).await.map(drop)?)
     };
     stream::iter(missing.into_iter().map(fetch)).buffer_unordered(AT_A_TIME).try_collect::<Vec<()>>().await?;
     Ok(count)

@@ -42,6 +42,8 @@ pub(super) struct Tracked {
 pub(super) struct Found {
     pub(super) members: Vec<ReplicaId>,
     pub(super) pieces: Vec<Piece>,
+    /// Listed pieces that were read and are damaged.
+    pub(super) damaged: Vec<Piece>,
 }
 
 impl Tracked {

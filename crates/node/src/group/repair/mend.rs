@@ -147,6 +147,7 @@ impl<'a> Mender<'a> {
                 ExternalError::Damaged => {
                     damaged += 1;
                     tracing::warn!(%failure, piece = %chunk.piece(piece.1), "found a damaged piece");
+                    found.damaged.push(piece.clone());
                 }
                 _ => is_sure = false,
             }
@@ -232,6 +233,12 @@ impl<'a> Mender<'a> {
             let stand_ins = orphans.zip(spares.into_iter().filter(is_usable)).map(|((_, shape), spare)| (spare, shape));
             missing.extend(stand_ins.filter(|piece| !has(&found.pieces, piece)));
         }
+        // A damaged surplus piece is replaced too. It stays until the grace period ends, and every scrub would report it.
+        for piece in &found.damaged {
+            if piece.0.is_own() && is_usable(&piece.0) && !has(&missing, piece) {
+                missing.push(piece.clone());
+            }
+        }
         if missing.is_empty() || !self.is_referenced(chunk) {
             return;
         }
@@ -240,6 +247,7 @@ impl<'a> Mender<'a> {
             Ok(bytes) => bytes,
             Err(_) => return self.keep_suspect(chunk),
         };
+        let Ok(Some(_permit)) = self.group.blobs.permit_rewrite(chunk).await else { return };
         let results = match put_pieces(chunk, &missing, &bytes).await {
             Ok(results) => results,
             Err(error) => return self.findings.lock().problem(&error),
@@ -247,7 +255,8 @@ impl<'a> Mender<'a> {
         for (piece, result) in missing.into_iter().zip(results) {
             match result {
                 Ok(()) => {
-                    let len = stored_len(chunk, piece.1) as u64;
+                    // The listing has counted a damaged piece already.
+                    let len = if has(&found.damaged, &piece) { 0 } else { stored_len(chunk, piece.1) as u64 };
                     *self.findings.lock().report.vault_bytes.entry(piece.0.name().to_owned()).or_default() += len;
                     self.count_repair();
                     found.pieces.push(piece);
