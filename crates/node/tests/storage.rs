@@ -26,7 +26,7 @@ fn eager() -> StorageConfig {
 }
 
 /// Three members at the newest cluster version, further nodes that wait, and `objects` objects in the bucket `photos`.
-async fn start(nodes: u32, storage: StorageConfig, objects: u64) -> Group {
+pub(crate) async fn start(nodes: u32, storage: StorageConfig, objects: u64) -> Group {
     let mut group = Group::found(nodes, 1, Duration::ZERO);
     group.founded_by(3);
     group.storage = storage;
@@ -52,7 +52,7 @@ async fn change(group: &Group, change: Change) {
     .await;
 }
 
-fn stored(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn stored(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for path in fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
         if path.is_dir() {
@@ -64,7 +64,7 @@ fn stored(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn chunks(group: &Group, node: u32) -> Vec<PathBuf> {
+pub(crate) fn chunks(group: &Group, node: u32) -> Vec<PathBuf> {
     stored(&group.folder().join(format!("{node}/vault")))
 }
 
@@ -79,7 +79,7 @@ fn has_copies(group: &Group, nodes: &[u32], objects: usize, copies: usize) -> Op
     (counts.len() == objects && counts.values().all(|count| *count == copies)).then_some(())
 }
 
-fn rot(path: &Path) {
+pub(crate) fn rot(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     bytes[99] ^= 1;
     fs::write(path, bytes).unwrap();
@@ -124,7 +124,7 @@ fn rule(vaults: &[&str], data: u8, parity: u8) -> Option<Rule> {
     Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity })
 }
 
-async fn code_over_clouds(node: &Node, root: &Path) {
+pub(crate) async fn code_over_clouds(node: &Node, root: &Path) {
     for name in CLOUDS {
         within(TIMEOUT, async || node.add_vault("", spec(root, name)).await.ok()).await;
     }
@@ -302,7 +302,6 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     let config = || node::NodeConfig { storage: eager(), ..common::config(&folder) };
     let pieces =
         || CLOUDS.iter().flat_map(|name| stored(&folder.path().join(format!("cloud-{name}")))).collect::<Vec<_>>();
-    let erase = |key: &str| Op::Erase(Erase { bucket: "photos".to_owned(), key: key.to_owned(), told: None });
     let node = Node::start(config()).unwrap();
     create_bucket(&node, "photos").await;
     code_over_clouds(&node, folder.path()).await;
@@ -320,8 +319,116 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     let node = Node::start(config()).unwrap();
     reads_all(&node, 2).await;
     within(TIMEOUT, async || (pieces().len() == 12).then_some(())).await;
-    common::write(&node, erase("o1")).await;
+    let erasure = common::write(&node, erase("o1")).await.order;
     within(TIMEOUT, async || (pieces().len() == 9).then_some(())).await;
+    let status = async || node.erasure(erasure).await.unwrap();
+    let waits_for = within(TIMEOUT, async || {
+        let status = status().await?;
+        assert!(!status.is_final(), "the source's directories still hold the object");
+        status.members[0].done.clone().err().filter(|reason| reason.contains("inherited"))
+    })
+    .await;
+    let inherited = node.health().vaults.into_iter().filter(|vault| vault.state == "inherited");
+    let inherited: Vec<String> = inherited.map(|vault| vault.name).collect();
+    assert!(waits_for.contains(&format!("vault remove {}", inherited[0])), "{waits_for}");
+    for name in &inherited {
+        within(TIMEOUT, async || node.remove_vault("", name, false).await.ok()).await;
+    }
+    within(TIMEOUT, async || status().await.filter(node::Erasure::is_final)).await;
     assert!(source.iter().all(|piece| piece.exists()));
+    node.shutdown().await;
+}
+
+fn erase(key: &str) -> Op {
+    Op::Erase(Erase { bucket: "photos".to_owned(), key: key.to_owned(), told: None })
+}
+
+/// An erasure also runs a sweep of the garbage collector.
+pub(crate) async fn sweep(node: &Node) {
+    let erasure = common::write(node, erase("nothing")).await.order;
+    let is_swept = |reason: &String| reason.contains("two hours");
+    within(TIMEOUT, async || {
+        let members = node.erasure(erasure).await.unwrap()?.members;
+        members.iter().all(|member| member.done.as_ref().err().is_none_or(is_swept)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_that_began_before_an_erasure_writes_nothing_after_it() {
+    let folder = tempfile::tempdir().unwrap();
+    // The rate makes the repair of the second chunk wait for 4 s, after it has found the chunk referenced.
+    let storage = StorageConfig { rate: LEN as u64 / 4, ..StorageConfig::default() };
+    let config = || node::NodeConfig { storage, ..common::config(&folder) };
+    let pieces = || stored(&folder.path().join("cloud-a")).len();
+    let node = Node::start(config()).unwrap();
+    create_bucket(&node, "photos").await;
+    code_over_clouds(&node, folder.path()).await;
+    for seed in 0..2 {
+        put(&node, "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    node.shutdown().await;
+    drop(node);
+    // The inherited directories stay a source for the repair.
+    fs::write(folder.path().join("data/restored"), "").unwrap();
+    let node = Node::start(config()).unwrap();
+    within(TIMEOUT, async || (pieces() > 2).then_some(())).await;
+    for key in ["o0", "o1"] {
+        common::write(&node, erase(key)).await;
+    }
+    reports(&node, |_| true).await;
+    within(TIMEOUT, async || (pieces() == 2).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_in_a_vault_goes_at_its_second_sighting() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = StorageConfig { grace: Duration::from_millis(200), ..StorageConfig::default() };
+    let node = Node::start(node::NodeConfig { storage, ..common::config(&folder) }).unwrap();
+    create_bucket(&node, "photos").await;
+    code_over_clouds(&node, folder.path()).await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    let cloud = folder.path().join("cloud-a");
+    let live = stored(&cloud).remove(0);
+    put(&node, "photos", "recent", &bytes(1, LEN)).await;
+    common::delete(&node, "photos", "recent").await;
+    // After this, the sweep of the node's start has ended too.
+    sweep(&node).await;
+    // Pieces that were placed long ago: of a referenced body, of no body, and of another cluster.
+    let name = "0000000000000001-00000000-1-0-0.v1";
+    let orphan = format!("ab/{}/{name}", "ab".repeat(16));
+    let garbage = live.ancestors().nth(3).unwrap().join(&orphan);
+    for path in [&live.with_file_name(name), &garbage, &cloud.join("other-1-0/a").join(&orphan)] {
+        fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, bytes(2, 2000))).unwrap();
+    }
+    sweep(&node).await;
+    assert_eq!(stored(&cloud).len(), 5, "{:?}", stored(&cloud));
+    tokio::time::sleep(6 * storage.grace).await;
+    sweep(&node).await;
+    assert!(!garbage.exists() && stored(&cloud).len() == 4, "{:?}", stored(&cloud));
+    reads_all(&node, 1).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_surplus_piece_is_reported_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(common::config(&folder)).unwrap();
+    create_bucket(&node, "photos").await;
+    code_over_clouds(&node, folder.path()).await;
+    // With one vault away, the write becomes full copies, which are surplus once the shards exist.
+    let (cloud, away) = (folder.path().join("cloud-c"), folder.path().join("away"));
+    fs::rename(&cloud, &away).unwrap();
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    fs::rename(&away, &cloud).unwrap();
+    within(TIMEOUT, async || (scrub(&node).await.findings.report.surplus == 2).then_some(())).await;
+    rot(stored(&folder.path().join("cloud-a"))
+        .iter()
+        .find(|path| path.to_string_lossy().ends_with("1-0-0.v1"))
+        .unwrap());
+    let (first, second) = (scrub(&node).await.findings, scrub(&node).await.findings);
+    assert_eq!((first.report.damaged, second.report.damaged), (1, 0), "{second:?}");
+    assert_eq!(first.report.vault_bytes, second.report.vault_bytes);
     node.shutdown().await;
 }

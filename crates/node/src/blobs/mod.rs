@@ -6,6 +6,7 @@ mod chunks;
 mod erased;
 pub(crate) mod fetch;
 pub(crate) mod health;
+mod pauses;
 mod range;
 pub(crate) mod renew;
 pub(crate) mod store;
@@ -29,6 +30,7 @@ use crate::host::Host;
 use crate::net::Links;
 use cache::ChunkCache;
 use health::Health;
+use pauses::Pauses;
 use renew::Placed;
 use surplus::Fence;
 use topology::Stripe;
@@ -58,6 +60,7 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
+    pub(crate) pauses: Pauses,
     /// Read-locked while a chunk is written again (`erased.rs`).
     rewrites: RwLock<()>,
 }
@@ -78,6 +81,7 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
+            pauses: Pauses::default(),
             rewrites: RwLock::default(),
             host,
             vault,

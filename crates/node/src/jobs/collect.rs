@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use types::limits::COLLECT_AFTER_NS;
 use types::{Op, Timestamp};
 
+use super::collect_vaults;
 use super::erase::Progress;
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
@@ -26,19 +27,29 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
     advance_time(group, erasure).await;
     let watermark = group.ledger.head().cut;
     let sweeping = group.clone();
+    // During a backup the sweep removes nothing, and only finds the oldest unreferenced body.
+    let is_paused = group.blobs.pauses.is_paused();
     let swept = group
         .blobs
         .vault
-        .sweep(watermark, move |placement| {
+        .sweep(if is_paused { Timestamp::ZERO } else { watermark }, move |placement| {
             sweeping.host.running().map_err(|error| error.to_string())?;
-            sweeping.state.read(|rows| query::body_referenced(rows, placement)).map_err(|error| error.to_string())
+            let is_referenced = sweeping.state.read(|rows| query::body_referenced(rows, placement));
+            if !is_paused && sweeping.blobs.pauses.is_paused() {
+                return Err("a backup has begun".to_owned());
+            }
+            is_referenced.map_err(|error| error.to_string())
         })
         .await;
     let external = async {
-        if group.members.is_first_alive() { super::collect_vaults::sweep(group, watermark).await } else { Ok(None) }
+        if !group.members.is_first_alive() {
+            return Ok((None, Vec::new()));
+        }
+        let oldest = collect_vaults::sweep(group, watermark).await?;
+        collect_vaults::inherited_garbage(group).await.map(|inherited| (oldest, inherited))
     };
-    let external = match while_running(&group.host, Box::pin(external)).await {
-        Ok(Ok(oldest)) => oldest,
+    let (external, inherited) = match while_running(&group.host, Box::pin(external)).await {
+        Ok(Ok(found)) => found,
         Ok(Err(error)) => {
             tracing::warn!(%error, "an external vault was not swept; it will be tried again");
             return false;
@@ -51,10 +62,12 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
             if swept.removed > 0 {
                 tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
             }
-            erasure.lock().unused_since =
+            let mut progress = erasure.lock();
+            progress.inherited = (!inherited.is_empty()).then_some(inherited);
+            progress.unused_since =
                 swept.oldest_waiting.into_iter().chain(external).min().unwrap_or(Timestamp(u64::MAX));
         }
-        Err(_) if group.host.running().is_err() => {}
+        Err(_) if group.host.running().is_err() || group.blobs.pauses.is_paused() != is_paused => {}
         Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),
     }
     swept.is_ok()

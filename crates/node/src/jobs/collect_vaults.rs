@@ -35,6 +35,8 @@ pub(super) async fn sweep(group: &Group, watermark: Timestamp) -> Result<Option<
     }
     // Taken after the watermark: a body that is old enough and unreferenced here stays unreferenced.
     let view = group.state.view();
+    // Checked after the view: a backup that begins later needs no body that is unreferenced in the view.
+    let is_paused = group.blobs.pauses.is_paused();
     let before = group.blobs.health.garbage.lock().clone();
     let delay = group.host.config.storage.grace * GRACE_PERIODS;
     let (mut sighted, mut oldest, mut failed) = (HashMap::new(), None::<Timestamp>, None);
@@ -51,7 +53,7 @@ pub(super) async fn sweep(group: &Group, watermark: Timestamp) -> Result<Option<
                 if sighted.len() < GARBAGE_MAX {
                     sighted.insert(name.placement, since);
                 }
-                if since.elapsed() >= delay && doomed.len() < GARBAGE_MAX {
+                if !is_paused && since.elapsed() >= delay && doomed.len() < GARBAGE_MAX {
                     return doomed.push(name);
                 }
             }
@@ -63,6 +65,21 @@ pub(super) async fn sweep(group: &Group, watermark: Timestamp) -> Result<Option<
     }
     *group.blobs.health.garbage.lock() = sighted;
     failed.map_or(Ok(oldest), Err)
+}
+
+/// The inherited vaults that hold unreferenced bodies, or cannot be listed. This cluster never deletes in them, because its
+/// source may still use them, so an erasure has to wait for the operator.
+pub(super) async fn inherited_garbage(group: &Group) -> Result<Vec<String>, SweepError> {
+    let (vaults, mut names) = (group.blobs.vaults()?, Vec::new());
+    for vault in vaults.handles.iter().filter(|vault| !vault.is_own()) {
+        let mut has_garbage = false;
+        let is_referenced = |body| group.state.read(|rows| query::body_referenced(rows, body)).unwrap_or(false);
+        let listed = vault.list(Listing::All, |name, _| has_garbage = has_garbage || !is_referenced(name.placement));
+        if listed.await.is_err() || has_garbage {
+            names.push(vault.name().to_owned());
+        }
+    }
+    Ok(names)
 }
 
 /// Deletes erased bodies at once.

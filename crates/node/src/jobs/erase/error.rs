@@ -82,6 +82,11 @@ pub(super) enum Unfinished {
     Waiting(String),
     #[error("a body that nothing refers to may be of the object; it goes two hours after it came")]
     UnreferencedBody,
+    #[error(
+        "the inherited vault {0} may still hold the object, and this cluster never deletes there; run `entangle vault \
+         remove {0}`, and delete its directory or erase the object in the source cluster"
+    )]
+    Inherited(String),
     #[error("it is not reached; it goes on when it is back")]
     Unreachable,
     #[error(transparent)]

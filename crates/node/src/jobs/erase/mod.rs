@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, ReplicaId, Timestamp};
 
+use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::net::requests::{Request, ask_peer};
 use error::Unfinished;
@@ -69,13 +70,19 @@ pub(crate) struct Progress {
     /// Zero: nobody has looked.
     #[n(2)]
     pub(crate) unused_since: Timestamp,
+    /// The inherited vaults that held unreferenced bodies at that look.
+    #[n(3)]
+    pub(crate) inherited: Option<Vec<String>>,
 }
 
 impl Progress {
     /// Whether everything that belongs to an erasure is forgotten.
-    fn has_forgotten(self, told: &All) -> Result<(), Unfinished> {
+    fn has_forgotten(self, told: &All, vaults: &Vaults) -> Result<(), Unfinished> {
         if self.done < told.last {
             return Err(self.waits_for.map_or(Unfinished::NotBegun, Unfinished::Waiting));
+        }
+        if let Some(vault) = self.inherited.into_iter().flatten().find(|name| vaults.named(name).is_some()) {
+            return Err(Unfinished::Inherited(vault));
         }
         if told.bodies_until > Timestamp::ZERO && self.unused_since <= told.bodies_until {
             return Err(Unfinished::UnreferencedBody);
@@ -106,9 +113,10 @@ pub(crate) async fn status(
             return Ok(Some(Erasure { entries: None, members }));
         }
     };
-    let told = &all;
+    let vaults = group.blobs.vaults()?;
+    let (told, vaults) = (&all, vaults.as_ref());
     let members = members.into_iter().map(|replica| async move {
-        let done = progress(group, own, replica).await.and_then(|progress| progress.has_forgotten(told));
+        let done = progress(group, own, replica).await.and_then(|progress| progress.has_forgotten(told, vaults));
         Standing { replica, done: done.map_err(|error| error.to_string()) }
     });
     Ok(Some(Erasure { entries: Some(all.entries), members: join_all(members).await }))
