@@ -21,6 +21,7 @@ NODES = [urllib.parse.urlsplit(url).port for url in os.environ["CLUSTER_ENDPOINT
 ADMIN = (os.environ["ENTANGLE_ACCESS_KEY"], os.environ["ENTANGLE_SECRET_KEY"])
 KEY = ("vault-test-key", "vault-test-secret-0001")
 OBJECTS = int(os.environ.get("VAULT_OBJECTS", "12"))
+STEPS = os.environ.get("VAULT_STEPS", "faults google backups").split()
 
 
 def free_port():
@@ -163,6 +164,8 @@ def read(written, port):
 def whole(scope="s3://"):
     scrub = entangle("scrub", scope)
     assert scrub.get("lost", 0) == 0, scrub
+    if scrub.get("problems"):
+        print(f"the scrub reports {scrub['problems']}", flush=True)
     return scrub["ok"] and not scrub["problems"] and scrub["under_replicated"] + scrub["moving"] == 0 and scrub
 
 
@@ -176,6 +179,64 @@ def huge(mebibytes):
     peaks = [int(re.search(r"VmHWM:\s+(\d+)", text)[1]) >> 10 for text in status]
     print(f"{mebibytes} MiB up and down: the members peaked at {peaks} MiB", flush=True)
     assert max(peaks) < 600
+
+
+def inject_faults(servers, written):
+    for server, port in zip(servers, NODES, strict=True):
+        for fault in [server.corrupt, server.empty, server.kill]:
+            # Fresh objects are in no member's cache, so reading them has to use the other vaults.
+            fresh = dict(written)
+            write(fresh, 1)
+            fault()
+            write(fresh, 1)
+            read(fresh, port)
+            written = fresh
+            if fault == server.kill:
+                server.start()
+                server.wait()
+            first = entangle("scrub")
+            until("redundancy returns", whole)
+            print(f"{server.name}, {fault.__name__}: {first.get('repaired')} pieces written by the scrub", flush=True)
+            assert fault != server.corrupt or first["damaged"] + entangle("status")["status"]["health"]["counters"]["damaged_copies"]
+    return written
+
+
+def google_stand_in(minio, keys, written):
+    """The GCS client against a MinIO bucket that is open to anyone. Google's authentication stays untested."""
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::google*"}
+    assert minio.ask("PUT", "/google").status == 200
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    assert minio.ask("PUT", "/google", policy, "policy=").status in (200, 204)
+    credentials = "GOOGLE_SKIP_SIGNATURE=true\nGOOGLE_BEARER_TOKEN=unused\n"
+    for directory in keys:
+        (directory / "vaults" / "google.env").write_text(credentials)
+    must("vault", "add", "google", "gs://google/entangle", "--region", "google", "--vault-endpoint", minio.endpoint)
+    s3(NODES[0], ADMIN, "PUT", "/google")
+    must("bucket", "placement", "s3://google", "--vaults", "google", "--copies=1", "--force")
+    objects = {}
+    write(objects, 3, ["google"])
+    read(objects, NODES[2])
+    assert s3(NODES[0], ADMIN, "GET", "/google/0", extra={"range": "bytes=70000-70009"}).read() == objects["/google/0"][70000:70010]
+    assert until("a scrub", lambda: whole("s3://google"))["vault_bytes"]["google"] > sum(map(len, objects.values()))
+    must("erase", "s3://google/0", "--no-wait")
+    until("the erased piece is gone", lambda: minio.ask("GET", "/google", query="list-type=2").read().count(b".v1<") == 2)
+    written |= {path: body for path, body in objects.items() if path != "/google/0"}
+    print("the GCS client writes, reads, lists and deletes at its stand-in", flush=True)
+    return "gs://google/backups", minio.endpoint, credentials
+
+
+def back_up(number, url, endpoint, credentials):
+    """Two backups under load, of which the second replaces the first, and a restore."""
+    (ROOT / "backup.key").write_text(random.randbytes(32).hex())
+    (ROOT / "backup.env").write_text(credentials)
+    store = ["--key-file", ROOT / "backup.key", "--store-endpoint", endpoint, "--store-credentials", ROOT / "backup.env"]
+    first, second = (must("backup", "--to", url, "--keep=1", *store) for _ in range(2))
+    assert second["pruned"]["backups"] == [first["report"]["id"]], second
+    command = ["entangle", "--json", "restore", "--from", url, "--data", ROOT / f"restored-{number}", *store]
+    restored = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+    assert restored["ok"] and restored["report"]["root"] == second["report"]["root"], restored
+    written = [taken["report"]["written_bytes"] for taken in (first, second)]
+    print(f"{url}: backups wrote {written} bytes, and {restored['report']['objects']} objects were restored", flush=True)
 
 
 def main(servers):
@@ -199,24 +260,15 @@ def main(servers):
     ratio = sum(coded["vault_bytes"].values()) / coded["bytes"]
     print(f"2+1 stores {ratio:.3f} times the logical bytes", flush=True)
     assert 1.5 <= ratio <= 1.55
-    for server, port in zip(servers, NODES, strict=True):
-        for fault in [server.corrupt, server.empty, server.kill]:
-            # Fresh objects are in no member's cache, so reading them has to use the other vaults.
-            fresh = dict(written)
-            write(fresh, 1)
-            fault()
-            write(fresh, 1)
-            read(fresh, port)
-            written = fresh
-            if fault == server.kill:
-                server.start()
-                server.wait()
-            first = entangle("scrub")
-            until("redundancy returns", whole)
-            print(f"{server.name}, {fault.__name__}: {first.get('repaired')} pieces written by the scrub", flush=True)
-            assert fault != server.corrupt or first["damaged"] + entangle("status")["status"]["health"]["counters"]["damaged_copies"]
+    if "faults" in STEPS:
+        written = inject_faults(servers, written)
+    stores = [(server.url.replace("entangle", "backups"), server.endpoint, server.credentials) for server in servers]
+    if "google" in STEPS:
+        stores.append(google_stand_in(servers[0], keys, written))
     for port in NODES:
         read(written, port)
+    for number, store in enumerate(stores if "backups" in STEPS else []):
+        back_up(number, *store)
     if mebibytes := int(os.environ.get("VAULT_HUGE_MIB", "0")):
         huge(mebibytes)
     # The clients of `cluster` keep reading after the servers have stopped.

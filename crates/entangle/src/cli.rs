@@ -1,6 +1,7 @@
 //! The command line, as clap reads it. `docs/cli.md` and the man pages are generated from the help texts here.
 
 mod autopilot;
+mod backup;
 mod bench;
 mod cluster;
 mod erase;
@@ -18,6 +19,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
+pub(crate) use backup::{BackupArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
@@ -113,7 +115,7 @@ pub(crate) enum Command {
     /// Show usage, and set quotas and placement
     #[command(subcommand)]
     Bucket(BucketCommand),
-    /// Back up a stopped single node
+    /// Back up a running node or cluster, or a stopped single node
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it
     Restore(RestoreArgs),
@@ -508,34 +510,6 @@ pub(crate) struct LedgerPolicyArgs {
     pub(crate) witnesses: Option<usize>,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
-}
-
-/// `entangle backup`
-#[derive(Args, Debug)]
-pub(crate) struct BackupArgs {
-    /// Data directory of the stopped node
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data: PathBuf,
-    /// Its keys directory, which is not backed up; copy it separately [default: DATA-keys]
-    #[arg(long, value_name = "DIR")]
-    pub(crate) keys: Option<PathBuf>,
-    /// Backup file to create; must not exist
-    #[arg(long, value_name = "PATH")]
-    pub(crate) to: PathBuf,
-}
-
-/// `entangle restore`
-#[derive(Args, Debug)]
-pub(crate) struct RestoreArgs {
-    /// Backup file
-    #[arg(long, value_name = "PATH")]
-    pub(crate) from: PathBuf,
-    /// Data directory to create; must be missing or empty
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data: PathBuf,
-    /// Keys directory of the node that was backed up [default: DATA-keys]
-    #[arg(long, value_name = "DIR")]
-    pub(crate) keys: Option<PathBuf>,
 }
 
 /// `entangle completions`

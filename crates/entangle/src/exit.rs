@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use node::repository::RepositoryError;
 use node::rescue::RescueError;
 use server::ServerError;
 use server::cluster::ClusterError;
@@ -66,6 +67,8 @@ impl Failure {
             failure.clone()
         } else if let Some(error) = error.downcast_ref::<ClusterError>() {
             error.into()
+        } else if let Some(error) = error.downcast_ref::<RepositoryError>() {
+            error.into()
         } else if error.is::<ServerError>() {
             // Its message already includes its causes.
             Self::failed(error.to_string())
@@ -81,8 +84,26 @@ impl From<&ClusterError> for Failure {
             ClusterError::Name(_) | ClusterError::NoAddress | ClusterError::Rescue(RescueError::Name(..)) => {
                 Self::usage(error.to_string())
             }
+            ClusterError::Restore(error) => error.into(),
             _ => Self::failed(error.to_string()),
         }
+    }
+}
+
+impl From<&RepositoryError> for Failure {
+    fn from(error: &RepositoryError) -> Self {
+        use RepositoryError as E;
+        let exit = match error {
+            E::Source(cause) | E::Body(_, cause) => {
+                cause.downcast_ref::<Self>().map_or(Exit::Failed, |cause| cause.exit)
+            }
+            E::KeyFile(..) | E::Location(_) | E::Name(..) => Exit::Usage,
+            E::Damaged(_) | E::Bodies(..) | E::Unverified(_) => Exit::Unverified,
+            E::Empty | E::NoSuchBackup(_) => Exit::NotFound,
+            E::Locked | E::LockLost => Exit::Unavailable,
+            _ => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
     }
 }
 

@@ -9,6 +9,7 @@
 //! | layer | purpose |
 //! | --- | --- |
 //! | `api` | [`Node`], its status, and the entry point for messages from peers |
+//! | `repository` | online backups: what a member serves, the encrypted repository, and the restore |
 //! | `offline` | backup, restore, verification and rescue of a stopped node |
 //! | `jobs` | background work: lifecycle rules, erasure, garbage collection, repair |
 //! | `group` | one consensus group: state, ledger, reads, writes and the engines; it has layers of its own |
@@ -31,6 +32,7 @@ pub mod metrics;
 mod net;
 mod offline;
 pub mod replica;
+pub mod repository;
 
 /// Without the feature, nothing is broken on purpose.
 #[cfg(not(feature = "faults"))]

@@ -26,6 +26,7 @@ mod mesh;
 mod node;
 #[cfg(feature = "raft")]
 mod raft;
+mod repository;
 mod rescue;
 mod retries;
 mod rollback;

@@ -8,7 +8,6 @@ use node::progress::{Progress as Step, Unit};
 use node::verify::VerifyReport;
 use serde_json::json;
 
-use crate::cli::{BackupArgs, RestoreArgs};
 use crate::console::{Console, Report, bytes, columns, count, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -64,9 +63,13 @@ pub(super) async fn verify(data: &Path, keys: &Path, mut progress: Progress) -> 
     Ok(verified.await?.map_err(|error| Failure::failed(error.to_string()))?)
 }
 
-pub(super) async fn run_backup(args: BackupArgs, console: Console) -> anyhow::Result<Report> {
-    let keys = args.keys.unwrap_or_else(|| node::keys_beside(&args.data));
-    let (data, to) = (args.data, args.to);
+pub(super) async fn run_backup(
+    data: PathBuf,
+    keys: Option<PathBuf>,
+    to: PathBuf,
+    console: Console,
+) -> anyhow::Result<Report> {
+    let keys = keys.unwrap_or_else(|| node::keys_beside(&data));
     let (from, target) = (data.display().to_string(), to.display().to_string());
     let mut progress = Progress::new(&console);
     let made = blocking(move || node::backup::backup(&data, &keys, &to, &mut |step: Step| show(&mut progress, &step)));
@@ -82,9 +85,13 @@ pub(super) async fn run_backup(args: BackupArgs, console: Console) -> anyhow::Re
     Ok(Report::done(json!({ "data": from, "backup": target, "report": made }), text))
 }
 
-pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
-    let keys = args.keys.unwrap_or_else(|| node::keys_beside(&args.data));
-    let (from, data) = (args.from, args.data);
+pub(super) async fn run_restore(
+    from: PathBuf,
+    data: PathBuf,
+    keys: Option<PathBuf>,
+    console: Console,
+) -> anyhow::Result<Report> {
+    let keys = keys.unwrap_or_else(|| node::keys_beside(&data));
     if !from.exists() {
         return Err(Failure::failed(format!("{} does not exist; name the backup with --from", from.display())).into());
     }
@@ -118,11 +125,11 @@ fn figures(console: &Console, made: &BackupReport) -> String {
 
 /// Runs the work on a thread of its own, so that signals and progress are not held up. Readers of damaged files may
 /// panic, and `node` turns that into a finding: nothing of it is for the user's eyes.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
     std::panic::set_hook(Box::new(|_| {}));
     tokio::task::spawn_blocking(work).await.context("a thread panicked, which is a fault in Entangle; please report it")
 }
 
-fn show(progress: &mut Progress, step: &Step) {
+pub(super) fn show(progress: &mut Progress, step: &Step) {
     progress.show(step.phase, step.done, step.total, step.unit == Unit::Bytes);
 }

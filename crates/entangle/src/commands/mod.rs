@@ -2,6 +2,7 @@
 
 mod audit;
 mod autopilot;
+mod backup;
 mod bench;
 mod bucket;
 mod cluster;
@@ -80,8 +81,8 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::RotateKeys(args)) => {
             keys::run_rotate_cluster(&args, console, environment).await
         }
-        Command::Backup(args) => folder::run_backup(args, console).await,
-        Command::Restore(args) => folder::run_restore(args, console).await,
+        Command::Backup(args) => Box::pin(backup::run_backup(args, console, environment)).await,
+        Command::Restore(args) => Box::pin(backup::run_restore(args, console)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),

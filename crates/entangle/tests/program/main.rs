@@ -4,6 +4,7 @@
 mod support;
 
 mod autopilot;
+mod backup;
 mod bench;
 mod cluster;
 mod compatibility;

@@ -3,6 +3,7 @@
 
 mod audit;
 mod autopilot;
+mod backup;
 mod erase;
 mod keys;
 mod members;
@@ -77,6 +78,7 @@ enum Route<'a> {
     Maintenance,
     Tokens,
     Token(&'a str),
+    Backup,
     Scrub,
     Storage,
     Zones,
@@ -102,6 +104,7 @@ impl<'a> Route<'a> {
             "members" => Self::Members,
             "maintenance" => Self::Maintenance,
             "tokens" => Self::Tokens,
+            "backup" => Self::Backup,
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
             "erasures" => Self::Erasures,
@@ -146,6 +149,7 @@ impl<'a> Route<'a> {
             Self::Quota(_) => "NativeQuota",
             Self::Members | Self::Maintenance => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
+            Self::Backup => "NativeBackup",
             Self::Scrub => "NativeScrub",
             Self::Storage => "NativeStorage",
             Self::Zones => "NativeZones",
@@ -176,6 +180,7 @@ impl<'a> Route<'a> {
             }
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Storage => Right::MonitorToRead,
+            Self::Backup => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -263,6 +268,7 @@ impl NativeRoutes {
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context)).await,
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
+            (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,

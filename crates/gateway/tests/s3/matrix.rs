@@ -161,6 +161,7 @@ const ROWS: &[Row] = &[
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
+    ("NativeBackup", "POST $N/backup", "", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),
     ("NativeScrub", "POST $N/scrub", "7", Admin, ""),
     ("NativeStorage", "GET $N/storage", "", Monitor, ""),

@@ -42,6 +42,7 @@ use crate::host::keys::{BodyKey, Secret};
 use crate::jobs;
 use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
+use crate::repository::ExportError;
 use peers::RaftEngine;
 
 pub use self::autopilot::{AutopilotError, RecordedDecision};
@@ -96,6 +97,7 @@ impl Node {
         let (group, runtime) = (self.group().clone(), tokio::runtime::Handle::current());
         group.host.lifetime.begin_shutdown();
         group.watchers.close();
+        self.0.peers.exports.close();
         group.inbox.tell(Event::Stop);
         let ended = tokio::task::spawn_blocking(move || {
             group.host.lifetime.join(&runtime);
@@ -105,6 +107,11 @@ impl Node {
         if ended.await.is_err() {
             tracing::error!("the node did not end in order");
         }
+    }
+
+    /// Serves one request of `entangle backup`. The caller must have the right to administer.
+    pub async fn export(&self, principal: &str, request: &[u8]) -> Result<Bytes, ExportError> {
+        Box::pin(self.0.peers.exports.serve(self.group(), principal, request)).await
     }
 
     /// Waits until the node stops by itself, and returns why. Never returns otherwise.

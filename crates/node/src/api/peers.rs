@@ -15,6 +15,7 @@ use crate::group::inbox::{Event, Heard, Inbox};
 use crate::host::lifetime::Stopping;
 use crate::jobs::erase::Progress;
 use crate::net::{Link, Links};
+use crate::repository::Exports;
 use driver::{Frame, FrameError};
 
 /// The entry point for everything that a node's links receive. Cheap to clone, and it does not keep the node alive.
@@ -25,6 +26,7 @@ pub struct Peers {
     permits: Arc<Mutex<BTreeMap<ReplicaId, Permits>>>,
     group: Weak<Group>,
     erasure: Arc<Mutex<Progress>>,
+    pub(super) exports: Arc<Exports>,
     raft: RaftEngine,
 }
 
@@ -53,7 +55,15 @@ impl RaftEngine {
 impl Peers {
     pub(super) fn new(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>, raft: RaftEngine) -> Self {
         let (inbox, links) = (group.inbox.clone(), group.links.clone());
-        Self { inbox, links, permits: Arc::default(), group: Arc::downgrade(group), erasure, raft }
+        Self {
+            inbox,
+            links,
+            permits: Arc::default(),
+            group: Arc::downgrade(group),
+            erasure,
+            exports: Arc::default(),
+            raft,
+        }
     }
 
     pub(super) fn raft(&self) -> &RaftEngine {
@@ -121,7 +131,7 @@ impl Peers {
     /// Serves a peer's request. The error is the text to send back to the peer.
     pub async fn request(&self, peer: ReplicaId, bytes: &[u8]) -> Result<Bytes, String> {
         let group = self.group.upgrade().ok_or_else(|| Stopping.to_string())?;
-        requests::serve(&group, &self.erasure, peer, bytes).await.map_err(|error| error.to_string())
+        requests::serve(&group, &self.erasure, &self.exports, peer, bytes).await.map_err(|error| error.to_string())
     }
 
     fn tell(&self, peer: ReplicaId, heard: Heard) {
@@ -165,6 +175,7 @@ mod tests {
             permits: Arc::default(),
             group: Weak::new(),
             erasure: Arc::default(),
+            exports: Arc::default(),
             raft: RaftEngine::default(),
         };
         let bytes = frame.to_bytes();

@@ -18,6 +18,7 @@ use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
 use crate::net::requests::{Request, encode};
+use crate::repository::{ExportError, Exports};
 use driver::FrameError;
 
 /// Why a peer's request was not served.
@@ -39,12 +40,15 @@ pub(super) enum RequestError {
     Read(#[from] ReadError),
     #[error(transparent)]
     Change(#[from] ChangeError),
+    #[error(transparent)]
+    Export(#[from] ExportError),
 }
 
 /// Decodes a request and passes it to the part that serves it.
 pub(super) async fn serve(
     group: &Group,
     erasure: &Mutex<Progress>,
+    exports: &Exports,
     peer: ReplicaId,
     bytes: &[u8],
 ) -> Result<Bytes, RequestError> {
@@ -73,7 +77,9 @@ pub(super) async fn serve(
         | Request::Clear(_)
         | Request::Publish(_)
         | Request::Scrubbed(_)
+        | Request::PauseCollection(..)
         | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
+        Request::Backup(request) => Box::pin(exports.serve_peer(group, &request)).await?,
         Request::Hold => encode(&hold_all(group).await?),
         Request::Snapshot => snapshots.offer().await?,
         Request::Rows(number, table, after, until) => {

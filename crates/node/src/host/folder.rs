@@ -112,8 +112,8 @@ impl DataFolder {
 
     /// Removes what was made since [`DataFolder::begin`]. What cannot be removed has no `format`, so no node starts on it.
     pub(crate) fn clear(&self, keep_root: bool) {
-        let epochs = self.root.join("epochs");
-        for part in [self.journal(), self.state(), self.ledger(), self.vault(), self.shadow(), epochs] {
+        let (epochs, handovers) = (self.root.join("epochs"), self.root.join(HANDOVERS));
+        for part in [self.journal(), self.state(), self.ledger(), self.vault(), self.shadow(), epochs, handovers] {
             let _ = fs::remove_dir_all(part);
         }
         let _ = fs::remove_file(self.root.join(RESTORED));

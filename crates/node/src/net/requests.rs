@@ -121,6 +121,12 @@ pub(crate) enum Request {
     /// Give the members of this epoch their copies: what is wrong, or null.
     #[n(33)]
     Secure(#[n(0)] types::Epoch),
+    /// Pause garbage collection for the backup with this number, or no longer. From cluster version 5 on.
+    #[n(75)]
+    PauseCollection(#[n(0)] u64, #[n(1)] bool),
+    /// A request of a backup session that the peer holds. The response is the session's.
+    #[n(76)]
+    Backup(#[n(0)] ByteVec),
 }
 
 /// Asks for the secret of a key rotation.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use mesh::links::BindError;
 use mesh::links::identity::{IdentityError, JoinError};
 use node::StartError;
+use node::repository::RepositoryError;
 use node::rescue::RescueError;
 use types::ClusterId;
 use types::state::ReadError;
@@ -126,7 +127,7 @@ pub enum ClusterError {
          `entangle backup`"
     )]
     RescueSource(PathBuf),
-    /// The keys directory of a rescued node is not empty.
+    /// The keys directory of a rescued or restored node is not empty.
     #[error(
         "{0} is not empty, and the new node needs its own keys; name a new directory with --keys, or another --data"
     )]
@@ -134,6 +135,9 @@ pub enum ClusterError {
     /// The member's data could not be rescued.
     #[error(transparent)]
     Rescue(#[from] RescueError),
+    /// The backup could not be restored.
+    #[error(transparent)]
+    Restore(#[from] RepositoryError),
 }
 
 /// What is wrong with `cluster.toml` or a join message. The text continues a sentence that names the document.

@@ -11,6 +11,7 @@
 //! | the messages of a join | `handshake.rs` |
 //! | the replicated directory of nodes | `directory.rs` |
 //! | a new cluster from one member's data | `rescue.rs` |
+//! | a new cluster from a backup | `restore.rs` |
 //! | the CA keys of a key rotation | `rotation.rs` |
 //! | the mesh endpoint, and its status | `links.rs` |
 
@@ -24,6 +25,7 @@ mod key_server;
 mod links;
 mod record;
 mod rescue;
+mod restore;
 mod rotation;
 mod tokens;
 mod topology;
@@ -39,6 +41,7 @@ pub use key_server::QkdConfig;
 pub(crate) use links::Links;
 pub use mesh::links::identity::{Role, Token};
 pub use rescue::{RescueConfig, rescue};
+pub use restore::restore;
 pub(crate) use tokens::issuer;
 pub use tokens::{issue_token, issue_token_for, token_document};
 
@@ -56,7 +59,8 @@ pub fn stored_region(keys: &Path) -> Result<Option<String>, ClusterError> {
 }
 
 /// A node's name, made of its region: unique enough to tell nodes apart in a list.
-fn name_in(region: &str) -> String {
+#[must_use]
+pub fn name_in(region: &str) -> String {
     let harmless = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let region: String = region.chars().map(harmless).take(48).collect();
     let region = region.trim_matches('-');

@@ -56,7 +56,7 @@ pub fn rescue(config: &RescueConfig, report: Report<'_>) -> Result<(Rescued, Str
 }
 
 /// The new keys folder is empty, or not there.
-fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
+pub(super) fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
     match files::is_empty(keys, &[]) {
         Ok(true) => Ok(()),
         Ok(false) => Err(ClusterError::KeysNotEmpty(keys.to_owned())),

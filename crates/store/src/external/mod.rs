@@ -4,6 +4,7 @@
 pub mod code;
 mod connect;
 mod name;
+mod objects;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use types::object::PlacementId;
 
 pub use connect::{Location, Settings};
 pub use name::{PieceName, Shape};
+pub use objects::Listed;
 
 /// Characters of a provider's error text that are kept.
 const REASON_CHARS_MAX: usize = 400;
@@ -97,14 +99,7 @@ impl External {
 
     /// Deletes pieces, in batches where the provider has them. A missing piece is no error.
     pub async fn delete(&self, names: &[PieceName]) -> Result<(), ExternalError> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
-        let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
-        while let Some(result) = deleted.next().await {
-            match result {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failed(&error)),
-            }
-        }
+        self.delete_objects(&names.iter().map(ToString::to_string).collect::<Vec<_>>()).await?;
         if let Some(root) = &self.directory {
             for name in names {
                 // Fails, as intended, while the body has other pieces.

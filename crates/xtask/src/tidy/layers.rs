@@ -10,8 +10,9 @@ use super::{Finding, Tree};
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 27] = [
+const LAYERS: [&str; 28] = [
     "api",
+    "repository",
     "offline",
     "jobs",
     "group::raft",

@@ -30,6 +30,27 @@ async fn a_single_node_opens_with_every_object() {
 }
 
 #[tokio::test]
+#[ignore = "moves every body of the release"]
+async fn the_bodies_of_a_single_node_move_to_vaults() {
+    let release = Release::unpack("single");
+    let node = release.place.serve(&["--repair-interval", "1s", "--repair-grace", "1s"]);
+    let pair = &release.stored["access_key"];
+    let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
+    for name in ["a", "b", "c"] {
+        let directory = release.place.path(name);
+        fs::create_dir(&directory).unwrap();
+        release.run(&[&["vault", "add", name, directory.to_str().unwrap(), "--region", name], &remote[..]].concat());
+    }
+    let chunks = || crate::support::files(&release.place.path("data/vault")).len() - 1;
+    assert!(chunks() > 0);
+    release.run(&[&["bucket", "placement", "s3://", "--vaults", "a,b,c", "--code", "2+1"], &remote[..]].concat());
+    eventually(async || if chunks() == 0 { Ok(()) } else { Err(chunks()) }).await;
+    release.check_objects(&node).await;
+    release.check_writes(&node).await;
+    release.check_evidence(&node).await;
+}
+
+#[tokio::test]
 async fn a_backup_restores_with_every_object() {
     let release = Release::unpack("single");
     fs::remove_dir_all(release.place.path("data")).unwrap();

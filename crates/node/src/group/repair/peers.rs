@@ -93,6 +93,10 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
             }
             true
         }
+        Request::PauseCollection(backup, pauses) => {
+            blobs.pauses.set(backup, pauses);
+            true
+        }
         Request::Publish(report) => {
             *health.report.lock() = Some(*report);
             true

@@ -138,7 +138,7 @@ fn put_len(out: &mut Vec<u8>, len: usize) {
 }
 
 /// Adds a row to a payload.
-pub(super) fn put_row(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+pub(crate) fn put_row(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     put_len(out, key.len());
     put_len(out, value.len());
     out.extend_from_slice(key);
@@ -146,7 +146,7 @@ pub(super) fn put_row(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 }
 
 /// Adds an entry to a payload.
-pub(super) fn put_entry(out: &mut Vec<u8>, entry: &[u8; Entry::LEN], side: &[u8]) {
+pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &[u8; Entry::LEN], side: &[u8]) {
     out.extend_from_slice(entry);
     put_len(out, side.len());
     out.extend_from_slice(side);
@@ -163,7 +163,7 @@ fn take_len(bytes: &mut Bytes) -> Option<usize> {
 }
 
 /// Rows of a payload; `None` stands for what is none.
-pub(super) fn rows(payload: Vec<u8>) -> impl Iterator<Item = Option<(Bytes, Bytes)>> {
+pub(crate) fn rows(payload: Vec<u8>) -> impl Iterator<Item = Option<(Bytes, Bytes)>> {
     let mut rest = Bytes::from(payload);
     let next = move || {
         let (key_len, value_len) = (take_len(&mut rest)?, take_len(&mut rest)?);

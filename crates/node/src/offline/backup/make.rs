@@ -294,7 +294,7 @@ impl Out<'_> {
             }
             written = match read {
                 Err(error @ store::vault::VaultError::Missing(_)) => Err(BackupError::Unsound(format!(
-                    "{error}; a backup of a stopped node cannot read bodies that are in external vaults"
+                    "{error}; a backup of a stopped node cannot read bodies in external vaults, so back up the running node with --key-file"
                 ))),
                 Err(error) => Err(BackupError::Unsound(error.to_string())),
                 Ok(bytes) => {

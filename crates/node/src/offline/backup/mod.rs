@@ -5,10 +5,10 @@
 //! needs a separate copy of the keys.
 
 mod format;
-mod items;
+pub(crate) mod items;
 mod make;
 mod open;
-mod restore;
+pub(crate) mod restore;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,7 +79,7 @@ pub enum BackupError {
     Unsound(String),
     /// Its group has, or had, several members.
     #[error(
-        "{0} is the folder of a member of a group, and no backup is made of one: restored, it would be a second life of its replica number, which the others refuse. The other members are its copies: replace a lost one (`entangle cluster replace`). A copy of this folder, its keys folder beside it, is what `entangle cluster rescue` makes a new cluster of, if all are lost"
+        "{0} is the folder of a member of a group, and no backup is made of one: restored, it would be a second life of its replica number, which the others refuse. The other members are its copies: replace a lost one (`entangle cluster replace`). Back up the running cluster with --key-file, or make a new cluster of this folder with `entangle cluster rescue`"
     )]
     Changed(PathBuf),
     /// The file is no whole backup.

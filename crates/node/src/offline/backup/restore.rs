@@ -62,7 +62,8 @@ fn fill(
         target.take(block)
     })?;
     drop(phase);
-    target.finish(manifest)?;
+    let head = Head { cut: manifest.cut, size: manifest.size, root: manifest.root };
+    target.finish(head, manifest.state, manifest.commands)?;
     begin_journal(folder, manifest, keys)?;
     let verified = verify_folder(folder, keys, report)?;
     compare(&verified, manifest)?;
@@ -81,7 +82,7 @@ fn compare(verified: &VerifyReport, manifest: &Manifest) -> Result<(), BackupErr
 }
 
 /// What is being filled.
-struct Target {
+pub(crate) struct Target {
     root: PathBuf,
     state: FjallState,
     log: LogFiles,
@@ -91,7 +92,7 @@ struct Target {
 }
 
 impl Target {
-    fn open(folder: &DataFolder) -> Result<Self, BackupError> {
+    pub(crate) fn open(folder: &DataFolder) -> Result<Self, BackupError> {
         let options = FjallOptions { cache_len: CACHE_LEN, ..FjallOptions::default() };
         let state = FjallState::open(folder.state(), options)
             .map_err(|error| crate::error::StartError::State(error.to_string()))?;
@@ -119,7 +120,7 @@ impl Target {
         io_at(&self.root)(std::io::Error::other(error.to_string()))
     }
 
-    fn rows(&mut self, table: Table, payload: Vec<u8>) -> Result<(), BackupError> {
+    pub(crate) fn rows(&mut self, table: Table, payload: Vec<u8>) -> Result<(), BackupError> {
         // The file was checked, and cannot have changed since: every block is checked again when it is read.
         let rows = items::rows(payload).flatten();
         let writes: Vec<Write> = rows.map(|(key, value)| Write { table, key, value: Some(value) }).collect();
@@ -133,7 +134,7 @@ impl Target {
         self.state.apply(batch).map_err(|error| self.failed(&error))
     }
 
-    fn entries(&mut self, payload: Vec<u8>) -> Result<(), BackupError> {
+    pub(crate) fn entries(&mut self, payload: Vec<u8>) -> Result<(), BackupError> {
         let first = self.frontier.size();
         let mut rows = Vec::new();
         for (entry, side) in items::entries(payload).flatten() {
@@ -149,21 +150,21 @@ impl Target {
         self.chunks.put(id, placed_at, index, bytes).map_err(|error| self.failed(&error)).map(|_| ())
     }
 
-    /// Compares what was written with the manifest, seals it, and makes it durable.
-    fn finish(self, manifest: &Manifest) -> Result<(), BackupError> {
-        if (self.frontier.size(), self.frontier.root()) != (manifest.size, manifest.root) {
+    /// Compares what was written with a head and its state digest, seals it, and makes it durable.
+    pub(crate) fn finish(self, head: Head, state: [u8; 32], commands: u64) -> Result<(), BackupError> {
+        if (self.frontier.size(), self.frontier.root()) != (head.size, head.root) {
             return Err(BackupError::Unverified("its entries do not give the root of its checkpoint".to_owned()));
         }
-        if self.digest.sha256() != manifest.state {
+        if self.digest.sha256() != state {
             return Err(BackupError::Unverified("its rows do not give the state digest of its last block".to_owned()));
         }
         self.log.sync().map_err(|error| self.failed(&error))?;
         let marker = SealMarker {
-            cut: manifest.cut,
+            cut: head.cut,
             frontier: self.frontier.to_bytes(),
             digest: self.digest.to_bytes().to_vec(),
-            rows_from: manifest.size,
-            commands: manifest.commands,
+            rows_from: head.size,
+            commands,
         };
         let batch = StateBatch { writes: Vec::new(), applied: marker.to_bytes() };
         let sealed = self.state.apply(batch).and_then(|()| self.state.sync());

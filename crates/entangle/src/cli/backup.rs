@@ -1,0 +1,80 @@
+//! `entangle backup` and `entangle restore`
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::RemoteArgs;
+
+/// How to open a backup repository.
+#[derive(Args, Debug)]
+pub(crate) struct RepositoryArgs {
+    /// File with the key that encrypts the repository, such as the output of `openssl rand -hex 32`
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
+    /// URL of a compatible service that holds the repository, instead of the provider's
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) store_endpoint: Option<String>,
+    /// File of NAME=value lines with the repository's credentials [default: the provider's environment variables]
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    pub(crate) store_credentials: Option<PathBuf>,
+}
+
+/// `entangle backup`
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With --data: a new file
+    #[arg(long, value_name = "URL")]
+    pub(crate) to: PathBuf,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    /// Afterwards, delete all but the newest N backups
+    #[arg(long, value_name = "N")]
+    pub(crate) keep: Option<NonZeroUsize>,
+    /// Also read back what earlier backups stored, and replace what is damaged
+    #[arg(long)]
+    pub(crate) verify: bool,
+    /// Back up this data directory of a stopped single node instead. Copy its keys directory (--keys, or DATA-keys) separately
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "keep", "verify", "endpoint", "access_key", "ca"])]
+    pub(crate) data: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle restore`
+#[derive(Args, Debug)]
+pub(crate) struct RestoreArgs {
+    /// Repository, with --key-file; otherwise the backup file of a stopped node
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: PathBuf,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    /// Data directory to create; must be missing or empty
+    #[arg(long, value_name = "DIR", required_unless_present = "list")]
+    pub(crate) data: Option<PathBuf>,
+    /// Keys directory to create; for a backup file, that of the node that was backed up [default: DATA-keys]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) keys: Option<PathBuf>,
+    /// List the backups in the repository, and restore nothing
+    #[arg(long, requires = "key_file", conflicts_with_all = ["data", "backup"])]
+    pub(crate) list: bool,
+    /// Backup to restore [default: the newest]
+    #[arg(long, value_name = "ID", requires = "key_file")]
+    pub(crate) backup: Option<String>,
+    /// Policy that the backup's checkpoint must satisfy [default: the one in the backup]
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    pub(crate) policy: Option<PathBuf>,
+    /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
+    #[arg(long, requires = "key_file")]
+    pub(crate) name: Option<String>,
+    /// Region of the new node
+    #[arg(long, default_value = "us-east-1", requires = "key_file")]
+    pub(crate) region: String,
+    /// Address at which other nodes reach it
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700", requires = "key_file")]
+    pub(crate) mesh: String,
+    /// Continue even if the bodies of some large objects are damaged; they are listed
+    #[arg(long, requires = "key_file")]
+    pub(crate) without_bodies: bool,
+}

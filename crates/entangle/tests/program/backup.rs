@@ -1,0 +1,101 @@
+//! `entangle backup` of a running cluster, and `entangle restore` after all of it is gone.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::cluster::{change, founded, join};
+use crate::support::{Place, Serving};
+
+fn body(number: usize) -> Vec<u8> {
+    format!("{number:08}").repeat(if number % 4 == 3 { 20_000 } else { 1 }).into_bytes()
+}
+
+fn back_up(place: &Place, node: &Serving, keys: &str) -> serde_json::Value {
+    let flags = ["--key-file", "backup.key", "--keep", "1", "--endpoint", node.endpoint(), "--keys", keys];
+    let taken = place.run(&[&["--json", "backup", "--to", "repository"][..], &flags].concat());
+    assert_eq!(taken.code, 0, "{taken:?}");
+    taken.json()
+}
+
+fn restore(place: &Place, data: &str) -> (serde_json::Value, Serving) {
+    let flags = ["--key-file", "backup.key", "--data", data, "--name", data, "--mesh", "127.0.0.1:9"];
+    let restored = place.run(&[&["--json", "restore", "--from", "repository"][..], &flags].concat());
+    assert_eq!(restored.code, 0, "{restored:?}");
+    (restored.json()["report"].clone(), place.serve(&["--data", data, "--mesh", "127.0.0.1:0"]))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_restores_a_cluster_of_which_only_the_key_is_left() {
+    let place = Place::new();
+    std::fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    let first = founded(&place);
+    let (second, third) = (join(&place, "second", "data"), join(&place, "third", "data"));
+    change(&place, &first, &["add", "second"]);
+    change(&place, &first, &["add", "third"]);
+    change(&place, &first, &["rotate-keys"]);
+    let (client, acknowledged) = (first.client(), Arc::new(AtomicUsize::new(0)));
+    client.create_bucket("photos").await.unwrap();
+    let counter = acknowledged.clone();
+    let load = tokio::spawn(async move {
+        for number in 0.. {
+            while client.put_object("photos", &number.to_string(), body(number)).await.is_err() {}
+            counter.store(number + 1, Ordering::SeqCst);
+        }
+    });
+    while acknowledged.load(Ordering::SeqCst) < 8 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let before = acknowledged.load(Ordering::SeqCst);
+    let taken = tokio::task::block_in_place(|| back_up(&place, &third, "data-keys"));
+    load.abort();
+    [first, second, third].into_iter().for_each(Serving::kill);
+    for name in ["data", "second", "third"] {
+        std::fs::remove_dir_all(place.path(name)).unwrap();
+        std::fs::remove_dir_all(place.path(&format!("{name}-keys"))).unwrap();
+    }
+
+    let (report, new) = restore(&place, "new");
+    assert_eq!(report["root"], taken["report"]["root"]);
+    // One client wrote in order, so the state at any checkpoint is a prefix of its writes.
+    let objects = report["objects"].as_u64().unwrap() as usize;
+    assert!(objects >= before, "{objects} of {before}");
+    for number in 0..objects {
+        assert!(new.client().read_object("photos", &number.to_string(), 1 << 20).await.unwrap() == body(number));
+    }
+    let fifth = join(&place, "fifth", "new");
+    change_with(&place, &new, "new-keys", "fifth");
+    new.client().put_object("photos", "after", body(3)).await.unwrap();
+    let verified = place.run(&["ledger", "verify", "--endpoint", new.endpoint(), "--keys", "new-keys"]);
+    assert_eq!(verified.code, 0, "{verified:?}");
+    let again = back_up(&place, &fifth, "new-keys");
+    assert_eq!(again["pruned"]["backups"][0], taken["report"]["id"]);
+}
+
+/// Adds a member with the credentials that the restore wrote.
+fn change_with(place: &Place, at: &Serving, keys: &str, name: &str) {
+    std::os::unix::fs::symlink(place.path(keys), place.path("data-keys")).unwrap();
+    change(place, at, &["add", name]);
+}
+
+#[tokio::test]
+async fn a_single_node_is_backed_up_while_it_runs() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    node.client().put_object("photos", "cat", body(3)).await.unwrap();
+    for flags in [&[][..], &["--key-file", "backup.key"]] {
+        let refused = place.run(&[&["backup", "--to", "repository", "--endpoint", node.endpoint()], flags].concat());
+        assert!(refused.code == 2 && refused.sentence().contains("openssl rand"), "{refused:?}");
+    }
+    std::fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    let taken = back_up(&place, &node, "data-keys");
+    node.kill();
+    let listed = place.run(&["restore", "--from", "repository", "--key-file", "backup.key", "--list"]);
+    assert!(listed.out.starts_with(taken["report"]["id"].as_str().unwrap()), "{listed:?}");
+    let (_, new) = restore(&place, "new");
+    assert!(new.client().read_object("photos", "cat", 1 << 20).await.unwrap() == body(3));
+    new.client().put_object("photos", "dog", "a dog").await.unwrap();
+    new.stop();
+    assert_eq!(place.run(&["ledger", "verify", "--data", "new"]).code, 0);
+}

@@ -1,0 +1,131 @@
+//! Online backups (`docs/formats/repository.md`).
+//!
+//! A member holds a snapshot and serves its parts (`export`). The command `entangle backup` reads them and writes what is new to an
+//! encrypted [`Repository`] ([`take()`]), so the cluster sees neither the backup key nor the repository's credentials. [`restore()`]
+//! builds the first node of a new cluster from one backup.
+
+mod blobs;
+mod bodies;
+mod export;
+mod key;
+mod lock;
+mod manifest;
+mod protocol;
+mod prune;
+mod restore;
+mod segments;
+mod successor;
+mod take;
+
+use std::io;
+use std::path::PathBuf;
+
+use store::external::ExternalError;
+use types::state::ReadError;
+use types::{ClusterId, ReplicaId};
+
+use crate::error::StartError;
+use crate::host::lifetime::Stopping;
+use crate::offline::backup::BackupError;
+
+pub use blobs::Repository;
+pub use export::ExportError;
+pub(crate) use export::Exports;
+pub use key::BackupKey;
+pub use manifest::Summary;
+pub use protocol::RESPONSE_LEN_MAX;
+pub use prune::{Pruned, prune};
+pub use restore::{Restore, Restored, restore};
+pub use take::{Source, SourceError, Taken, take};
+
+/// Why a backup was not taken, listed, deleted or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RepositoryError {
+    /// The key file cannot be used.
+    #[error("the key file {0} cannot be used: {1}")]
+    KeyFile(PathBuf, io::Error),
+    /// A local file or directory cannot be used.
+    #[error("{0}: {1}")]
+    Io(PathBuf, io::Error),
+    /// The URL, the endpoint or the credentials file is invalid.
+    #[error("the repository cannot be opened: {0}")]
+    Location(ExternalError),
+    /// A request to the repository failed.
+    #[error("the repository failed: {0}")]
+    Store(#[from] ExternalError),
+    /// A request to the cluster failed.
+    #[error("{0}")]
+    Source(SourceError),
+    /// The cluster did not return a body.
+    #[error("the body of {0} cannot be read: {1}")]
+    Body(String, SourceError),
+    /// The repository has no backup.
+    #[error("the repository holds no backup; check the URL")]
+    Empty,
+    /// The repository has no backup with this ID.
+    #[error("the repository holds no backup {0}; `entangle restore --list` shows those that it has")]
+    NoSuchBackup(String),
+    /// A manifest cannot be decrypted.
+    #[error("the backup {0} does not open: it was made with another key, or it is damaged")]
+    WrongKey(String),
+    /// The repository holds the backups of a different cluster.
+    #[error("the repository holds the backups of cluster {0}; give each cluster its own URL")]
+    OtherCluster(ClusterId),
+    /// The data comes from a later release.
+    #[error("the backup needs a newer release of entangle")]
+    TooNew,
+    /// Another process is deleting old backups, or prevents their deletion.
+    #[error("another process is using the repository; try again later (the lock of a killed process lasts 10 minutes)")]
+    Locked,
+    /// Other processes may have taken this one's lock for abandoned.
+    #[error("the repository's lock could not be renewed for 5 minutes; try again")]
+    LockLost,
+    /// A blob is missing, or is not what was written.
+    #[error("{0} is missing or damaged in the repository; use another backup or another copy of the repository")]
+    Damaged(String),
+    /// The bodies of some objects are missing or damaged.
+    #[error(
+        "{0} bodies are missing or damaged in the repository, first that of {1}; --without-bodies continues without them"
+    )]
+    Bodies(usize, String),
+    /// Signatures, ledger, rows and bodies do not agree.
+    #[error("the backup does not verify: {0}")]
+    Unverified(String),
+    /// The target of a restore holds something.
+    #[error("{0} is not empty; name a new directory")]
+    NotEmpty(PathBuf),
+    /// An earlier node had the new node's name.
+    #[error("node {0} of the cluster had the name {1}; choose another with --name")]
+    Name(ReplicaId, String),
+    /// The new directories cannot be written.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The restored state cannot be written.
+    #[error(transparent)]
+    Target(BackupError),
+    /// Rows cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The process is exiting.
+    #[error("the work was interrupted")]
+    Interrupted,
+}
+
+impl From<Stopping> for RepositoryError {
+    fn from(_: Stopping) -> Self {
+        Self::Interrupted
+    }
+}
+
+impl From<BackupError> for RepositoryError {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Unverified(reason) => Self::Unverified(reason),
+            other => Self::Target(other),
+        }
+    }
+}
+
+fn unverified(reason: impl std::fmt::Display) -> RepositoryError {
+    RepositoryError::Unverified(reason.to_string())
+}

@@ -1,0 +1,56 @@
+//! Deletes old backups, and the blobs that only they need.
+
+use std::num::NonZeroUsize;
+
+use serde::Serialize;
+
+use super::RepositoryError;
+use super::blobs::{Repository, manifest_path, path_of};
+use super::lock::{Lock, Purpose};
+use super::manifest::Reference;
+
+/// Blobs that are deleted between two checks of the lock.
+const BATCH_BLOBS: usize = 256;
+
+/// What was deleted.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Pruned {
+    /// The IDs of the backups.
+    pub backups: Vec<String>,
+    /// Bytes of the blobs that no remaining backup needs.
+    pub bytes: u64,
+}
+
+/// Deletes all but the newest `keep` backups. Deletes nothing unless it can read every manifest, and the indexes that remain.
+pub async fn prune(repository: &Repository, keep: NonZeroUsize) -> Result<Pruned, RepositoryError> {
+    let lock = Lock::new(&repository.store, Purpose::Prune);
+    lock.hold(Box::pin(delete(repository, &lock, keep.get()))).await
+}
+
+async fn delete(repository: &Repository, lock: &Lock<'_>, keep: usize) -> Result<Pruned, RepositoryError> {
+    let (mut unused, mut pruned) = (repository.blobs().await?, Pruned::default());
+    // Backups share most of their indexes.
+    let mut visited = std::collections::HashSet::new();
+    for (age, (id, len)) in repository.backups().await?.into_iter().rev().enumerate() {
+        let manifest = repository.manifest(&id, len).await?;
+        if age >= keep {
+            pruned.backups.push(id);
+            continue;
+        }
+        for index in Reference::parse_all(&manifest.indexes)? {
+            if visited.insert(index.digest) {
+                for blob in repository.index(index).await?.into_iter().chain([index]) {
+                    unused.remove(&repository.name_of(blob));
+                }
+            }
+        }
+    }
+    lock.check()?;
+    repository.store.delete_objects(&pruned.backups.iter().map(|id| manifest_path(id)).collect::<Vec<_>>()).await?;
+    pruned.bytes = unused.values().copied().map(u64::from).sum();
+    for batch in unused.into_keys().collect::<Vec<_>>().chunks(BATCH_BLOBS) {
+        lock.check()?;
+        repository.store.delete_objects(&batch.iter().copied().map(path_of).collect::<Vec<_>>()).await?;
+    }
+    Ok(pruned)
+}

@@ -1,0 +1,88 @@
+//! Makes a new node the only member of a restored state.
+//!
+//! A backup has no journal, so there is no undecided command and no need for consensus. One block adds the node to the directory
+//! and begins an epoch. Nothing is signed in the name of an old member.
+
+use bytes::Bytes;
+use catalog::query;
+use dace::{Membership, Reconfig};
+use ledger::Handover;
+use minicbor::bytes::ByteVec;
+use types::command::{Genesis, PutNode};
+use types::state::StateRead;
+use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, ReplicaId, Timestamp};
+
+use super::{RepositoryError, unverified};
+use crate::error::StartError;
+use crate::group::identity::FIRST_LOGIC;
+use crate::group::ledger::handovers;
+use crate::group::runtime::recover::Stored;
+use crate::group::state::stored_membership;
+use crate::host::clock;
+use crate::host::epochs::{EpochFolders, FIRST};
+use crate::host::folder::{DataFolder, HANDOVERS, write_durably};
+use crate::host::keys::random;
+use crate::replica::command::submission;
+use crate::replica::executor::Executor;
+
+/// Seals the block, and returns the new epoch.
+pub(super) fn take_over(
+    folder: &DataFolder,
+    stored: &mut Stored,
+    node: impl FnOnce(ReplicaId) -> PutNode,
+) -> Result<Membership, RepositoryError> {
+    let rows = stored.state.as_ref();
+    let (epoch, logic) = stored_membership(rows)?.map_or((FIRST, FIRST_LOGIC), |last| (last.epoch, last.logic));
+    let node = node(next_replica(rows)?);
+    if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
+        return Err(RepositoryError::Name(taken.node.member.replica, node.label));
+    }
+    let reconfig = Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic }.to_body());
+    let (principal, judged) = (String::new(), Vec::new());
+    let command = Command { salt: random(), principal, request: None, op: Op::PutNode(node), judged, logic: 0 };
+    let put = submission(&command).map_err(unverified)?.body;
+
+    // No node is replica 0, and the epoch tells the commands of several restores apart.
+    let id = |counter| CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter };
+    let at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
+    let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
+    if let Outcome::Refused(refusal) = &executor.execute(epoch, (at, id(1)), &put).map_err(unverified)?.0.outcome {
+        return Err(StartError::State(format!("the new node was refused: {refusal:?}")).into());
+    }
+    let (_, begun) = executor.execute(epoch, (at.next(), id(2)), &reconfig).map_err(unverified)?;
+    let (begun, block) = begun.zip(executor.close(epoch, at.next())).ok_or_else(|| unverified("no epoch began"))?;
+    stored.sealer.seal(&block).and_then(|_| stored.sealer.checkpoint()).map_err(StartError::from)?;
+    EpochFolders::new(folder.root()).set_over(epoch)?;
+    Ok(begun)
+}
+
+/// Writes the handovers that belong to the restored ledger. The member may have had a later or a damaged one.
+pub(super) fn keep_handovers(
+    folder: &DataFolder,
+    stored: &Stored,
+    texts: &[(Epoch, ByteVec)],
+) -> Result<(), RepositoryError> {
+    let directory = folder.root().join(HANDOVERS);
+    for (epoch, text) in texts {
+        let holds = |handover| handovers::holds(&handover, *epoch, stored.state.as_ref(), &stored.log);
+        if Handover::from_bytes(text).is_ok_and(holds) {
+            let path = directory.join(epoch.to_string());
+            let written = std::fs::create_dir_all(&directory).and_then(|()| write_durably(&path, text));
+            written.map_err(|error| RepositoryError::Io(path, error))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn genesis(rows: &dyn StateRead) -> Result<Genesis, RepositoryError> {
+    Ok(query::genesis(rows)?.ok_or_else(|| unverified("it has no genesis"))?.genesis)
+}
+
+/// A number that no node of the cluster has had.
+fn next_replica(rows: &dyn StateRead) -> Result<ReplicaId, RepositoryError> {
+    let known = query::nodes(rows)?.into_iter().map(|row| row.node.member);
+    let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
+    let highest =
+        known.chain(genesis(rows)?.members).map(|member| member.replica).chain(ever).max().unwrap_or_default();
+    highest.0.checked_add(1).map(ReplicaId).ok_or_else(|| unverified("the replica numbers are used up"))
+}

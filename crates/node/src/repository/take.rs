@@ -1,0 +1,271 @@
+//! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
+
+use std::collections::{HashMap, HashSet};
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::digest::StateDigest;
+use futures::future::try_join_all;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use minicbor::bytes::ByteVec;
+use parking_lot::Mutex;
+use serde::Serialize;
+use types::ClusterId;
+
+use super::blobs::Repository;
+use super::bodies::{Body, BodyFinder, Rows};
+use super::lock::{Lock, Purpose};
+use super::manifest::{Kind, Manifest, Reference, Summary};
+use super::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
+use super::{RepositoryError, unverified};
+use crate::offline::progress::{Phase, Report, Unit};
+
+/// Segments or chunks that are copied at once.
+pub(super) const BLOBS_AT_ONCE: usize = 8;
+const RENEW_EVERY: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(10);
+/// References in an index: at least, on average beyond that, and at most.
+const INDEX_REFERENCES: (usize, u16, usize) = (64, 1024, 16_384);
+
+/// Why a [`Source`] returned no response.
+pub type SourceError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Carries requests to `Node::export` of any member.
+pub trait Source {
+    /// Returns the response to a request. Every request may be repeated.
+    fn call(&self, request: Bytes) -> Pin<Box<dyn Future<Output = Result<Bytes, SourceError>> + '_>>;
+}
+
+/// A completed backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Taken {
+    /// The backup.
+    #[serde(flatten)]
+    pub backup: Summary,
+    /// Bytes that were written to the repository. The rest was there already.
+    pub written_bytes: u64,
+    /// Damaged blobs of earlier backups that were replaced.
+    pub repaired: u64,
+}
+
+/// Takes a backup. With `verify`, blobs that the repository already has are read back, and replaced if they are damaged.
+pub async fn take(
+    repository: &Repository,
+    source: &dyn Source,
+    verify: bool,
+    report: Report<'_>,
+) -> Result<Taken, RepositoryError> {
+    let lock = Lock::new(&repository.store, Purpose::Backup);
+    lock.hold(Box::pin(take_locked(repository, &lock, source, verify, report))).await
+}
+
+async fn take_locked(
+    repository: &Repository,
+    lock: &Lock<'_>,
+    source: &dyn Source,
+    verify: bool,
+    report: Report<'_>,
+) -> Result<Taken, RepositoryError> {
+    let owner = cluster_of(repository).await?;
+    let stored = Mutex::new(Stored { lens: repository.blobs().await?, ..Stored::default() });
+    let (recipient, public) = Recipient::generate().ok_or(RepositoryError::Interrupted)?;
+    let begun = source.call(encode(&Request::Begin(public))).await.map_err(RepositoryError::Source)?;
+    let begun: Begun = decode(&begun).ok_or_else(malformed)?;
+    let copier = Copier { repository, source, session: begun.session, verify, stored };
+    let copy = async {
+        if let Some(other) = owner.filter(|owner| *owner != begun.snapshot.cluster) {
+            return Err(RepositoryError::OtherCluster(other));
+        }
+        begun.snapshot.check(None)?;
+        let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
+        Ok((keys, copier.copy(&begun.snapshot.state, report).await?))
+    };
+    let copied = tokio::select! {
+        copied = Box::pin(copy) => copied,
+        never = copier.keep_session() => match never {},
+    };
+    // A session that stays behind expires.
+    let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
+    let (keys, Index { indexes, bytes, .. }) = copied?;
+    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes };
+    lock.check()?;
+    repository.put_manifest(&manifest).await?;
+    let Stored { written_bytes, repaired, .. } = copier.stored.into_inner();
+    Ok(Taken { backup: manifest.summary(), written_bytes, repaired })
+}
+
+/// The cluster whose backups a repository holds. Fails if none of them opens, so that one repository has one key.
+async fn cluster_of(repository: &Repository) -> Result<Option<ClusterId>, RepositoryError> {
+    let mut closed = None;
+    for (id, len) in repository.backups().await?.into_iter().rev() {
+        match repository.manifest(&id, len).await {
+            Ok(manifest) => return Ok(Some(manifest.snapshot.cluster)),
+            Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
+            Err(error) => return Err(error),
+        }
+    }
+    closed.map_or(Ok(None), Err)
+}
+
+/// What the repository holds.
+#[derive(Default)]
+struct Stored {
+    /// The plain length of each blob.
+    lens: HashMap<u128, u32>,
+    /// With `verify`: the blobs that this backup has read back or written.
+    verified: HashSet<u128>,
+    written_bytes: u64,
+    repaired: u64,
+}
+
+/// The references of a backup.
+#[derive(Default)]
+struct Index {
+    /// The references that are in no index yet.
+    open: Vec<u8>,
+    /// The references of the indexes.
+    indexes: Vec<u8>,
+    bytes: u64,
+}
+
+struct Copier<'a> {
+    repository: &'a Repository,
+    source: &'a dyn Source,
+    session: SessionId,
+    verify: bool,
+    stored: Mutex<Stored>,
+}
+
+impl Copier<'_> {
+    /// Copies all sections and bodies, and compares the catalog with the snapshot's state digest.
+    async fn copy(&self, state: &[u8; 32], report: Report<'_>) -> Result<Index, RepositoryError> {
+        let mut phase = Phase::new(report, "backing up", 0, Unit::Bytes);
+        let (mut index, mut digest, mut finder) = (Index::default(), StateDigest::new(), BodyFinder::default());
+        for kind in Kind::SECTIONS {
+            let mut after: Option<ByteVec> = None;
+            loop {
+                let page = self.call(Step::Segments(kind, after.clone())).await.map_err(RepositoryError::Source)?;
+                let page: Vec<Segment> = decode(&page).ok_or_else(malformed)?;
+                if page.is_empty() {
+                    break;
+                }
+                for batch in page.chunks(BLOBS_AT_ONCE) {
+                    let copies: Vec<_> =
+                        batch.iter().map(|next| self.segment(kind, after.replace(next.last.clone()), next)).collect();
+                    for (blob, rows) in try_join_all(copies).await? {
+                        phase.add(blob.len.into());
+                        self.record(&mut index, blob).await?;
+                        let Some(rows) = rows else { continue };
+                        rows.0.iter().for_each(|(key, value)| digest.add(key, value));
+                        self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
+                    }
+                }
+            }
+        }
+        if digest.sha256() != *state {
+            return Err(unverified("the member's rows do not match its ledger; back up from another member"));
+        }
+        self.close(&mut index).await?;
+        Ok(index)
+    }
+
+    /// Copies a segment if it is new. One of the catalog is always read and returned, because it names the bodies.
+    async fn segment(
+        &self,
+        kind: Kind,
+        after: Option<ByteVec>,
+        segment: &Segment,
+    ) -> Result<(Reference, Option<Rows>), RepositoryError> {
+        let blob = Reference::parse(&segment.reference)?;
+        let is_new = !self.has(blob).await?;
+        if !is_new && kind != Kind::Catalog {
+            return Ok((blob, None));
+        }
+        let bytes = self.call(Step::Rows(kind, after, segment.last.clone())).await.map_err(RepositoryError::Source)?;
+        if is_new {
+            self.put(blob, bytes.clone()).await?;
+        }
+        Ok((blob, (kind == Kind::Catalog).then(|| Rows::parse(bytes.into())).transpose()?))
+    }
+
+    async fn bodies(&self, bodies: &[Body], index: &mut Index, phase: &mut Phase<'_>) -> Result<(), RepositoryError> {
+        let chunks = || bodies.iter().flat_map(|body| body.chunks().map(move |(chunk, blob)| (body, chunk, blob)));
+        let copies = stream::iter(chunks()).map(|(body, chunk, blob)| async move {
+            if !self.has(blob).await? {
+                let read = self.call(Step::Chunk(chunk, body.owner.bucket.clone())).await;
+                self.put(blob, read.map_err(|error| RepositoryError::Body(body.owner.to_string(), error))?).await?;
+            }
+            Ok::<_, RepositoryError>(blob.len)
+        });
+        let mut copies = copies.buffer_unordered(BLOBS_AT_ONCE);
+        while let Some(len) = copies.try_next().await? {
+            phase.add(len.into());
+        }
+        for (_, _, blob) in chunks() {
+            self.record(index, blob).await?;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, index: &mut Index, blob: Reference) -> Result<(), RepositoryError> {
+        index.open.extend(blob.to_bytes());
+        index.bytes += u64::from(blob.len);
+        let ((least, mean, most), count) = (INDEX_REFERENCES, index.open.len() / Reference::LEN);
+        let is_boundary = u16::from_be_bytes([blob.digest[0], blob.digest[1]]).is_multiple_of(mean);
+        if count >= most || (count >= least && is_boundary) { self.close(index).await } else { Ok(()) }
+    }
+
+    async fn close(&self, index: &mut Index) -> Result<(), RepositoryError> {
+        let references = std::mem::take(&mut index.open);
+        let blob = Reference::of(Kind::Index, &references);
+        index.indexes.extend(blob.to_bytes());
+        if self.has(blob).await? { Ok(()) } else { self.put(blob, references.into()).await }
+    }
+
+    /// Whether the repository has a blob that can be reused.
+    async fn has(&self, blob: Reference) -> Result<bool, RepositoryError> {
+        let name = self.repository.name_of(blob);
+        let Some(len) = self.stored.lock().lens.get(&name).copied() else { return Ok(false) };
+        let is_trusted = !self.verify || self.stored.lock().verified.contains(&name);
+        if len == blob.len && is_trusted {
+            return Ok(true);
+        }
+        match self.repository.get(blob).await {
+            Ok(_) => {
+                self.stored.lock().verified.insert(name);
+                Ok(true)
+            }
+            Err(RepositoryError::Damaged(_)) => {
+                self.stored.lock().repaired += 1;
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn put(&self, blob: Reference, bytes: Bytes) -> Result<(), RepositoryError> {
+        self.repository.put(blob, bytes).await?;
+        let (name, mut stored) = (self.repository.name_of(blob), self.stored.lock());
+        stored.lens.insert(name, blob.len);
+        stored.verified.extend(self.verify.then_some(name));
+        stored.written_bytes += u64::from(blob.len);
+        Ok(())
+    }
+
+    async fn call(&self, step: Step) -> Result<Bytes, SourceError> {
+        self.source.call(encode(&Request::Continue(self.session, step))).await
+    }
+
+    /// Keeps the snapshot while only the repository is busy. If that fails, so does the next read.
+    async fn keep_session(&self) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            let _ = self.call(Step::Renew).await;
+        }
+    }
+}
+
+fn malformed() -> RepositoryError {
+    unverified("the node's response is malformed; use the same release of entangle as the node")
+}

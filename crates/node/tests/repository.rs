@@ -1,0 +1,220 @@
+//! Online backups, with a directory as the repository.
+
+use std::cell::Cell;
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use node::repository::{self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken};
+use node::{GroupConfig, Node, NodeConfig, StorageConfig};
+use types::ReplicaId;
+
+use crate::common::{self, bytes, create_bucket, delete, put, put_encrypted, read};
+use crate::filled::files;
+use crate::storage::{chunks, code_over_clouds, rot, start, stored, sweep};
+
+const LEN: usize = 140_000;
+
+type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
+/// Asks its nodes in turn, like a load balancer. `between` runs after the snapshot is taken, and before it is read.
+struct Balancer<'a> {
+    nodes: Vec<&'a Node>,
+    calls: Cell<usize>,
+    between: Cell<Option<Pending<'a, ()>>>,
+}
+
+impl<'a> Balancer<'a> {
+    fn of(nodes: &[&'a Node], between: impl Future<Output = ()> + 'a) -> Self {
+        Self { nodes: nodes.to_vec(), calls: Cell::new(0), between: Cell::new(Some(Box::pin(between))) }
+    }
+}
+
+impl Source for Balancer<'_> {
+    fn call(&self, request: Bytes) -> Pending<'_, Result<Bytes, SourceError>> {
+        Box::pin(async move {
+            let node = self.nodes[self.calls.replace(self.calls.get() + 1) % self.nodes.len()];
+            let mut attempts = 0;
+            // A loaded machine may take a member for failed for a moment.
+            let response = loop {
+                match node.export("tester", &request).await {
+                    Err(repository::ExportError::Write(_)) if attempts < 50 => attempts += 1,
+                    response => break response?,
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            };
+            if let Some(between) = self.between.take() {
+                between.await;
+            }
+            Ok(response)
+        })
+    }
+}
+
+fn open(root: &Path, secret: &str) -> Repository {
+    fs::write(root.join("backup.key"), secret.repeat(32)).unwrap();
+    let key = BackupKey::read(&root.join("backup.key")).unwrap();
+    Repository::open(root.join("repository").to_str().unwrap(), (None, None), key, true).unwrap()
+}
+
+async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Taken, RepositoryError> {
+    repository::take(repository, &Balancer::of(&[node], async {}), verify, &mut |_| {}).await
+}
+
+fn wanted(root: &Path, name: &str) -> Restore {
+    Restore {
+        backup: None,
+        policy: None,
+        data: root.join(name),
+        keys: root.join(format!("{name}-keys")),
+        name: name.to_owned(),
+        region: "elsewhere".to_owned(),
+        mesh: "new:9700".to_owned(),
+        without_bodies: false,
+    }
+}
+
+async fn restore(repository: &Repository, wanted: Restore) -> Result<Restored, RepositoryError> {
+    let (repository, runtime) = (repository.clone(), tokio::runtime::Handle::current());
+    tokio::task::spawn_blocking(move || repository::restore(&repository, &wanted, &runtime, &mut |_| {})).await.unwrap()
+}
+
+fn serve(data: &Path, restored: &Restored) -> Node {
+    let (cluster, members) = (restored.genesis.cluster, restored.genesis.members.clone());
+    let faults = (members.len() as u32 - 1) / 2;
+    let group = Some(GroupConfig { cluster, replica: ReplicaId(restored.replica), members, faults });
+    Node::start(NodeConfig { reserve_len: 0, group, ..NodeConfig::new(data) }).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
+    let (group, safe) = (start(3, StorageConfig::default(), 2).await, tempfile::tempdir().unwrap());
+    let (node, repository) = (group.node(1), open(safe.path(), "k"));
+    create_bucket(node, "plain").await;
+    put(group.node(2), "plain", "small", b"before").await;
+    put_encrypted(group.node(3), "plain", "secret", &bytes(7, LEN)).await;
+    code_over_clouds(node, group.folder()).await;
+    put(node, "photos", "coded", &bytes(8, LEN)).await;
+    // Garbage that is old enough to be collected, at a member that does not serve the backup.
+    let garbage =
+        group.folder().join(format!("3/vault/ab/{:016x}-{}-{:08x}-{}", 1, "ab".repeat(16), 0, "0".repeat(64)));
+    let meanwhile = async {
+        put(group.node(2), "plain", "small", b"after").await;
+        put(node, "plain", "later", b"after").await;
+        delete(node, "photos", "coded").await;
+        fs::write(&garbage, bytes(0, 2000)).unwrap();
+        // The member that holds the snapshot cannot finish an erasure, so only the third one is awaited.
+        let erase = types::command::Erase { bucket: "photos".to_owned(), key: "nothing".to_owned(), told: None };
+        common::write(node, types::Op::Erase(erase)).await;
+        let is_swept = async || group.folder().join("3/erased").exists().then_some(());
+        crate::cluster::within(std::time::Duration::from_secs(120), is_swept).await;
+        assert!(garbage.exists(), "collection pauses during a backup");
+    };
+    let balancer = Balancer::of(&[group.node(1), group.node(2), group.node(3)], meanwhile);
+    let taken = repository::take(&repository, &balancer, false, &mut |_| {}).await.unwrap();
+    drop(balancer);
+    assert_eq!(hex::encode(node.root_at(taken.backup.tree_size).unwrap()), taken.backup.root);
+    sweep(node).await;
+    assert!(!chunks(&group, 3).contains(&garbage), "collection resumes after a backup");
+    let policy = ledger::policy::Policy::from_bytes(node.policy().as_bytes()).ok();
+    group.stop().await;
+
+    let restored = restore(&repository, Restore { policy, ..wanted(safe.path(), "new") }).await.unwrap();
+    assert_eq!((&restored.backup, restored.replica, restored.objects), (&taken.backup, 4, 5));
+    assert!(safe.path().join("new/restored").exists());
+    let node = serve(&safe.path().join("new"), &restored);
+    assert_eq!(hex::encode(node.root_at(taken.backup.tree_size).unwrap()), taken.backup.root);
+    assert_eq!(read(&node, "plain", "small").await.unwrap(), b"before");
+    assert_eq!(read(&node, "plain", "later").await, None);
+    for (bucket, key, seed) in
+        [("photos", "o0", 0), ("photos", "o1", 1), ("plain", "secret", 7), ("photos", "coded", 8)]
+    {
+        assert!(read(&node, bucket, key).await == Some(bytes(seed, LEN)), "{key}");
+    }
+    assert_eq!(put(&node, "plain", "new", b"x").await.order.id.replica, ReplicaId(4));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let repository = open(root, "k");
+    create_bucket(&node, "photos").await;
+    // Enough inline bodies for more than one page of segments.
+    for seed in 0..100 {
+        put(&node, "photos", &format!("small {seed}"), &bytes(seed, 125_000)).await;
+    }
+    put(&node, "photos", "large", &bytes(100, 5 << 20)).await;
+    let first = take(&repository, &node, false).await.unwrap();
+    assert!(first.written_bytes >= first.backup.bytes && first.backup.bytes > 17_000_000, "{first:?}");
+    let leaks = |bytes: &Vec<u8>| bytes.len() < 100_000 && bytes.windows(6).any(|window| window == b"photos");
+    assert!(!files(&root.join("repository")).iter().map(|path| fs::read(path).unwrap()).any(|bytes| leaks(&bytes)));
+
+    delete(&node, "photos", "small 3").await;
+    put(&node, "photos", "large", &bytes(101, LEN)).await;
+    let second = take(&repository, &node, false).await.unwrap();
+    // The new body, the catalog, the ledger, and at most two segments around the deleted row.
+    assert!((LEN as u64..4_800_000).contains(&second.written_bytes), "{second:?}");
+    let older = Restore { backup: Some(first.backup.id.clone()), ..wanted(root, "older") };
+    assert_eq!(restore(&repository, older).await.unwrap().objects, 101);
+
+    let lock = root.join("repository/locks/backup-00");
+    fs::write(&lock, "\n").unwrap();
+    assert!(matches!(repository::prune(&repository, NonZeroUsize::MIN).await, Err(RepositoryError::Locked)));
+    fs::File::open(&lock).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    let pruned = repository::prune(&repository, NonZeroUsize::MIN).await.unwrap();
+    assert!(pruned.backups == [first.backup.id] && pruned.bytes > 5 << 20 && !lock.exists(), "{pruned:?}");
+    assert_eq!(repository.list().await.unwrap().0, [second.backup]);
+    assert_eq!(restore(&repository, wanted(root, "newer")).await.unwrap().objects, 100);
+    fs::write(root.join("repository/locks/prune-00"), "\n").unwrap();
+    assert!(matches!(take(&repository, &node, false).await, Err(RepositoryError::Locked)));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_and_other_keys_are_refused() {
+    let (folder, other_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let (repository, other) = (open(root, "k"), Node::start(common::config(&other_folder)).unwrap());
+    let fails = async |repository: &Repository, wanted: Restore| {
+        let error = restore(repository, wanted).await.unwrap_err();
+        assert!(!root.join("new").exists(), "{error}");
+        error
+    };
+    assert!(matches!(fails(&repository, wanted(root, "new")).await, RepositoryError::Empty));
+    create_bucket(&node, "photos").await;
+    put(&node, "photos", "large", &bytes(0, LEN)).await;
+    take(&repository, &node, false).await.unwrap();
+
+    let wrong = open(root, "x");
+    assert!(matches!(take(&wrong, &node, false).await, Err(RepositoryError::WrongKey(_))));
+    assert!(matches!(fails(&wrong, wanted(root, "new")).await, RepositoryError::WrongKey(_)));
+    assert!(matches!(take(&repository, &other, false).await, Err(RepositoryError::OtherCluster(_))));
+    let policy = ledger::policy::Policy::from_bytes(other.policy().as_bytes()).ok();
+    assert!(matches!(
+        fails(&repository, Restore { policy, ..wanted(root, "new") }).await,
+        RepositoryError::Unverified(_)
+    ));
+
+    let mut blobs = files(&root.join("repository/blobs"));
+    blobs.sort_by_key(|path| path.metadata().unwrap().len());
+    rot(blobs.last().unwrap());
+    let lost = fails(&repository, wanted(root, "new")).await;
+    assert!(matches!(&lost, RepositoryError::Bodies(1, name) if name.contains("photos/large")), "{lost}");
+    let partial = restore(&repository, Restore { without_bodies: true, ..wanted(root, "partial") }).await.unwrap();
+    assert_eq!(partial.missing[0].key, "large");
+    assert_eq!(take(&repository, &node, true).await.unwrap().repaired, 1);
+    assert!(restore(&repository, wanted(root, "healed")).await.unwrap().missing.is_empty());
+    files(&root.join("repository/blobs")).iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert!(matches!(fails(&repository, wanted(root, "new")).await, RepositoryError::Damaged(_)));
+
+    stored(&root.join("data/vault")).iter().for_each(|path| rot(path));
+    let lost = take(&repository, &node, false).await.unwrap_err();
+    assert!(matches!(&lost, RepositoryError::Body(name, _) if name.contains("photos/large")), "{lost}");
+    assert_eq!(repository.list().await.unwrap().0.len(), 2);
+    node.shutdown().await;
+    other.shutdown().await;
+}
