@@ -164,6 +164,7 @@ const ROWS: &[Row] = &[
     ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
+    ("NativeBackup", "POST $N/backup", "", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),
     ("NativeScrub", "POST $N/scrub", "7", Admin, ""),
     ("NativeStorage", "GET $N/storage", "", Monitor, ""),

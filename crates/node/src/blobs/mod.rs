@@ -3,8 +3,10 @@
 
 mod cache;
 mod chunks;
+mod erased;
 pub(crate) mod fetch;
 pub(crate) mod health;
+mod pauses;
 mod range;
 pub(crate) mod renew;
 pub(crate) mod store;
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use ::store::vault::Vault;
 use dace::Membership;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, watch};
 use types::ReplicaId;
 use types::limits::BODIES_MAX;
 use types::state::{ReadError, StateRead};
@@ -28,6 +30,7 @@ use crate::host::Host;
 use crate::net::Links;
 use cache::ChunkCache;
 use health::Health;
+use pauses::Pauses;
 use renew::Placed;
 use surplus::Fence;
 use topology::Stripe;
@@ -57,6 +60,9 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
+    pub(crate) pauses: Pauses,
+    /// Read-locked while a chunk is written again (`erased.rs`).
+    rewrites: RwLock<()>,
 }
 
 impl Blobs {
@@ -75,6 +81,8 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
+            pauses: Pauses::default(),
+            rewrites: RwLock::default(),
             host,
             vault,
             links,
