@@ -1,0 +1,113 @@
+//! The Kubernetes objects of an EntangleCluster.
+
+use kube::{Resource as _, ResourceExt as _};
+use serde_json::{Value, json};
+
+use super::site::{Site, data_owners};
+use crate::crd::Expose;
+use crate::kubernetes::with_hash;
+use crate::pods::{self, ADMIN_PORT, MESH_PORT, S3_PORT, Template, variable};
+
+const MEMBER_LABEL: &str = "entangle.io/member";
+/// The variables that a ticket may set. The ticket is deleted once it is used, so a member whose volume is wiped can
+/// neither create a second store nor serve as a single node.
+const TICKET_VARIABLES: [&str; 4] =
+    ["ENTANGLE_JOIN", "ENTANGLE_BOOTSTRAP", "ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"];
+
+pub fn metadata(site: &Site<'_>, name: &str) -> Value {
+    json!({ "name": name, "labels": labels(site), "ownerReferences": [site.cluster.controller_owner_ref(&())] })
+}
+
+fn labels(site: &Site<'_>) -> Value {
+    pods::labels("member", &site.cluster.name_any())
+}
+
+pub fn claim(site: &Site<'_>, member: &str) -> Value {
+    let storage = &site.cluster.spec.storage;
+    json!({
+        "metadata": { "name": member, "labels": labels(site), "ownerReferences": data_owners(site.cluster) },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": storage.class_name,
+            "resources": { "requests": { "storage": storage.size } },
+        },
+    })
+}
+
+pub fn pod(site: &Site<'_>, member: &str) -> Value {
+    let (spec, labels) = (&site.cluster.spec, labels(site));
+    let address = match &spec.expose {
+        Some(expose) => expose.address.replace("{member}", member),
+        None => format!("{member}.{}", site.mesh_service()),
+    };
+    let from_ticket = |name| json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": member, "key": name, "optional": true } } });
+    let mut env = vec![
+        variable("ENTANGLE_DATA", "/var/lib/entangle/data"),
+        variable("ENTANGLE_KEYS", "/var/lib/entangle/keys"),
+        variable("ENTANGLE_NAME", member),
+        variable("ENTANGLE_REGION", &spec.region),
+        variable("ENTANGLE_MESH", &format!("0.0.0.0:{MESH_PORT}")),
+        variable("ENTANGLE_MESH_ADVERTISE", &address),
+        variable("ENTANGLE_STANDALONE", "false"),
+    ];
+    env.extend(TICKET_VARIABLES.map(from_ticket));
+    let template = Template {
+        image: site.image(),
+        command: "serve",
+        labels: &labels,
+        settings: &spec.pod,
+        tls_secret: spec.tls_secret.as_deref(),
+        env,
+        default_resources: json!({ "requests": { "cpu": "500m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } }),
+        claim: Some(member),
+    };
+    let mut pod = json!({ "spec": template.spec() });
+    (pod["spec"]["hostname"], pod["spec"]["subdomain"]) = (json!(member), json!(site.headless_service()));
+    let mut pod = with_hash(pod);
+    let annotations = pod["metadata"]["annotations"].take();
+    pod["metadata"] = metadata(site, member);
+    (pod["metadata"]["annotations"], pod["metadata"]["labels"][MEMBER_LABEL]) = (annotations, json!(member));
+    pod
+}
+
+/// Gives each member a DNS name, also while it is not ready: it needs its peers to become ready.
+pub fn headless_service(site: &Site<'_>) -> Value {
+    let ports =
+        json!([{ "name": "admin", "port": ADMIN_PORT }, { "name": "mesh", "port": MESH_PORT, "protocol": "UDP" }]);
+    json!({
+        "metadata": metadata(site, &site.headless_service()),
+        "spec": { "clusterIP": "None", "publishNotReadyAddresses": true, "selector": labels(site), "ports": ports },
+    })
+}
+
+pub fn s3_service(site: &Site<'_>) -> Value {
+    json!({
+        "metadata": metadata(site, &site.cluster.name_any()),
+        "spec": { "selector": labels(site), "ports": [{ "name": "s3", "port": S3_PORT }] },
+    })
+}
+
+pub fn mesh_load_balancer(site: &Site<'_>, member: &str, expose: &Expose) -> Value {
+    let port = expose.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(MESH_PORT);
+    let mut metadata = metadata(site, member);
+    for (name, value) in &expose.annotations {
+        metadata["annotations"][name] = json!(value.replace("{member}", member));
+    }
+    json!({
+        "metadata": metadata,
+        "spec": {
+            "type": "LoadBalancer",
+            "publishNotReadyAddresses": true,
+            "selector": { MEMBER_LABEL: member },
+            "ports": [{ "name": "mesh", "port": port, "targetPort": MESH_PORT, "protocol": "UDP" }],
+        },
+    })
+}
+
+/// Allows no eviction. A budget cannot see other regions, so the operator moves pods off cordoned nodes with the permit.
+pub fn disruption_budget(site: &Site<'_>, members: usize) -> Value {
+    json!({
+        "metadata": metadata(site, &site.headless_service()),
+        "spec": { "minAvailable": members, "selector": { "matchLabels": labels(site) } },
+    })
+}

@@ -1,0 +1,149 @@
+//! Reads the state of Kubernetes and of the store into the planner's terms.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{self as core, Node, PersistentVolumeClaim, Secret};
+use k8s_openapi::jiff::Timestamp;
+use kube::{Api, ResourceExt as _};
+use serde::Deserialize;
+
+use super::manifests;
+use super::site::{SHORT, Site};
+use crate::error::Error;
+use crate::kubernetes::HASH;
+use crate::plan::{Claim, Observed, Pod, PodState, Serial, Store};
+use crate::pods;
+
+/// The exit code of a member that finds its volume empty.
+const EXIT_EMPTY: i32 = 4;
+
+pub struct Observation {
+    pub seen: Observed,
+    pub pods: Vec<core::Pod>,
+    pub claims: Vec<PersistentVolumeClaim>,
+    pub tickets: Vec<Secret>,
+    pub members: Result<Members, Error>,
+}
+
+/// The store's list of members.
+#[derive(Deserialize)]
+pub struct Members {
+    pub faults: u32,
+    pub logic: u32,
+    pub members: Vec<u32>,
+    logic_max: u32,
+    maintenance: Option<u32>,
+    nodes: Vec<ListedNode>,
+}
+
+#[derive(Deserialize)]
+struct ListedNode {
+    replica: u32,
+    name: String,
+    member: bool,
+    departed: bool,
+}
+
+pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
+    let selector = pods::selector("member", &site.cluster.name_any());
+    let pods: Vec<core::Pod> = site.namespace.list(&selector).await?;
+    let claims: Vec<PersistentVolumeClaim> = site.namespace.list(&selector).await?;
+    let tickets: Vec<Secret> = site.namespace.list(&selector).await?;
+    let members = ask_members(site, &pods).await;
+    let mut seen = Observed {
+        desired: site.cluster.spec.members as usize,
+        finalizes_upgrades: site.cluster.spec.finalize_upgrades,
+        is_initialised: site.is_initialised,
+        store: members.as_ref().ok().map(|members| store(site, members)),
+        ..Observed::default()
+    };
+    for (serial, claim) in claims.iter().filter_map(|claim| Some((site.serial(&claim.name_any())?, claim))) {
+        seen.members.entry(serial).or_default().claim =
+            match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
+                _ if claim.metadata.deletion_timestamp.is_some() => Claim::Deleting,
+                Some("Lost") => Claim::Failed,
+                _ => Claim::Present,
+            };
+    }
+    for serial in tickets.iter().filter_map(|ticket| site.serial(&ticket.name_any())) {
+        seen.members.entry(serial).or_default().has_ticket = true;
+    }
+    for (serial, pod) in pods.iter().filter_map(|pod| Some((site.serial(&pod.name_any())?, pod))) {
+        let wanted = manifests::pod(site, &pod.name_any());
+        let is_changed =
+            pod.annotations().get(HASH).is_none_or(|hash| *hash != wanted["metadata"]["annotations"][HASH]);
+        let is_outdated = is_changed || is_cordoned(site, pod).await?;
+        let found = seen.members.entry(serial).or_default();
+        found.pod = Some(Pod { state: state(pod), is_outdated });
+        if found.claim == Claim::Present && has_failed(site, pod) {
+            found.claim = Claim::Failed;
+        }
+    }
+    Ok(Observation { seen, pods, claims, tickets, members })
+}
+
+/// Asks after Kubernetes was read, and linearizably, so that a node that is not listed as a member really is none.
+async fn ask_members(site: &Site<'_>, pods: &[core::Pod]) -> Result<Members, Error> {
+    let mut failure = Error::NoMember;
+    for pod in pods.iter().filter(|pod| pods::is_ready(pod)) {
+        match site.connect(&pod.name_any(), SHORT).await?.current_members().await {
+            Ok(document) => {
+                let members: Members = serde_json::from_value(document)?;
+                // A new store lists its first node a moment after it starts.
+                if members.members.iter().all(|member| members.nodes.iter().any(|node| node.replica == *member)) {
+                    return Ok(members);
+                }
+            }
+            Err(error) => failure = error.into(),
+        }
+    }
+    Err(failure)
+}
+
+fn store(site: &Site<'_>, members: &Members) -> Store {
+    let local = |is_meant: &dyn Fn(&ListedNode) -> bool| -> BTreeSet<Serial> {
+        members.nodes.iter().filter(|node| is_meant(node)).filter_map(|node| site.serial(&node.name)).collect()
+    };
+    Store {
+        size: members.members.len(),
+        members: local(&|node| node.member),
+        joined: local(&|node| !node.member && !node.departed),
+        departed: local(&|node| node.departed),
+        permit: local(&|node| Some(node.replica) == members.maintenance).pop_first(),
+        can_upgrade: members.logic < members.logic_max,
+    }
+}
+
+fn container(pod: &core::Pod) -> Option<&core::ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|container| container.name == "entangle")
+}
+
+fn state(pod: &core::Pod) -> PodState {
+    match pod.status.as_ref().and_then(|status| status.phase.as_deref()) {
+        _ if pod.metadata.deletion_timestamp.is_some() => PodState::Deleting,
+        Some("Failed" | "Succeeded") => PodState::Ended,
+        _ if pods::is_ready(pod) => PodState::Ready,
+        _ if container(pod).and_then(|found| found.state.as_ref()?.running.as_ref()).is_some() => PodState::Running,
+        _ => PodState::Waiting,
+    }
+}
+
+fn has_failed(site: &Site<'_>, pod: &core::Pod) -> bool {
+    let last_exit = container(pod).and_then(|found| Some(found.last_state.as_ref()?.terminated.as_ref()?.exit_code));
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let changed = conditions.find(|found| found.type_ == "Ready").and_then(|found| found.last_transition_time.as_ref());
+    let down_s = changed
+        .or(pod.metadata.creation_timestamp.as_ref())
+        .map_or(0, |since| Timestamp::now().as_second() - since.0.as_second());
+    let is_overdue = site.cluster.spec.replace_after_seconds.is_some_and(|limit| down_s > i64::from(limit));
+    match state(pod) {
+        PodState::Ready | PodState::Deleting => false,
+        state => is_overdue || (state == PodState::Waiting && last_exit == Some(EXIT_EMPTY)),
+    }
+}
+
+async fn is_cordoned(site: &Site<'_>, pod: &core::Pod) -> Result<bool, Error> {
+    let Some(name) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) else { return Ok(false) };
+    let node = Api::<Node>::all(site.context.client.clone()).get_opt(name).await?;
+    Ok(node.and_then(|node| node.spec?.unschedulable).unwrap_or(false))
+}

@@ -1,0 +1,164 @@
+//! Carries out the planner's steps, and keeps the objects that need no planning.
+
+use std::time::Duration;
+
+use client::AccessKeyRequest;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+
+use super::manifests;
+use super::observe::Observation;
+use super::site::{ACCESS_KEY, SECRET_KEY, SHORT, Site, data_owners};
+use crate::error::Error;
+use crate::kubernetes::{Kind, secret_text};
+use crate::plan::{Claim, Serial, Step};
+use crate::pods::S3_PORT;
+
+/// Time that one attempt at a membership change may take. The next attempt resumes the snapshot transfer.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Long enough for a pod to wait for a Kubernetes node or a volume.
+const TICKET_DAYS: u32 = 30;
+
+pub async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(), Error> {
+    let name = |serial| site.member(serial);
+    match step {
+        Step::CreateClaim(serial) => {
+            site.namespace.create::<PersistentVolumeClaim>(manifests::claim(site, &name(serial))).await.map(drop)
+        }
+        Step::CreateFirstTicket(serial) => create_secret(site, &name(serial), first_ticket(site).await?).await,
+        Step::CreateTicket(serial) => {
+            let request = json!({ "days": TICKET_DAYS, "address": site.mesh_service() });
+            let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
+            create_secret(site, &name(serial), json!({ "ENTANGLE_JOIN": token["token"] })).await
+        }
+        Step::CreatePod(serial) => site.namespace.create::<Pod>(manifests::pod(site, &name(serial))).await.map(drop),
+        Step::MarkInitialised => site.mark_initialised().await,
+        Step::Add(new) => change(site, None, json!({ "add": name(new) })).await,
+        Step::Replace { old, new } => change(site, Some(old), json!({ "replace": [name(old), name(new)] })).await,
+        Step::Remove(old) => change(site, Some(old), json!({ "remove": name(old) })).await,
+        Step::Upgrade => change(site, None, json!({ "upgrade": true })).await,
+        Step::TakePermit(serial) => maintain(site, json!({ "begin": name(serial) })).await,
+        Step::ReturnPermit(serial) => maintain(site, json!({ "end": name(serial) })).await,
+        Step::DeleteTicket(serial) => delete(site, &found.tickets, serial).await,
+        Step::DeletePod(serial) => delete(site, &found.pods, serial).await,
+        Step::DeleteClaim(serial) => {
+            site.namespace.withdraw::<Service>(&name(serial)).await?;
+            delete(site, &found.claims, serial).await
+        }
+        Step::WaitForStore | Step::WaitFor(_) | Step::Settled => Ok(()),
+    }
+}
+
+/// The reason and the message of a step, for conditions and events.
+pub fn describe(site: &Site<'_>, step: Step) -> (&'static str, String) {
+    let name = |serial| site.member(serial);
+    match step {
+        Step::CreateClaim(serial) => ("Creating", format!("Create the volume claim {}", name(serial))),
+        Step::CreateFirstTicket(serial) | Step::CreateTicket(serial) => {
+            ("Creating", format!("Create the ticket of {}", name(serial)))
+        }
+        Step::CreatePod(serial) => ("Creating", format!("Create the pod {}", name(serial))),
+        Step::MarkInitialised => ("Creating", "Record that the store exists".to_owned()),
+        Step::Add(serial) => ("Growing", format!("Add {} as a member", name(serial))),
+        Step::Replace { old, new } => ("Replacing", format!("Replace {} with {}", name(old), name(new))),
+        Step::Remove(serial) => ("Shrinking", format!("Remove the member {}", name(serial))),
+        Step::TakePermit(serial) => ("Maintenance", format!("Take the maintenance permit for {}", name(serial))),
+        Step::ReturnPermit(serial) => ("Maintenance", format!("Return the maintenance permit of {}", name(serial))),
+        Step::DeleteTicket(serial) => ("CleaningUp", format!("Delete the used ticket of {}", name(serial))),
+        Step::DeletePod(serial) => ("Stopping", format!("Delete the pod {}", name(serial))),
+        Step::DeleteClaim(serial) => {
+            ("CleaningUp", format!("Delete the volume claim of the former node {}", name(serial)))
+        }
+        Step::Upgrade => ("Upgrading", "Raise the cluster version".to_owned()),
+        Step::WaitForStore => ("Waiting", "Wait for a local member that has a quorum".to_owned()),
+        Step::WaitFor(serial) => {
+            ("Waiting", format!("Wait for the pod {0}; if this lasts, run kubectl describe pod {0}", name(serial)))
+        }
+        Step::Settled => ("Settled", "The members match the specification".to_owned()),
+    }
+}
+
+pub async fn apply_services(site: &Site<'_>, found: &Observation) -> Result<(), Error> {
+    site.namespace.apply::<Service>(manifests::headless_service(site)).await?;
+    site.namespace.apply::<Service>(manifests::s3_service(site)).await?;
+    let wanted: Vec<Serial> = found
+        .seen
+        .members
+        .iter()
+        .filter(|(_, found)| found.claim == Claim::Present)
+        .map(|(serial, _)| *serial)
+        .collect();
+    site.namespace.apply::<PodDisruptionBudget>(manifests::disruption_budget(site, wanted.len())).await?;
+    if let Some(expose) = &site.cluster.spec.expose {
+        for serial in wanted {
+            site.namespace.apply::<Service>(manifests::mesh_load_balancer(site, &site.member(serial), expose)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the users' credentials and the invitations. Each has an access key of its own, so that it can be removed alone.
+pub async fn create_access(site: &Site<'_>) -> Result<(), Error> {
+    let (cluster, namespace) = (site.cluster.name_any(), &site.namespace);
+    let name = format!("{cluster}-credentials");
+    if namespace.get::<Secret>(&name).await?.is_none() {
+        let mut data = new_key(site, &name).await?;
+        data["AWS_ENDPOINT_URL"] = json!(format!("{}://{cluster}.{}.svc:{S3_PORT}", site.scheme(), namespace.name));
+        data["AWS_REGION"] = json!(site.cluster.spec.region);
+        let metadata = json!({ "name": name, "ownerReferences": data_owners(site.cluster) });
+        namespace.create::<Secret>(json!({ "metadata": metadata, "stringData": data })).await?;
+    }
+    for name in site.cluster.spec.invitations.iter().map(|guest| format!("{cluster}-invite-{guest}")) {
+        if namespace.get::<Secret>(&name).await?.is_none() {
+            let token = site.connect_any(None, SHORT).await?.issue_token(&json!({ "role": "member" })).await?;
+            let mut data = new_key(site, &name).await?;
+            data["token"] = token["token"].clone();
+            create_secret(site, &name, data).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn new_key(site: &Site<'_>, secret: &str) -> Result<Value, Error> {
+    let description = format!("Secret {}/{secret} in {}", site.namespace.name, site.cluster.spec.region);
+    let request = AccessKeyRequest { description, ..AccessKeyRequest::default() };
+    let key = site.connect_any(None, SHORT).await?.add_access_key(request).await?;
+    Ok(json!({ ACCESS_KEY: key.access_key(), SECRET_KEY: key.secret_key() }))
+}
+
+async fn first_ticket(site: &Site<'_>) -> Result<Value, Error> {
+    Ok(match &site.cluster.spec.join {
+        Some(join) => json!({ "ENTANGLE_JOIN": secret_text(&site.namespace.secret(&join.name).await?, "token")? }),
+        None => json!({
+            "ENTANGLE_BOOTSTRAP": "true",
+            "ENTANGLE_ACCESS_KEY": site.credentials.access_key(),
+            "ENTANGLE_SECRET_KEY": site.credentials.secret_key(),
+        }),
+    })
+}
+
+async fn create_secret(site: &Site<'_>, name: &str, data: Value) -> Result<(), Error> {
+    site.namespace
+        .create::<Secret>(json!({ "metadata": manifests::metadata(site, name), "stringData": data }))
+        .await
+        .map(drop)
+}
+
+async fn change(site: &Site<'_>, leaving: Option<Serial>, change: Value) -> Result<(), Error> {
+    site.connect_any(leaving, CHANGE_TIMEOUT).await?.change_members(&change).await?;
+    Ok(())
+}
+
+async fn maintain(site: &Site<'_>, request: Value) -> Result<(), Error> {
+    site.connect_any(None, SHORT).await?.maintain(&request).await?;
+    Ok(())
+}
+
+async fn delete<K: Kind>(site: &Site<'_>, objects: &[K], serial: Serial) -> Result<(), Error> {
+    match objects.iter().find(|object| object.name_any() == site.member(serial)) {
+        Some(object) => site.namespace.delete(object).await,
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,234 @@
+//! The custom resources. `entangle-operator crds` prints their definitions for the Helm chart.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{LocalObjectReference, ResourceRequirements, Toleration};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The members of an Entangle cluster that run in this Kubernetes cluster.
+#[derive(CustomResource, KubeSchema, Clone, Debug, Deserialize, Serialize)]
+#[kube(group = "entangle.io", version = "v1alpha1", kind = "EntangleCluster", namespaced, shortname = "ec")]
+#[kube(status = "ClusterStatus")]
+#[kube(validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][a-z0-9-]*$')").message("the name must be at most 40 lower-case letters, digits and hyphens, and start with a letter"))]
+#[kube(printcolumn = r#"{"name":"Members","type":"integer","jsonPath":".status.members"}"#)]
+#[kube(printcolumn = r#"{"name":"Ready","type":"integer","jsonPath":".status.readyMembers"}"#)]
+#[kube(printcolumn = r#"{"name":"Tolerates","type":"integer","jsonPath":".status.faults"}"#)]
+#[kube(
+    printcolumn = r#"{"name":"State","type":"string","jsonPath":".status.conditions[?(@.type==\"Progressing\")].reason"}"#
+)]
+#[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
+#[x_kube(validation = Rule::new("has(self.join) == has(oldSelf.join)").message("join cannot be added or removed"))]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterSpec {
+    /// Voting members in this Kubernetes cluster. A store that has three members never shrinks below three.
+    #[serde(default = "three")]
+    #[schemars(range(min = 1, max = 9))]
+    pub members: u32,
+    /// The region that these members report.
+    #[serde(default = "default_region")]
+    #[schemars(length(max = 63), pattern(r"^[a-z0-9][a-z0-9-]*$"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("region cannot be changed"))]
+    pub region: String,
+    /// The image of members and gateways. The default is that of the operator's release.
+    pub image: Option<String>,
+    /// The volume of each new member.
+    #[serde(default)]
+    pub storage: Storage,
+    /// A `kubernetes.io/tls` Secret that turns on HTTPS. Its certificate must cover `*.NAME-members.NAMESPACE.svc`.
+    #[schemars(length(max = 253))]
+    pub tls_secret: Option<String>,
+    /// Exposes each member's mesh port to other Kubernetes clusters.
+    pub expose: Option<Expose>,
+    /// Joins an existing store with this Secret, a copy of one of its invitations.
+    pub join: Option<LocalObjectReference>,
+    /// For each name, the operator writes a Secret `NAME-invite-<name>` with which one other operator joins.
+    #[serde(default)]
+    #[schemars(length(max = 16), inner(length(max = 20), pattern(r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?$")))]
+    pub invitations: Vec<String>,
+    /// Whether to raise the cluster version once all members run a newer image. Raising it cannot be undone.
+    #[serde(default = "yes")]
+    pub finalize_upgrades: bool,
+    /// Seconds after which a member that is not ready is replaced, and its volume deleted. The default is never.
+    #[schemars(range(min = 60))]
+    pub replace_after_seconds: Option<u32>,
+    /// Settings for the members' pods.
+    #[serde(default)]
+    pub pod: PodSettings,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Storage {
+    /// A quantity such as `100Gi`.
+    #[schemars(pattern(r"^[1-9][0-9]*[MGTP]i?$"))]
+    pub size: String,
+    /// The storage class. The default is that of the Kubernetes cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class_name: Option<String>,
+    /// Whether deleting the resource deletes the volumes and the credentials. Applies to those created from then on.
+    pub delete_with_cluster: bool,
+}
+
+impl Default for Storage {
+    fn default() -> Self {
+        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false }
+    }
+}
+
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Expose {
+    /// The address at which all other members reach a member, such as `{member}.eu.example.org:9700`.
+    #[schemars(length(max = 200))]
+    #[x_kube(validation = Rule::new("self.contains('{member}') && self.matches(':[0-9]+$')").message("address must contain {member} and end with a port"))]
+    pub address: String,
+    /// Annotations of each member's LoadBalancer Service. `{member}` is replaced in their values.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
+}
+
+#[derive(JsonSchema, Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PodSettings {
+    /// CPU and memory. Utilisation targets refer to the requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceRequirements>,
+    pub node_selector: BTreeMap<String, String>,
+    pub tolerations: Vec<Toleration>,
+    pub image_pull_secrets: Vec<LocalObjectReference>,
+    /// For workload identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_account_name: Option<String>,
+    /// Further settings, such as `ENTANGLE_LOG`.
+    pub env: BTreeMap<String, String>,
+}
+
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ClusterStatus {
+    /// Members in all regions.
+    pub members: u32,
+    /// Ready pods in this Kubernetes cluster.
+    pub ready_members: u32,
+    /// Failures that the whole store is configured to tolerate.
+    pub faults: u32,
+    pub cluster_version: u32,
+    pub conditions: Vec<Condition>,
+}
+
+/// Stateless gateways in front of an EntangleCluster.
+#[derive(CustomResource, KubeSchema, Clone, Debug, Deserialize, Serialize)]
+#[kube(group = "entangle.io", version = "v1alpha1", kind = "EntangleGatewayPool", namespaced, shortname = "egp")]
+#[kube(status = "PoolStatus")]
+#[kube(scale(
+    spec_replicas_path = ".spec.replicas",
+    status_replicas_path = ".status.replicas",
+    label_selector_path = ".status.selector"
+))]
+#[kube(validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][a-z0-9-]*$')").message("the name must be at most 40 lower-case letters, digits and hyphens, and start with a letter"))]
+#[kube(printcolumn = r#"{"name":"Cluster","type":"string","jsonPath":".spec.cluster"}"#)]
+#[kube(printcolumn = r#"{"name":"Desired","type":"integer","jsonPath":".spec.replicas"}"#)]
+#[kube(printcolumn = r#"{"name":"Ready","type":"integer","jsonPath":".status.readyReplicas"}"#)]
+#[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
+#[serde(rename_all = "camelCase")]
+pub struct PoolSpec {
+    /// The EntangleCluster in the same namespace.
+    #[schemars(length(max = 40))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed"))]
+    pub cluster: String,
+    /// Gateways. The autoscaler changes this field.
+    #[serde(default = "two")]
+    #[schemars(range(max = 1000))]
+    pub replicas: u32,
+    /// A `kubernetes.io/tls` Secret that turns on HTTPS.
+    pub tls_secret: Option<String>,
+    /// Whether the Service is a LoadBalancer.
+    #[serde(default)]
+    pub load_balancer: bool,
+    /// Creates a HorizontalPodAutoscaler.
+    pub autoscaling: Option<Autoscaling>,
+    /// Settings for the gateways' pods.
+    #[serde(default)]
+    pub pod: PodSettings,
+}
+
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize)]
+#[x_kube(validation = Rule::new("self.minReplicas <= self.maxReplicas").message("minReplicas must not exceed maxReplicas"))]
+#[x_kube(validation = Rule::new("has(self.cpuPercent) || has(self.memoryPercent) || has(self.requestsInFlight) || has(self.queueDelayMilliseconds)").message("set at least one target"))]
+#[serde(rename_all = "camelCase")]
+pub struct Autoscaling {
+    #[serde(default = "two")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub min_replicas: u32,
+    #[schemars(range(min = 1, max = 1000))]
+    pub max_replicas: u32,
+    /// Target CPU use, as a percentage of the request.
+    #[schemars(range(min = 1))]
+    pub cpu_percent: Option<u32>,
+    /// Target memory use, as a percentage of the request.
+    #[schemars(range(min = 1))]
+    pub memory_percent: Option<u32>,
+    /// Target for the requests in flight at each gateway. Needs an external metrics provider.
+    #[schemars(range(min = 1))]
+    pub requests_in_flight: Option<u32>,
+    /// Target for the wait for admission. Needs an external metrics provider.
+    #[schemars(range(min = 1))]
+    pub queue_delay_milliseconds: Option<u32>,
+    /// Seconds for which the load must stay low before gateways are removed.
+    #[serde(default = "five_minutes")]
+    #[schemars(range(max = 3600))]
+    pub scale_down_delay_seconds: u32,
+}
+
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PoolStatus {
+    pub replicas: u32,
+    pub ready_replicas: u32,
+    /// Selects the gateways' pods, for the autoscaler.
+    pub selector: String,
+    pub conditions: Vec<Condition>,
+}
+
+fn two() -> u32 {
+    2
+}
+
+fn three() -> u32 {
+    3
+}
+
+fn five_minutes() -> u32 {
+    300
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn default_region() -> String {
+    "us-east-1".to_owned()
+}
+
+/// Both definitions, as one Kubernetes `List` in JSON.
+pub fn definitions() -> serde_json::Result<String> {
+    use kube::CustomResourceExt as _;
+    let items = [EntangleCluster::crd(), EntangleGatewayPool::crd()];
+    serde_json::to_string_pretty(&serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": items }))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    #[test]
+    fn the_chart_has_the_current_definitions() {
+        let committed = std::fs::read_to_string("../deploy/helm/entangle/crds/entangle.json").unwrap();
+        assert!(
+            committed.trim_end() == super::definitions().unwrap(),
+            "write the file again with `entangle-operator crds`"
+        );
+    }
+}

@@ -1,0 +1,31 @@
+//! Why a reconciliation failed. The messages appear in conditions and events.
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the API server refused a request: {0}")]
+    Kubernetes(Box<kube::Error>),
+    #[error("{0}")]
+    Store(#[from] client::Error),
+    #[error("no member is ready; check the pods and their logs")]
+    NoMember,
+    #[error("the EntangleCluster {0} does not exist in this namespace; create it")]
+    NoCluster(String),
+    #[error("the Secret {0} does not exist; create it, or restore it from a copy")]
+    NoSecret(String),
+    #[error("the Secret {secret} has no text under the key {key}; add it")]
+    NoKey { secret: String, key: &'static str },
+    #[error("the {kind} {name} exists and was not created by the operator; delete it, or rename this resource")]
+    Foreign { kind: String, name: String },
+    #[error("unexpected JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("{0}")]
+    Address(#[from] client::EndpointError),
+    #[error("{0}")]
+    Io(#[from] std::io::Error),
+}
+
+impl From<kube::Error> for Error {
+    fn from(error: kube::Error) -> Self {
+        Self::Kubernetes(Box::new(error))
+    }
+}

@@ -1,0 +1,247 @@
+//! Decides the next step for the members of one Kubernetes cluster. A pure function of what was just observed, so an
+//! operator that restarts at any point continues where it stopped.
+//!
+//! A volume claim is the record that a member is wanted here. The store is the only authority on who is a member.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Members below which a store is not shrunk: with fewer it tolerates no failure.
+pub const FLOOR: usize = 3;
+
+/// Numbers the members of one Kubernetes cluster. The number of a node that has joined is never used again.
+pub type Serial = u32;
+
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    pub desired: usize,
+    pub finalizes_upgrades: bool,
+    /// The store has responded at least once. From then on it is never created again.
+    pub is_initialised: bool,
+    pub members: BTreeMap<Serial, Resources>,
+    /// `None` if no local member has a quorum.
+    pub store: Option<Store>,
+}
+
+/// What Kubernetes has of one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Resources {
+    pub claim: Claim,
+    /// The Secret with which it creates or joins the store.
+    pub has_ticket: bool,
+    pub pod: Option<Pod>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Claim {
+    #[default]
+    Missing,
+    Present,
+    /// The volume is lost or empty, or its member has been down for too long.
+    Failed,
+    Deleting,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pod {
+    pub state: PodState,
+    /// Its specification has changed, or its Kubernetes node is being drained.
+    pub is_outdated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PodState {
+    /// Unscheduled, pulling its image, or waiting after a crash.
+    Waiting,
+    /// Running, and perhaps voting, but not ready.
+    Running,
+    Ready,
+    /// Evicted by the kubelet. It will not start again.
+    Ended,
+    Deleting,
+}
+
+/// What the store knows. Serials are those of this Kubernetes cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Store {
+    /// Members in all regions.
+    pub size: usize,
+    pub members: BTreeSet<Serial>,
+    /// Nodes that have joined and are not members yet.
+    pub joined: BTreeSet<Serial>,
+    pub departed: BTreeSet<Serial>,
+    /// The local member that holds the maintenance permit.
+    pub permit: Option<Serial>,
+    pub can_upgrade: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    CreateClaim(Serial),
+    /// The ticket of the first local member: create the store, or join it with an invitation.
+    CreateFirstTicket(Serial),
+    CreateTicket(Serial),
+    CreatePod(Serial),
+    MarkInitialised,
+    Add(Serial),
+    Replace {
+        old: Serial,
+        new: Serial,
+    },
+    Remove(Serial),
+    TakePermit(Serial),
+    ReturnPermit(Serial),
+    DeleteTicket(Serial),
+    DeletePod(Serial),
+    DeleteClaim(Serial),
+    Upgrade,
+    WaitForStore,
+    WaitFor(Serial),
+    Settled,
+}
+
+/// The next step.
+pub fn next(seen: &Observed) -> Step {
+    let step = match &seen.store {
+        None => without_store(seen),
+        Some(_) if !seen.is_initialised => Some(Step::MarkInitialised),
+        Some(store) => clean_up(seen, store)
+            .or_else(|| restore_pods(seen))
+            .or_else(|| return_permit(seen, store))
+            .or_else(|| grow(seen, store))
+            .or_else(|| shrink(seen, store))
+            .or_else(|| restart(seen, store))
+            .or_else(|| finish(seen, store)),
+    };
+    step.unwrap_or(Step::Settled)
+}
+
+/// The local members to have: as desired, unless the store would then fall below [`FLOOR`].
+pub fn target(seen: &Observed, store: &Store) -> usize {
+    let removable = store.size.saturating_sub(FLOOR);
+    seen.desired.max(store.members.len().saturating_sub(removable))
+}
+
+fn without_store(seen: &Observed) -> Option<Step> {
+    if !seen.is_initialised {
+        match seen.members.iter().next() {
+            None => return Some(Step::CreateClaim(1)),
+            Some((&first, found)) if found.claim == Claim::Missing => return Some(Step::CreateClaim(first)),
+            Some((&first, found)) if !found.has_ticket => return Some(Step::CreateFirstTicket(first)),
+            Some(_) => {}
+        }
+    }
+    restore_pods(seen).or(Some(Step::WaitForStore))
+}
+
+/// Deletes what belongs to nodes that are not members and will not become any.
+fn clean_up(seen: &Observed, store: &Store) -> Option<Step> {
+    seen.members.iter().find_map(|(&serial, found)| {
+        let is_member = store.members.contains(&serial);
+        // A newcomer that has joined is added even if it is no longer needed, because that change may be under way.
+        let is_needless = !store.joined.contains(&serial)
+            && store.members.len() >= target(seen, store)
+            && lost(seen, store).is_none();
+        let is_over = !is_member && (store.departed.contains(&serial) || found.claim != Claim::Present || is_needless);
+        if is_over && matches!(found.claim, Claim::Present | Claim::Failed) {
+            Some(Step::DeleteClaim(serial))
+        } else if is_over && found.pod.is_some_and(|pod| pod.state != PodState::Deleting) {
+            Some(Step::DeletePod(serial))
+        } else {
+            (found.has_ticket && (is_member || is_over)).then_some(Step::DeleteTicket(serial))
+        }
+    })
+}
+
+/// Starts missing pods, and replaces those that are down and cannot recover as they are. Neither needs a quorum.
+fn restore_pods(seen: &Observed) -> Option<Step> {
+    seen.members.iter().find_map(|(&serial, found)| match found.pod {
+        None if found.claim == Claim::Present => {
+            let is_unknown = seen
+                .store
+                .as_ref()
+                .is_some_and(|store| !store.members.contains(&serial) && !store.joined.contains(&serial));
+            Some(if is_unknown && !found.has_ticket { Step::CreateTicket(serial) } else { Step::CreatePod(serial) })
+        }
+        Some(Pod { state: PodState::Ended, .. } | Pod { state: PodState::Waiting, is_outdated: true }) => {
+            (found.claim == Claim::Present).then_some(Step::DeletePod(serial))
+        }
+        _ => None,
+    })
+}
+
+fn return_permit(seen: &Observed, store: &Store) -> Option<Step> {
+    let holder = store.permit?;
+    let is_back = pod(seen, holder) == Some(Pod { state: PodState::Ready, is_outdated: false });
+    let is_leaving = store.members.len() > target(seen, store);
+    (is_back && !is_leaving).then_some(Step::ReturnPermit(holder))
+}
+
+/// Adds members, and replaces those whose volume is gone.
+fn grow(seen: &Observed, store: &Store) -> Option<Step> {
+    let lost = lost(seen, store);
+    let is_newcomer =
+        |(serial, found): &(&Serial, &Resources)| found.claim == Claim::Present && !store.members.contains(serial);
+    if let Some((&new, found)) = seen.members.iter().find(is_newcomer) {
+        let is_running = found.pod.is_some_and(|pod| matches!(pod.state, PodState::Running | PodState::Ready));
+        return Some(match lost {
+            _ if !store.joined.contains(&new) && !found.has_ticket => Step::CreateTicket(new),
+            _ if !store.joined.contains(&new) || !is_running => Step::WaitFor(new),
+            Some(old) => Step::Replace { old, new },
+            None => Step::Add(new),
+        });
+    }
+    let (present, target) = (store.members.len(), target(seen, store));
+    // A lost member is replaced even when the store is to shrink: the survivors must not be fewer than a quorum needs.
+    (present < target || lost.is_some()).then(|| {
+        let used = [&store.members, &store.joined, &store.departed].into_iter().flatten().chain(seen.members.keys());
+        Step::CreateClaim(used.max().map_or(1, |highest| highest + 1))
+    })
+}
+
+fn shrink(seen: &Observed, store: &Store) -> Option<Step> {
+    if store.members.len() <= target(seen, store) {
+        return None;
+    }
+    if let Some(holder) = store.permit {
+        return Some(Step::Remove(holder));
+    }
+    let victim = store.members.iter().copied().max_by_key(|serial| (!is_ready(seen, *serial), *serial))?;
+    Some(Step::TakePermit(victim))
+}
+
+/// Restarts outdated pods, one at a time.
+fn restart(seen: &Observed, store: &Store) -> Option<Step> {
+    let is_due =
+        |serial: Serial| pod(seen, serial).is_some_and(|pod| pod.is_outdated && pod.state != PodState::Deleting);
+    if let Some(holder) = store.permit {
+        return Some(if is_due(holder) { Step::DeletePod(holder) } else { Step::WaitFor(holder) });
+    }
+    let due = store.members.iter().copied().filter(|serial| is_due(*serial));
+    let first = due.max_by_key(|serial| (!is_ready(seen, *serial), *serial))?;
+    let other_down = store.members.iter().copied().find(|other| *other != first && !is_ready(seen, *other));
+    Some(other_down.map_or(Step::TakePermit(first), Step::WaitFor))
+}
+
+fn finish(seen: &Observed, store: &Store) -> Option<Step> {
+    let down = store.members.iter().copied().find(|serial| !is_ready(seen, *serial));
+    down.map(Step::WaitFor).or((store.can_upgrade && seen.finalizes_upgrades).then_some(Step::Upgrade))
+}
+
+fn lost(seen: &Observed, store: &Store) -> Option<Serial> {
+    store
+        .members
+        .iter()
+        .copied()
+        .find(|serial| seen.members.get(serial).is_none_or(|found| found.claim != Claim::Present))
+}
+
+fn pod(seen: &Observed, serial: Serial) -> Option<Pod> {
+    seen.members.get(&serial)?.pod
+}
+
+fn is_ready(seen: &Observed, serial: Serial) -> bool {
+    pod(seen, serial).is_some_and(|pod| pod.state == PodState::Ready)
+}

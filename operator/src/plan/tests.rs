@@ -1,0 +1,247 @@
+//! Runs two planners against a model of one store and two Kubernetes clusters.
+//!
+//! The planner keeps no state, so an operator's death is a step that was planned and never performed. Observing and
+//! performing are separate events, so each operator also acts on observations that the other has outdated.
+
+use proptest::prelude::*;
+
+use super::*;
+
+type Node = (usize, Serial);
+
+#[derive(Clone, Debug, Default)]
+struct Site {
+    seen: Observed,
+    planned: Option<Step>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct World {
+    sites: [Site; 2],
+    members: BTreeSet<Node>,
+    joined: BTreeSet<Node>,
+    departed: BTreeSet<Node>,
+    permit: Option<Node>,
+    stores_created: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Observe(usize),
+    Perform(usize),
+    KillOperator(usize),
+    Kubelet(usize),
+    Scale(usize, usize),
+    NewImage(usize),
+    LoseVolume(usize, usize),
+}
+
+impl World {
+    fn is_up(&self, (site, serial): Node) -> bool {
+        is_ready(&self.sites[site].seen, serial)
+    }
+
+    fn down(&self) -> usize {
+        self.members.iter().filter(|node| !self.is_up(**node)).count()
+    }
+
+    fn faults(&self) -> usize {
+        self.members.len().saturating_sub(1) / 2
+    }
+
+    fn observe(&self, site: usize) -> Observed {
+        let local = |nodes: &BTreeSet<Node>| nodes.iter().filter(|node| node.0 == site).map(|node| node.1).collect();
+        let responds =
+            self.down() <= self.faults() && self.members.iter().any(|node| node.0 == site && self.is_up(*node));
+        let store = responds.then(|| Store {
+            size: self.members.len(),
+            members: local(&self.members),
+            joined: local(&self.joined),
+            departed: local(&self.departed),
+            permit: self.permit.filter(|node| node.0 == site && self.members.contains(node)).map(|node| node.1),
+            can_upgrade: false,
+        });
+        Observed { store, ..self.sites[site].seen.clone() }
+    }
+
+    fn resources(&mut self, (site, serial): Node) -> &mut Resources {
+        self.sites[site].seen.members.entry(serial).or_default()
+    }
+
+    fn leave(&mut self, node: Node) {
+        self.members.remove(&node);
+        self.departed.insert(node);
+    }
+
+    fn perform(&mut self, site: usize, step: Step) {
+        let has_quorum = self.down() <= self.faults();
+        match step {
+            Step::CreateClaim(serial) => self.resources((site, serial)).claim = Claim::Present,
+            Step::CreateFirstTicket(serial) | Step::CreateTicket(serial) => {
+                self.resources((site, serial)).has_ticket = true
+            }
+            Step::DeleteTicket(serial) => self.resources((site, serial)).has_ticket = false,
+            Step::CreatePod(serial) => {
+                self.resources((site, serial)).pod = Some(Pod { state: PodState::Waiting, is_outdated: false });
+            }
+            Step::MarkInitialised => self.sites[site].seen.is_initialised = true,
+            Step::Add(new) if has_quorum && self.joined.remove(&(site, new)) => drop(self.members.insert((site, new))),
+            Step::Replace { old, new } if has_quorum && self.joined.remove(&(site, new)) => {
+                self.members.insert((site, new));
+                self.leave((site, old));
+            }
+            Step::Remove(serial) if has_quorum => {
+                assert_eq!(self.permit, Some((site, serial)), "a removal needs the permit");
+                self.leave((site, serial));
+                assert!(self.members.len() >= FLOOR, "the store shrank below the floor");
+            }
+            Step::TakePermit(serial) if has_quorum => {
+                let others_down = self.down() - usize::from(!self.is_up((site, serial)));
+                if self.permit.is_none_or(|holder| !self.members.contains(&holder))
+                    && others_down < self.faults().max(1)
+                {
+                    self.permit = Some((site, serial));
+                }
+            }
+            Step::ReturnPermit(serial) if has_quorum && self.permit == Some((site, serial)) => self.permit = None,
+            Step::DeleteClaim(serial) => {
+                assert!(!self.members.contains(&(site, serial)), "a member's volume was deleted");
+                self.resources((site, serial)).claim = Claim::Deleting;
+            }
+            Step::DeletePod(serial) => {
+                let node = (site, serial);
+                let stops_member = self.members.contains(&node) && self.is_up(node);
+                assert!(!stops_member || self.permit == Some(node), "a member was stopped without the permit");
+                self.resources(node).pod.iter_mut().for_each(|pod| pod.state = PodState::Deleting);
+                assert!(!stops_member || self.down() <= self.faults().max(1), "more members are down than may fail");
+            }
+            _ => {}
+        }
+    }
+
+    /// Moves every pod and claim of a site one step on.
+    fn kubelet(&mut self, site: usize) {
+        for (serial, found) in self.sites[site].seen.members.clone() {
+            let node = (site, serial);
+            let state = match found.pod.map(|pod| pod.state) {
+                None | Some(PodState::Deleting) => None,
+                Some(_) if found.claim == Claim::Failed => Some(PodState::Waiting),
+                Some(PodState::Waiting) => Some(PodState::Running),
+                Some(_) if self.members.contains(&node) => Some(PodState::Ready),
+                Some(_) => {
+                    if found.has_ticket && !self.departed.contains(&node) {
+                        self.enter(node);
+                    }
+                    Some(PodState::Running)
+                }
+            };
+            let claim = if found.claim == Claim::Deleting && state.is_none() { Claim::Missing } else { found.claim };
+            let pod = found.pod.zip(state).map(|(pod, state)| Pod { state, ..pod });
+            *self.resources(node) = Resources { claim, pod, ..found };
+        }
+        self.sites[site].seen.members.retain(|_, found| *found != Resources::default());
+    }
+
+    fn enter(&mut self, node: Node) {
+        match (self.sites[node.0].seen.is_initialised, node.0) {
+            (false, 0) => {
+                self.stores_created += 1;
+                self.members.insert(node);
+            }
+            _ if self.members.is_empty() || self.down() > self.faults() => {}
+            (false, _) => drop(self.members.insert(node)),
+            (true, _) => drop(self.joined.insert(node)),
+        }
+    }
+
+    fn apply(&mut self, event: Event) {
+        match event {
+            Event::Observe(site) => self.sites[site].planned = Some(next(&self.observe(site))),
+            Event::Perform(site) => {
+                if let Some(step) = self.sites[site].planned.take() {
+                    self.perform(site, step);
+                }
+            }
+            Event::KillOperator(site) => self.sites[site].planned = None,
+            // The moment between seeing a waiting pod and deleting it is not modelled: the kubelet cannot be held back.
+            Event::Kubelet(site) if matches!(self.sites[site].planned, Some(Step::DeletePod(_))) => {}
+            Event::Kubelet(site) => self.kubelet(site),
+            Event::Scale(site, members) => self.sites[site].seen.desired = members,
+            Event::NewImage(site) => {
+                let pods = self.sites[site].seen.members.values_mut().filter_map(|found| found.pod.as_mut());
+                pods.for_each(|pod| pod.is_outdated = true);
+            }
+            Event::LoseVolume(site, index) => self.lose_volume(site, index),
+        }
+        assert!(self.stores_created <= 1, "a second store was created");
+    }
+
+    /// Only where the store tolerates it, and where the operator keeps a member to talk to.
+    fn lose_volume(&mut self, site: usize, index: usize) {
+        let local: Vec<Node> = self.members.iter().copied().filter(|node| node.0 == site).collect();
+        let is_calm = self.down() == 0 && self.permit.is_none_or(|holder| !self.members.contains(&holder));
+        if is_calm && self.faults() > 0 && local.len() > 1 {
+            let found = self.resources(local[index % local.len()]);
+            found.claim = Claim::Failed;
+            found.pod.iter_mut().for_each(|pod| pod.state = PodState::Waiting);
+        }
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..500 {
+            for site in 0..2 {
+                [Event::Observe(site), Event::Perform(site), Event::Kubelet(site)]
+                    .into_iter()
+                    .for_each(|event| self.apply(event));
+            }
+            if (0..2).all(|site| next(&self.observe(site)) == Step::Settled) {
+                return;
+            }
+        }
+        panic!("the operators did not settle: {self:#?}");
+    }
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let site = 0..2_usize;
+    prop_oneof![
+        12 => site.clone().prop_map(Event::Observe),
+        12 => site.clone().prop_map(Event::Perform),
+        8 => site.clone().prop_map(Event::Kubelet),
+        2 => site.clone().prop_map(Event::KillOperator),
+        1 => (site.clone(), 1..5_usize).prop_map(|(site, members)| Event::Scale(site, members)),
+        1 => site.clone().prop_map(Event::NewImage),
+        1 => (site, 0..4_usize).prop_map(|(site, index)| Event::LoseVolume(site, index)),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 500,
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn two_operators_stay_safe_and_settle(starts_settled: bool, events in prop::collection::vec(event(), 0..400)) {
+        let mut world = World::default();
+        (world.sites[0].seen.desired, world.sites[1].seen.desired) = (3, 2);
+        if starts_settled {
+            world.settle();
+        }
+        events.into_iter().for_each(|event| world.apply(event));
+        world.settle();
+        let desired: usize = world.sites.iter().map(|site| site.seen.desired).sum();
+        prop_assert!((desired..=desired.max(FLOOR)).contains(&world.members.len()));
+        for site in &world.sites {
+            let is_current = |found: &Resources| found.pod.is_none_or(|pod| !pod.is_outdated);
+            prop_assert!(site.seen.members.values().all(is_current));
+        }
+    }
+}
+
+#[test]
+fn a_store_whose_volumes_are_all_gone_is_not_created_again() {
+    assert_eq!(next(&Observed { desired: 3, is_initialised: true, ..Observed::default() }), Step::WaitForStore);
+}

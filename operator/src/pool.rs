@@ -1,0 +1,135 @@
+//! The controller of EntangleGatewayPools: a token, a Deployment, a Service, a disruption budget and an autoscaler.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
+use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::{Resource as _, ResourceExt as _};
+use serde_json::{Value, json};
+
+use crate::cluster::site::{SHORT, Site};
+use crate::crd::{Autoscaling, EntangleCluster, EntangleGatewayPool, PoolStatus};
+use crate::error::Error;
+use crate::kubernetes::{Context, condition, secret_text};
+use crate::metrics::{IN_FLIGHT, POOL_LABEL, QUEUE_DELAY};
+use crate::pods::{self, ADMIN_PORT, S3_PORT, Template};
+
+/// A change of the cluster's image reaches the gateways within this time.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+pub async fn reconcile(pool: Arc<EntangleGatewayPool>, context: Arc<Context>) -> Result<Action, Error> {
+    if pool.metadata.deletion_timestamp.is_some() {
+        return Ok(Action::await_change());
+    }
+    let before = pool.status.clone().unwrap_or_default();
+    let mut status = PoolStatus { selector: pods::selector("gateway", &pool.name_any()), ..before.clone() };
+    let outcome = apply(&context, &pool).await;
+    if let Ok(Deployment { status: Some(deployed), .. }) = &outcome {
+        let count = |count: Option<i32>| count.unwrap_or(0).unsigned_abs();
+        (status.replicas, status.ready_replicas) = (count(deployed.replicas), count(deployed.ready_replicas));
+    }
+    let message = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    if outcome.is_err() && !before.conditions.iter().any(|old| old.message == message) {
+        context.event(&*pool, EventType::Warning, "StepFailed", &message).await;
+    }
+    let is_available = status.ready_replicas > 0;
+    let available =
+        if is_available { ("GatewayReady", "") } else { ("NoGatewayReady", "Check the pods and their logs") };
+    let stalled = (if outcome.is_err() { "StepFailed" } else { "NoFailure" }, message.as_str());
+    status.conditions = vec![
+        condition(&*pool, &before.conditions, "Available", is_available, available),
+        condition(&*pool, &before.conditions, "Stalled", outcome.is_err(), stalled),
+    ];
+    if status != before {
+        context.namespace(&*pool).set_status::<EntangleGatewayPool>(&pool.name_any(), &status).await?;
+    }
+    outcome.map(|_| Action::requeue(INTERVAL))
+}
+
+async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployment, Error> {
+    let (namespace, spec) = (context.namespace(pool), &pool.spec);
+    let cluster = namespace.get::<EntangleCluster>(&spec.cluster).await?;
+    let cluster = cluster.ok_or_else(|| Error::NoCluster(spec.cluster.clone()))?;
+    let site = Site::open(context, &cluster).await?;
+    let (name, labels) = (format!("{}-gateway", pool.name_any()), pods::labels("gateway", &pool.name_any()));
+    let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [pool.controller_owner_ref(&())] });
+    let token = match namespace.get::<Secret>(&name).await? {
+        Some(token) => token,
+        None => {
+            let request = json!({ "role": "gateway", "address": site.mesh_service() });
+            let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
+            let data = json!({ "token": token["token"], "id": token["id"] });
+            namespace.create(json!({ "metadata": metadata, "stringData": data })).await?
+        }
+    };
+    let template = Template {
+        image: site.image(),
+        command: "gateway",
+        labels: &labels,
+        settings: &spec.pod,
+        tls_secret: spec.tls_secret.as_deref(),
+        env: vec![
+            json!({ "name": "ENTANGLE_JOIN", "valueFrom": { "secretKeyRef": { "name": name, "key": "token" } } }),
+        ],
+        default_resources: json!({ "requests": { "cpu": "250m", "memory": "128Mi" }, "limits": { "memory": "1Gi" } }),
+        claim: None,
+    };
+    // A new token, after its Secret was deleted, restarts the gateways.
+    let pod = json!({ "labels": labels, "annotations": { "entangle.io/token": secret_text(&token, "id")? } });
+    let deployment = json!({
+        "replicas": spec.replicas,
+        "selector": { "matchLabels": labels },
+        "strategy": { "rollingUpdate": { "maxUnavailable": 0 } },
+        "template": { "metadata": pod, "spec": template.spec() },
+    });
+    let object = |spec: Value| json!({ "metadata": metadata, "spec": spec });
+    let deployment = namespace.apply(object(deployment)).await?;
+    let (kind, mut ports) =
+        (if spec.load_balancer { "LoadBalancer" } else { "ClusterIP" }, vec![json!({ "name": "s3", "port": S3_PORT })]);
+    namespace.apply::<Service>(object(json!({ "type": kind, "selector": labels, "ports": ports }))).await?;
+    // The admin port has no authentication, so it stays off the load balancer.
+    ports = vec![json!({ "name": "admin", "port": ADMIN_PORT })];
+    let mut admin = object(json!({ "clusterIP": "None", "selector": labels, "ports": ports }));
+    admin["metadata"]["name"] = json!(format!("{name}-admin"));
+    namespace.apply::<Service>(admin).await?;
+    namespace
+        .apply::<PodDisruptionBudget>(object(json!({ "maxUnavailable": 1, "selector": { "matchLabels": labels } })))
+        .await?;
+    match &spec.autoscaling {
+        Some(targets) => {
+            drop(namespace.apply::<HorizontalPodAutoscaler>(object(autoscaler(&pool.name_any(), targets))).await?)
+        }
+        None => namespace.withdraw::<HorizontalPodAutoscaler>(&name).await?,
+    }
+    Ok(deployment)
+}
+
+fn autoscaler(pool: &str, targets: &Autoscaling) -> Value {
+    let resource = |name, percent| json!({ "type": "Resource", "resource": { "name": name, "target": { "type": "Utilization", "averageUtilization": percent } } });
+    let external = |name, target: Value| {
+        let metric = json!({ "name": name, "selector": { "matchLabels": { POOL_LABEL: pool } } });
+        json!({ "type": "External", "external": { "metric": metric, "target": target } })
+    };
+    let metrics = [
+        targets.cpu_percent.map(|percent| resource("cpu", percent)),
+        targets.memory_percent.map(|percent| resource("memory", percent)),
+        targets
+            .requests_in_flight
+            .map(|count| external(IN_FLIGHT, json!({ "type": "AverageValue", "averageValue": count.to_string() }))),
+        targets
+            .queue_delay_milliseconds
+            .map(|ms| external(QUEUE_DELAY, json!({ "type": "Value", "value": format!("{ms}m") }))),
+    ];
+    json!({
+        "scaleTargetRef": { "apiVersion": EntangleGatewayPool::api_version(&()), "kind": EntangleGatewayPool::kind(&()), "name": pool },
+        "minReplicas": targets.min_replicas,
+        "maxReplicas": targets.max_replicas,
+        "metrics": metrics.into_iter().flatten().collect::<Vec<_>>(),
+        "behavior": { "scaleDown": { "stabilizationWindowSeconds": targets.scale_down_delay_seconds } },
+    })
+}
