@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 )]
 #[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
 #[x_kube(validation = Rule::new("has(self.join) == has(oldSelf.join)").message("join cannot be added or removed"))]
+#[x_kube(validation = Rule::new("!has(self.join) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to the whole store: set them in the resource that created it"))]
+#[x_kube(validation = Rule::new("!has(self.placement) || (has(self.vaults) && self.placement.data + self.placement.parity <= size(self.vaults))").message("placement needs at least data + parity vaults"))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
     /// Voting members in this Kubernetes cluster. A store that has three members never shrinks below three.
@@ -54,9 +56,72 @@ pub struct ClusterSpec {
     /// Seconds after which a member that is not ready is replaced, and its volume deleted. The default is never.
     #[schemars(range(min = 60))]
     pub replace_after_seconds: Option<u32>,
+    /// External vaults for large bodies. The operator adds vaults, and never removes one.
+    #[schemars(length(max = 32))]
+    pub vaults: Option<Vec<Vault>>,
+    /// A Secret with a key `NAME.env` for each vault that does not use workload identity.
+    #[schemars(length(max = 253))]
+    pub vault_credentials: Option<String>,
+    /// Stores large bodies in `vaults` by default, instead of on the members' volumes.
+    pub placement: Option<Placement>,
+    /// ReadWriteMany claims that members, gateways and backups mount at `/mnt/NAME`.
+    #[serde(default)]
+    #[schemars(length(max = 16), inner(length(max = 50), pattern(r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?$")))]
+    pub shared_claims: Vec<String>,
+    /// The autopilot's mode. Without it, the operator leaves the mode alone.
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = Rule::new("self in ['off', 'optimizer', 'shadow', 'learned']").message("autopilot must be off, optimizer, shadow or learned"))]
+    pub autopilot: Option<String>,
+    /// Scheduled online backups.
+    pub backup: Option<Backup>,
     /// Settings for the members' pods.
     #[serde(default)]
     pub pod: PodSettings,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+pub struct Vault {
+    #[schemars(length(max = 32), pattern(r"^[a-z0-9][a-z0-9-]*$"))]
+    pub name: String,
+    /// `s3://BUCKET`, `gs://BUCKET`, `az://CONTAINER`, or a directory such as `/mnt/CLAIM`.
+    #[schemars(length(max = 1024), pattern(r"^((s3|gs|az)://|/)[^@?#\s]+$"))]
+    pub url: String,
+    /// Its failure domain.
+    #[schemars(length(max = 63), pattern(r"^[a-z0-9][a-z0-9-]*$"))]
+    pub region: String,
+    /// The URL of a compatible service.
+    #[schemars(length(max = 1024), pattern(r"^https?://[^@?#\s]+$"))]
+    pub endpoint: Option<String>,
+}
+
+/// An erasure code. With one data shard, there are `parity + 1` full copies.
+#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct Placement {
+    #[schemars(range(min = 1, max = 16))]
+    pub data: u32,
+    #[schemars(range(min = 1, max = 16))]
+    pub parity: u32,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Backup {
+    /// A cron schedule such as `0 3 * * *`, in UTC.
+    #[schemars(length(max = 100), pattern(r"^(@[a-z]+|\S+( +\S+){4})$"))]
+    pub schedule: String,
+    /// `s3://BUCKET`, `gs://BUCKET`, `az://CONTAINER`, or a directory such as `/mnt/CLAIM`.
+    #[schemars(length(max = 1024), pattern(r"^((s3|gs|az)://|/)[^@?#\s]+$"))]
+    pub url: String,
+    /// A Secret with the backup's encryption key under `key`. Keep a copy outside Kubernetes.
+    #[schemars(length(max = 253))]
+    pub key_secret: String,
+    /// A Secret whose entries become environment variables, for the credentials of `url`.
+    #[schemars(length(max = 253))]
+    pub credentials_secret: Option<String>,
+    /// Further arguments of `entangle backup`.
+    #[serde(default)]
+    #[schemars(length(max = 16))]
+    pub args: Vec<String>,
 }
 
 #[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
@@ -148,6 +213,9 @@ pub struct PoolSpec {
     /// Whether the Service is a LoadBalancer.
     #[serde(default)]
     pub load_balancer: bool,
+    /// Whether gateways read and write the cluster's vaults themselves, with the members' `vaultCredentials`.
+    #[serde(default)]
+    pub direct_vaults: bool,
     /// Creates a HorizontalPodAutoscaler.
     pub autoscaling: Option<Autoscaling>,
     /// Settings for the gateways' pods.

@@ -16,6 +16,8 @@ pub enum Error {
     NoKey { secret: String, key: &'static str },
     #[error("the {kind} {name} exists and was not created by the operator; delete it, or rename this resource")]
     Foreign { kind: String, name: String },
+    #[error("the store has a vault {0} with another URL, region or endpoint; give the new vault a new name")]
+    OtherVault(String),
     #[error("unexpected JSON: {0}")]
     Json(#[from] serde_json::Error),
     #[error("{0}")]

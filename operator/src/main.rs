@@ -108,8 +108,8 @@ fn retry<K>(_: Arc<K>, _: &error::Error, _: Arc<Context>) -> Action {
 }
 
 /// Logs failures to watch. Those of a reconciliation are in its resource's conditions and events too.
-async fn log<T>(result: Result<T, impl std::error::Error + Send + Sync + 'static>) {
+async fn log<T>(result: Result<T, impl std::error::Error>) {
     if let Err(error) = result {
-        tracing::warn!("{:#}", anyhow::Error::new(error));
+        tracing::warn!("{error}");
     }
 }

@@ -1,11 +1,11 @@
-//! What the pods of members and gateways have in common.
+//! What the pods of members, gateways and backups have in common.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
-use crate::crd::PodSettings;
+use crate::crd::{ClusterSpec, PodSettings};
 
 pub const S3_PORT: u16 = 9000;
 pub const ADMIN_PORT: u16 = 9600;
@@ -16,38 +16,91 @@ const PRE_STOP_SECONDS: u32 = 3;
 /// The parts in which the pods differ.
 pub struct Template<'a> {
     pub image: &'a str,
-    pub command: &'static str,
+    pub command: &'a [&'a str],
     pub labels: &'a Value,
     pub settings: &'a PodSettings,
-    pub tls_secret: Option<&'a str>,
     /// Settings that the user's cannot override.
     pub env: Vec<Value>,
     pub default_resources: Value,
-    /// The claim to mount at `/var/lib/entangle`.
-    pub claim: Option<&'a str>,
+    pub mounts: Vec<Mount>,
+}
+
+/// A volume, and where it is mounted.
+pub struct Mount {
+    volume: Value,
+    path: String,
+}
+
+impl Mount {
+    pub fn claim(name: &str, claim: &str, path: &str) -> Self {
+        Self { volume: json!({ "name": name, "persistentVolumeClaim": { "claimName": claim } }), path: path.to_owned() }
+    }
+
+    /// Mounted at `/etc/entangle/NAME`.
+    pub fn secret(name: &str, secret: &str) -> Self {
+        let volume = json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } });
+        Self { volume, path: format!("/etc/entangle/{name}") }
+    }
+
+    /// Leaves out all other keys of a Secret.
+    pub fn only(mut self, key: &str) -> Self {
+        self.volume["secret"]["items"] = json!([{ "key": key, "path": key }]);
+        self
+    }
+
+    pub fn shared(cluster: &ClusterSpec) -> Vec<Self> {
+        let mount = |claim: &String| Self::claim(&format!("shared-{claim}"), claim, &format!("/mnt/{claim}"));
+        cluster.shared_claims.iter().map(mount).collect()
+    }
 }
 
 impl Template<'_> {
+    /// Gives the pod what it needs to reach the cluster's vaults.
+    pub fn add_vault_access(&mut self, cluster: &ClusterSpec) {
+        self.mounts.extend(Mount::shared(cluster));
+        if let Some(secret) = &cluster.vault_credentials {
+            self.mounts.push(Mount::secret("vaults", secret));
+            self.env.push(variable("ENTANGLE_VAULT_CREDENTIALS", "/etc/entangle/vaults"));
+        }
+    }
+
+    /// The specification of a pod that serves S3, over HTTPS if it has a `tls_secret`.
+    pub fn server(mut self, tls_secret: Option<&str>) -> Value {
+        self.env.push(variable("ENTANGLE_S3", &format!("0.0.0.0:{S3_PORT}")));
+        self.env.push(variable("ENTANGLE_ADMIN", &format!("0.0.0.0:{ADMIN_PORT}")));
+        if let Some(secret) = tls_secret {
+            self.mounts.push(Mount::secret("tls", secret));
+            self.env.push(variable("ENTANGLE_S3_TLS_CERT", "/etc/entangle/tls/tls.crt"));
+            self.env.push(variable("ENTANGLE_S3_TLS_KEY", "/etc/entangle/tls/tls.key"));
+        }
+        let probe = |path, period, failures| {
+            let get = json!({ "path": path, "port": "admin" });
+            json!({ "httpGet": get, "periodSeconds": period, "timeoutSeconds": 5, "failureThreshold": failures })
+        };
+        let selector = json!({ "matchLabels": self.labels });
+        let spread = |key| json!({ "maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector });
+        let mut spec = self.spec();
+        spec["topologySpreadConstraints"] =
+            json!([spread("topology.kubernetes.io/zone"), spread("kubernetes.io/hostname")]);
+        let container = &mut spec["containers"][0];
+        container["ports"] =
+            json!([{ "name": "s3", "containerPort": S3_PORT }, { "name": "admin", "containerPort": ADMIN_PORT }]);
+        // Recovery after a crash replays the journal before the port opens.
+        container["startupProbe"] = probe("/healthz", 1, 1800);
+        container["livenessProbe"] = probe("/healthz", 10, 6);
+        container["readinessProbe"] = probe("/readyz", 1, 3);
+        container["lifecycle"] = json!({ "preStop": { "sleep": { "seconds": PRE_STOP_SECONDS } } });
+        spec
+    }
+
     /// A pod specification that meets the restricted Pod Security Standard.
     pub fn spec(self) -> Value {
-        let mut fixed = self.env;
-        fixed.push(variable("ENTANGLE_S3", &format!("0.0.0.0:{S3_PORT}")));
-        fixed.push(variable("ENTANGLE_ADMIN", &format!("0.0.0.0:{ADMIN_PORT}")));
-        let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
-        if let Some(claim) = self.claim {
-            volumes.push(json!({ "name": "data", "persistentVolumeClaim": { "claimName": claim } }));
-            mounts.push(json!({ "name": "data", "mountPath": "/var/lib/entangle" }));
-        }
-        if let Some(secret) = self.tls_secret {
-            volumes.push(json!({ "name": "tls", "secret": { "secretName": secret } }));
-            mounts.push(json!({ "name": "tls", "mountPath": "/etc/entangle/tls", "readOnly": true }));
-            fixed.push(variable("ENTANGLE_S3_TLS_CERT", "/etc/entangle/tls/tls.crt"));
-            fixed.push(variable("ENTANGLE_S3_TLS_KEY", "/etc/entangle/tls/tls.key"));
-        }
+        let fixed = self.env;
+        let volumes: Vec<&Value> = self.mounts.iter().map(|mount| &mount.volume).collect();
+        let mounts: Vec<Value> =
+            self.mounts.iter().map(|mount| json!({ "name": mount.volume["name"], "mountPath": mount.path })).collect();
         let own = self.settings.env.iter().filter(|(name, _)| !fixed.iter().any(|set| set["name"] == **name));
         let env: Vec<Value> = own.map(|(name, value)| variable(name, value)).chain(fixed.iter().cloned()).collect();
-        let probe = |path, period, failures| json!({ "httpGet": { "path": path, "port": "admin" }, "periodSeconds": period, "timeoutSeconds": 5, "failureThreshold": failures });
-        let spread = |key| json!({ "maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": { "matchLabels": self.labels } });
         let mut spec = json!({
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
@@ -59,21 +112,15 @@ impl Template<'_> {
             "nodeSelector": self.settings.node_selector,
             "tolerations": self.settings.tolerations,
             "imagePullSecrets": self.settings.image_pull_secrets,
-            "topologySpreadConstraints": [spread("topology.kubernetes.io/zone"), spread("kubernetes.io/hostname")],
             "volumes": volumes,
             "containers": [{
                 "name": "entangle",
                 "image": self.image,
-                "command": ["entangle", self.command],
+                "command": ["entangle"],
+                "args": self.command,
                 "env": env,
-                "ports": [{ "name": "s3", "containerPort": S3_PORT }, { "name": "admin", "containerPort": ADMIN_PORT }],
                 "resources": self.settings.resources.as_ref().map_or(self.default_resources, |resources| json!(resources)),
                 "volumeMounts": mounts,
-                // Recovery after a crash replays the journal before the port opens.
-                "startupProbe": probe("/healthz", 1, 1800),
-                "livenessProbe": probe("/healthz", 10, 6),
-                "readinessProbe": probe("/readyz", 1, 3),
-                "lifecycle": { "preStop": { "sleep": { "seconds": PRE_STOP_SECONDS } } },
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "securityContext": { "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } },
             }],
@@ -89,7 +136,11 @@ pub fn variable(name: &str, value: &str) -> Value {
     json!({ "name": name, "value": value })
 }
 
-/// The labels of an owner's objects. `component` is `member` or `gateway`.
+pub fn from_secret(name: &str, secret: &str, key: &str) -> Value {
+    json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": secret, "key": key } } })
+}
+
+/// The labels of an owner's objects. `component` is `member`, `gateway`, `gateway-token` or `backup`.
 pub fn labels(component: &str, owner: &str) -> Value {
     json!({ "app.kubernetes.io/name": "entangle", "app.kubernetes.io/component": component, "app.kubernetes.io/instance": owner })
 }

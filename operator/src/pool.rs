@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
@@ -21,6 +21,11 @@ use crate::pods::{self, ADMIN_PORT, S3_PORT, Template};
 
 /// A change of the cluster's image reaches the gateways within this time.
 const INTERVAL: Duration = Duration::from_secs(30);
+
+/// Follows the name of a pool in the names of its objects.
+const SUFFIX: &str = "-gateway";
+/// The component label of the Secrets with tokens.
+const TOKEN: &str = "gateway-token";
 
 pub async fn reconcile(pool: Arc<EntangleGatewayPool>, context: Arc<Context>) -> Result<Action, Error> {
     if pool.metadata.deletion_timestamp.is_some() {
@@ -56,7 +61,7 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let cluster = namespace.get::<EntangleCluster>(&spec.cluster).await?;
     let cluster = cluster.ok_or_else(|| Error::NoCluster(spec.cluster.clone()))?;
     let site = Site::open(context, &cluster).await?;
-    let (name, labels) = (format!("{}-gateway", pool.name_any()), pods::labels("gateway", &pool.name_any()));
+    let (name, labels) = (format!("{}{SUFFIX}", pool.name_any()), pods::labels("gateway", &pool.name_any()));
     let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [pool.controller_owner_ref(&())] });
     let token = match namespace.get::<Secret>(&name).await? {
         Some(token) => token,
@@ -64,28 +69,31 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
             let request = json!({ "role": "gateway", "address": site.mesh_service() });
             let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
             let data = json!({ "token": token["token"], "id": token["id"] });
+            // The Secret outlives the pool, so that the cluster's controller can revoke the token.
+            let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), [cluster.controller_owner_ref(&())]);
+            let metadata = json!({ "name": name, "labels": labels, "ownerReferences": owners });
             namespace.create(json!({ "metadata": metadata, "stringData": data })).await?
         }
     };
-    let template = Template {
+    let mut template = Template {
         image: site.image(),
-        command: "gateway",
+        command: if spec.direct_vaults { &["gateway", "--direct-vaults"] } else { &["gateway"] },
         labels: &labels,
         settings: &spec.pod,
-        tls_secret: spec.tls_secret.as_deref(),
-        env: vec![
-            json!({ "name": "ENTANGLE_JOIN", "valueFrom": { "secretKeyRef": { "name": name, "key": "token" } } }),
-        ],
+        env: vec![pods::from_secret("ENTANGLE_JOIN", &name, "token")],
         default_resources: json!({ "requests": { "cpu": "250m", "memory": "128Mi" }, "limits": { "memory": "1Gi" } }),
-        claim: None,
+        mounts: Vec::new(),
     };
+    if spec.direct_vaults {
+        template.add_vault_access(&cluster.spec);
+    }
     // A new token, after its Secret was deleted, restarts the gateways.
     let pod = json!({ "labels": labels, "annotations": { "entangle.io/token": secret_text(&token, "id")? } });
     let deployment = json!({
         "replicas": spec.replicas,
         "selector": { "matchLabels": labels },
         "strategy": { "rollingUpdate": { "maxUnavailable": 0 } },
-        "template": { "metadata": pod, "spec": template.spec() },
+        "template": { "metadata": pod, "spec": template.server(spec.tls_secret.as_deref()) },
     });
     let object = |spec: Value| json!({ "metadata": metadata, "spec": spec });
     let deployment = namespace.apply(object(deployment)).await?;
@@ -107,6 +115,24 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
         None => namespace.withdraw::<HorizontalPodAutoscaler>(&name).await?,
     }
     Ok(deployment)
+}
+
+/// Revokes the tokens of a cluster's deleted pools, once their gateways have drained.
+pub async fn revoke_unused_tokens(site: &Site<'_>) -> Result<(), Error> {
+    let cluster = site.cluster.name_any();
+    for secret in site.namespace.list::<Secret>(&pods::selector(TOKEN, &cluster)).await? {
+        let name = secret.name_any();
+        let pool = name.strip_suffix(SUFFIX).unwrap_or(&name);
+        let is_unused = match site.namespace.get::<EntangleGatewayPool>(pool).await? {
+            Some(pool) => pool.spec.cluster != cluster,
+            None => site.namespace.list::<Pod>(&pods::selector("gateway", pool)).await?.is_empty(),
+        };
+        if is_unused {
+            site.connect_any(None, SHORT).await?.revoke_token(&secret_text(&secret, "id")?).await?;
+            site.namespace.delete(&secret).await?;
+        }
+    }
+    Ok(())
 }
 
 fn autoscaler(pool: &str, targets: &Autoscaling) -> Value {

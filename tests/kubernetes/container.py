@@ -46,6 +46,7 @@ class Container:
 
     def environment(self):
         variables = {"PATH": "/image:/usr/bin", "KUBERNETES_SERVICE_HOST": NODE_IP, "KUBERNETES_SERVICE_PORT": "6443"}
+        variables["AWS_EC2_METADATA_DISABLED"] = "true"
         for variable in self.spec.get("env", []):
             source = variable.get("valueFrom", {}).get("secretKeyRef")
             if not source:
@@ -67,10 +68,11 @@ class Container:
             token = call("POST", f"{self.base}/serviceaccounts/{account}/token", {"spec": {}})["status"]["token"]
             files = {"token": token.encode(), "namespace": self.namespace.encode(), "ca.crt": Path("ca.crt").read_bytes()}
         path.mkdir(parents=True, exist_ok=True)
-        for file, content in files.items():
-            (path / file).write_bytes(content)
         os.chown(path, 0, self.pod["spec"]["securityContext"]["fsGroup"])
         path.chmod(0o2775)
+        for file, content in files.items():
+            (path / file).write_bytes(content)
+            (path / file).chmod(volume.get("secret", {}).get("defaultMode", 0o644))
         return path
 
     def start(self):
@@ -123,7 +125,7 @@ class Container:
             code = self.process.returncode
             self.last_exit, self.process = (code if code >= 0 else 128 - code), None
             self.restarts, self.start_at = self.restarts + 1, time.monotonic() + 5
-        if not self.process and time.monotonic() >= self.start_at:
+        if not self.process and not self.has_ended() and time.monotonic() >= self.start_at:
             self.start()
         self.is_ready = bool(self.process) and self.probe()
         if self.process:
@@ -132,13 +134,19 @@ class Container:
             call("PATCH", f"{self.base}/pods/{self.name}/status", {"status": self.status()})
             self.reported = seen
 
+    def has_ended(self):
+        return self.last_exit is not None and self.pod["spec"]["restartPolicy"] == "Never"
+
     def status(self):
         state = {"running": {"startedAt": self.started}} if self.process else {"waiting": {"reason": "CrashLoopBackOff"}}
         last = {} if self.last_exit is None else {"terminated": {"exitCode": self.last_exit}}
+        phase = "Running"
+        if self.has_ended():
+            phase, state, last = "Failed" if self.last_exit else "Succeeded", last, {}
         container = {"name": self.spec["name"], "image": self.spec["image"], "imageID": "", "ready": self.is_ready}
         container |= {"restartCount": self.restarts, "state": state, "lastState": last}
         return {
-            "phase": "Running",
+            "phase": phase,
             "podIP": self.ip,
             "podIPs": [{"ip": self.ip}],
             "startTime": self.created,

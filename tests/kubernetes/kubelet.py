@@ -1,4 +1,4 @@
-"""Stands in for one Kubernetes node: its kubelet, volume provisioner, DNS, service proxy and resource metrics."""
+"""Stands in for three Kubernetes nodes: their kubelets, volume provisioner, DNS, service proxy and resource metrics."""
 
 import base64
 import contextlib
@@ -21,10 +21,11 @@ backends = {}
 
 
 def register():
-    call("POST", "/api/v1/nodes", {"metadata": {"name": "node", "labels": {"kubernetes.io/hostname": "node"}}})
     capacity = {"cpu": "64", "memory": "256Gi", "pods": "100"}
     status = {"capacity": capacity, "allocatable": capacity, "conditions": [{"type": "Ready", "status": "True"}]}
-    call("PATCH", "/api/v1/nodes/node/status", {"status": status})
+    for node in ("node-1", "node-2", "node-3"):
+        call("POST", "/api/v1/nodes", {"metadata": {"name": node, "labels": {"kubernetes.io/hostname": node}}})
+        call("PATCH", f"/api/v1/nodes/{node}/status", {"status": status})
     service = {"metadata": {"name": "resource-metrics"}, "spec": {"type": "ExternalName", "externalName": "localhost"}}
     call("POST", "/api/v1/namespaces/kube-system/services", service)
     spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
@@ -157,7 +158,7 @@ def main():
     while True:
         try:
             provision(volumes)
-            pods = items("/api/v1/pods?fieldSelector=spec.nodeName=node")
+            pods = items("/api/v1/pods?fieldSelector=spec.nodeName!=")
             sync_services(pods)
             for pod in pods:
                 sync_pod(pod)

@@ -13,8 +13,10 @@ if [[ $$ != 1 ]]; then
     [[ $EUID == 0 ]] || { echo "run this as root: it creates network and mount namespaces" >&2; exit 2; }
     [[ -x $tools/bin/helm ]] || micromamba create --yes --quiet --prefix "$tools" --channel conda-forge \
         kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm etcd
-    [[ -x $tools/venv/bin/python ]] || python3 -m venv "$tools/venv"
-    "$tools/venv/bin/python" -m pip install --quiet --disable-pip-version-check boto3
+    if ! "$tools/venv/bin/python" -c 'import boto3' 2>/dev/null; then
+        python3 -m venv "$tools/venv"
+        "$tools/venv/bin/python" -m pip install --quiet --disable-pip-version-check boto3
+    fi
     ENTANGLE=$(realpath "$ENTANGLE") OPERATOR=$(realpath "$OPERATOR") WORK_DIR=$(realpath "${WORK_DIR:-$(mktemp -d)}")
     export ENTANGLE OPERATOR WORK_DIR
     exec unshare --net --mount --pid --fork --mount-proc --kill-child bash "$0" "$@"
@@ -44,14 +46,18 @@ certificate() {
 leaf=(-addext basicConstraints=CA:false)
 certificate ca
 certificate server -CA ca.crt -CAkey ca.key "${leaf[@]}" -addext "subjectAltName=IP:$node,DNS:resource-metrics.kube-system.svc"
+certificate solo -CA ca.crt -CAkey ca.key "${leaf[@]}" -addext "subjectAltName=DNS:solo.default.svc,DNS:*.solo-members.default.svc"
 certificate proxy-ca
 certificate front-proxy -CA proxy-ca.crt -CAkey proxy-ca.key "${leaf[@]}"
 certificate impostor -CA proxy-ca.crt -CAkey proxy-ca.key "${leaf[@]}"
 openssl genrsa -out accounts.key 2048 2>>openssl.log
 echo "test-token,admin,1,system:masters" >tokens.csv
 cat >audit.yaml <<END
-{ apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [
-  { level: Metadata, verbs: [create, update, patch, delete], userGroups: ["system:serviceaccounts:entangle"] } ] }
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+  - { level: Metadata, verbs: [create, update, patch, delete], userGroups: ["system:serviceaccounts:entangle"] }
 END
 {
     kubectl config set-cluster test --server=https://$node:6443 --certificate-authority=ca.crt
@@ -68,10 +74,13 @@ kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=$node --adver
     --requestheader-client-ca-file=proxy-ca.crt --requestheader-allowed-names=front-proxy --requestheader-username-headers=X-Remote-User \
     --proxy-client-cert-file=front-proxy.crt --proxy-client-key-file=front-proxy.key \
     --audit-policy-file=audit.yaml --audit-log-path=audit.log 2>apiserver.log &
-for _ in {1..240}; do kubectl get --raw /readyz &>/dev/null && break; sleep 1; done
+until kubectl get --raw /readyz &>/dev/null; do
+    if ! kill -0 $! || ((SECONDS > 300)); then tail -n 5 apiserver.log >&2; exit 1; fi
+    sleep 2
+done
 common=(--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false)
 controllers=deployment,replicaset,horizontalpodautoscaling,garbagecollector,serviceaccount,root-ca-cert-publisher,disruption
-controllers+=,persistentvolume-binder,pvc-protection,pv-protection,endpoint,endpointslice
+controllers+=,persistentvolume-binder,pvc-protection,pv-protection,endpoint,endpointslice,cronjob,job
 kube-controller-manager "${common[@]}" --controllers=$controllers --root-ca-file=ca.crt --flex-volume-plugin-dir=flex \
     --horizontal-pod-autoscaler-sync-period=3s --horizontal-pod-autoscaler-cpu-initialization-period=5s \
     --horizontal-pod-autoscaler-initial-readiness-delay=1s 2>controller-manager.log &

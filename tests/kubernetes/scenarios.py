@@ -12,10 +12,11 @@ import ssl
 import subprocess
 import sys
 import time
+import urllib.request
 from pathlib import Path
 
 from api import ApiError, call, is_ready, items
-from workload import BUCKET, Workload, plot
+from workload import BUCKET, Workload, plot, s3_client
 
 CORE = "/api/v1/namespaces/default"
 CLUSTERS = "/apis/entangle.io/v1alpha1/namespaces/default/entangleclusters"
@@ -68,13 +69,37 @@ def install(chart):
         call("PATCH", f"/api/v1/namespaces/{namespace}", {"metadata": {"labels": labels}})
     values = ["--set", "image=entangle:1,externalMetrics=operator"]
     subprocess.run(["helm", "install", "entangle", chart, "--namespace", "entangle", "--hide-notes", *values], check=True)
+    wait("the operator", lambda: any(map(is_ready, items("/api/v1/namespaces/entangle/pods"))))
+
+
+def start_store():
     create(CLUSTERS, "store", {})
     create(POOLS, "front", {"cluster": "store", "replicas": 1})
     wait("three members", lambda: settled(3))
-    wait("a gateway", lambda: call("GET", f"{POOLS}/front").get("status", {}).get("readyReplicas"))
-    secret = wait("credentials", lambda: call("GET", f"{CORE}/secrets/store-credentials"))
-    credentials = {name: base64.b64decode(value).decode() for name, value in secret["data"].items()}
-    return Workload(credentials, "http://front-gateway.default.svc:9000")
+    wait("a gateway", lambda: responds("front-gateway.default.svc"))
+    return Workload(credentials_of("store"), "http://front-gateway.default.svc:9000")
+
+
+def responds(service):
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        connection = http.client.HTTPConnection(service, 9000, timeout=30)
+        connection.request("GET", "/")
+        return connection.getresponse().status == 403
+    return False
+
+
+def credentials_of(cluster):
+    secret = wait(f"the credentials of {cluster}", lambda: call("GET", f"{CORE}/secrets/{cluster}-credentials"))
+    return {name: base64.b64decode(value).decode() for name, value in secret["data"].items()}
+
+
+def expect_refusal(attempt, reason):
+    try:
+        attempt()
+    except ApiError as error:
+        assert reason in str(error), error
+    else:
+        raise AssertionError(f"not refused: {reason}")
 
 
 def refusals(_):
@@ -83,13 +108,10 @@ def refusals(_):
         (lambda: change(region="elsewhere"), "region cannot be changed"),
         (lambda: change(expose={"address": "one.example:9700"}), "must contain {member}"),
         (lambda: create(POOLS, "bad", {"cluster": "store", "autoscaling": {"maxReplicas": 3}}), "at least one target"),
+        (lambda: change(placement={"data": 2, "parity": 1}), "at least data + parity vaults"),
+        (lambda: change(autopilot="fast"), "autopilot must be"),
     ]:
-        try:
-            attempt()
-        except ApiError as error:
-            assert reason in str(error), error
-        else:
-            raise AssertionError(f"not refused: {reason}")
+        expect_refusal(attempt, reason)
     assert [metrics_status(name) for name in ("front-proxy", "impostor", None)] == [200, None, None]
 
 
@@ -139,7 +161,101 @@ def shrink(_):
     conditions = wait("three members, although one was asked for", lambda: settled(3))
     assert conditions["ScalingLimited"]["reason"] == "QuorumFloor"
     change(members=3)
-    wait("three volumes", lambda: settled(3) and len(items(f"{CORE}/persistentvolumeclaims")) == 3)
+    wait("three volumes", lambda: settled(3) and len(items(f"{CORE}/persistentvolumeclaims?labelSelector=app.kubernetes.io/instance=store")) == 3)
+
+
+def drain(_):
+    members = pods("store")
+    node = members[0]["spec"]["nodeName"]
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": members[0]["metadata"]["name"]}}
+    expect_refusal(lambda: call("POST", f"{CORE}/pods/{eviction['metadata']['name']}/eviction", eviction), "disruption budget")
+    call("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}})
+
+    def has_moved():
+        moved = [pod for pod in pods("store") if is_ready(pod) and pod["spec"]["nodeName"] != node]
+        return len(moved) == len(members) and settled(len(members))
+
+    wait(f"no member runs on the cordoned {node}", has_moved)
+    call("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": False}})
+
+
+def shared_claims(*names):
+    for name in names:
+        spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+        call("POST", f"{CORE}/persistentvolumeclaims", {"metadata": {"name": name}, "spec": spec})
+    return list(names)
+
+
+def files_of(claim):
+    volume = call("GET", f"{CORE}/persistentvolumeclaims/{claim}")["spec"]["volumeName"]
+    return [path for path in Path("volumes", volume).rglob("*") if path.is_file()]
+
+
+def stalled(name):
+    conditions = call("GET", f"{CLUSTERS}/{name}").get("status", {}).get("conditions", [])
+    return next((found["message"] for found in conditions if found["type"] == "Stalled"), "")
+
+
+@contextlib.contextmanager
+def solo(**spec):
+    """A second store, of one member and with HTTPS. Yields its credentials, and deletes it with its volume."""
+    files = {"tls.crt": "solo.crt", "tls.key": "solo.key", "ca.crt": "ca.crt"}
+    data = {key: Path(file).read_text() for key, file in files.items()}
+    call("POST", f"{CORE}/secrets", {"metadata": {"name": "solo-tls"}, "type": "kubernetes.io/tls", "stringData": data})
+    create(CLUSTERS, "solo", {"members": 1, "tlsSecret": "solo-tls", "storage": {"deleteWithCluster": True}} | spec)
+    yield credentials_of("solo")
+    call("DELETE", f"{CLUSTERS}/solo")
+    call("DELETE", f"{CORE}/secrets/solo-tls")
+    claims = f"{CORE}/persistentvolumeclaims?labelSelector=app.kubernetes.io/instance=solo"
+    wait("deleteWithCluster deletes the volume", lambda: not items(claims))
+
+
+def entangle(credentials, *arguments):
+    command = ["entangle", "--json", *arguments, "--ca", "ca.crt"]
+    return json.loads(subprocess.run(command, env=os.environ | credentials, check=True, stdout=subprocess.PIPE).stdout)
+
+
+def cluster_version(_):
+    """A new store of one member starts at the first cluster version."""
+
+    def version():
+        return call("GET", f"{CLUSTERS}/solo")["status"]["clusterVersion"]
+
+    with solo(finalizeUpgrades=False):
+        wait("one member", lambda: settled(1, "solo"))
+        before = version()
+        call("PATCH", f"{CLUSTERS}/solo", {"spec": {"finalizeUpgrades": True}})
+        wait("the cluster version is raised", lambda: settled(1, "solo") and version() > before)
+
+
+def vaults(_):
+    claims = shared_claims("east", "north")
+    listed = [{"name": name, "url": f"/mnt/{name}", "region": name} for name in claims]
+    with solo(sharedClaims=claims, vaults=listed, placement={"data": 1, "parity": 1}, autopilot="off") as credentials:
+        create(POOLS, "direct", {"cluster": "solo", "replicas": 1, "directVaults": True})
+        gateway = wait("a gateway", lambda: [pod for pod in pods("direct") if is_ready(pod)])[0]["status"]["podIP"]
+        events = "/apis/events.k8s.io/v1/namespaces/default/events"
+        wait("the placement", lambda: any(event.get("note") == "Set the default placement" for event in items(events)))
+        assert entangle(credentials, "autopilot", "status")["local"]["mode"] == "off"
+        wait("the gateway's Service", lambda: responds("direct-gateway.default.svc"))
+        s3 = s3_client(credentials, "http://direct-gateway.default.svc:9000")
+        s3.create_bucket(Bucket="large")
+        s3.put_object(Bucket="large", Key="key", Body=bytes(1 << 20))
+        assert s3.get_object(Bucket="large", Key="key")["Body"].read() == bytes(1 << 20)
+        with urllib.request.urlopen(f"http://{gateway}:9600/status") as status:
+            assert json.load(status)["vaults"]["written_bytes"] > 2 << 20
+        assert all(files_of(claim) for claim in claims)
+        call("DELETE", f"{POOLS}/direct")
+        wait("the deleted pool's token is revoked", lambda: not call("GET", f"{CORE}/secrets/direct-gateway"))
+
+
+def backup(_):
+    schedule = {"schedule": "* * * * *", "url": "/mnt/backups", "keySecret": "backup-key"}
+    with solo(sharedClaims=shared_claims("backups"), backup=schedule):
+        wait("the missing key is reported", lambda: "backup-key does not exist" in stalled("solo"))
+        call("POST", f"{CORE}/secrets", {"metadata": {"name": "backup-key"}, "stringData": {"key": os.urandom(32).hex()}})
+        outcome = wait("a scheduled backup", lambda: (settled(1, "solo") or {}).get("BackupSucceeded"), 600)
+        assert outcome["status"] == "True" and files_of("backups"), outcome
 
 
 def quiet(_):
@@ -210,20 +326,33 @@ def second_region(_):
     wait("two resources share one store of five", lambda: settled(5, "west") and settled(5))
 
 
-SCENARIOS = [refusals, grow, upgrade, lose_volume, shrink, quiet, autoscale, second_region]
+# These change one store while its clients run.
+UNDER_LOAD = [refusals, grow, upgrade, lose_volume, shrink, drain, autoscale, quiet, second_region]
+# These create a store of their own.
+ALONE = [cluster_version, vaults, backup]
 
 
 def main(chart, *names):
-    chosen = [next(scenario for scenario in SCENARIOS if scenario.__name__ == name) for name in names]
-    workload = install(chart)
-    for scenario in chosen or SCENARIOS:
-        scenario(workload)
-        print(f"passed: {scenario.__name__}", flush=True)
-    workload.finish()
-    claims = len(items(f"{CORE}/persistentvolumeclaims"))
-    call("DELETE", f"{CLUSTERS}/store")
-    wait("deleting the resource deletes its pods", lambda: not pods("store"))
-    assert len(items(f"{CORE}/persistentvolumeclaims")) == claims, "volumes were deleted"
+    known = [scenario.__name__ for scenario in UNDER_LOAD + ALONE]
+    if unknown := set(names) - set(known):
+        sys.exit(f"no such scenario: {', '.join(unknown)} (scenarios: {', '.join(known)})")
+
+    def run(scenarios, workload):
+        for scenario in scenarios:
+            scenario(workload)
+            print(f"passed: {scenario.__name__}", flush=True)
+
+    under_load, alone = ([one for one in group if one.__name__ in (names or known)] for group in (UNDER_LOAD, ALONE))
+    install(chart)
+    run(alone, None)
+    if under_load:
+        workload = start_store()
+        run(under_load, workload)
+        workload.finish()
+        claims = len(items(f"{CORE}/persistentvolumeclaims"))
+        call("DELETE", f"{CLUSTERS}/store")
+        wait("deleting the resource deletes its pods", lambda: not pods("store"))
+        assert len(items(f"{CORE}/persistentvolumeclaims")) == claims, "volumes were deleted"
 
 
 if __name__ == "__main__":

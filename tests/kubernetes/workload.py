@@ -15,19 +15,24 @@ from botocore.exceptions import BotoCoreError, ClientError
 BUCKET = "acknowledged"
 
 
+def s3_client(credentials, endpoint):
+    """A client that retries once."""
+    return boto3.client(
+        "s3",
+        endpoint_url=endpoint,
+        aws_access_key_id=credentials["AWS_ACCESS_KEY_ID"],
+        aws_secret_access_key=credentials["AWS_SECRET_ACCESS_KEY"],
+        region_name=credentials["AWS_REGION"],
+        config=Config(retries={"total_max_attempts": 2, "mode": "standard"}, s3={"addressing_style": "path"}),
+    )
+
+
 class Workload:
     """A writer that retries once, and rounds of the linearizability checker."""
 
     def __init__(self, credentials, endpoint):
         self.environment = os.environ | credentials | {"AWS_ENDPOINT_URL": endpoint}
-        self.s3 = boto3.client(
-            "s3",
-            endpoint_url=endpoint,
-            aws_access_key_id=credentials["AWS_ACCESS_KEY_ID"],
-            aws_secret_access_key=credentials["AWS_SECRET_ACCESS_KEY"],
-            region_name=credentials["AWS_REGION"],
-            config=Config(retries={"total_max_attempts": 2, "mode": "standard"}, s3={"addressing_style": "path"}),
-        )
+        self.s3 = s3_client(credentials, endpoint)
         self.s3.create_bucket(Bucket=BUCKET)
         self.written, self.failures, self.checks, self.latency = [], [], [], 0.0
         self.stopping = threading.Event()

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::site::{Site, data_owners};
 use crate::crd::Expose;
 use crate::kubernetes::with_hash;
-use crate::pods::{self, ADMIN_PORT, MESH_PORT, S3_PORT, Template, variable};
+use crate::pods::{self, ADMIN_PORT, MESH_PORT, Mount, S3_PORT, Template, variable};
 
 const MEMBER_LABEL: &str = "entangle.io/member";
 /// The variables that a ticket may set. The ticket is deleted once it is used, so a member whose volume is wiped can
@@ -51,17 +51,17 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
         variable("ENTANGLE_STANDALONE", "false"),
     ];
     env.extend(TICKET_VARIABLES.map(from_ticket));
-    let template = Template {
+    let mut template = Template {
         image: site.image(),
-        command: "serve",
+        command: &["serve"],
         labels: &labels,
         settings: &spec.pod,
-        tls_secret: spec.tls_secret.as_deref(),
         env,
         default_resources: json!({ "requests": { "cpu": "500m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } }),
-        claim: Some(member),
+        mounts: vec![Mount::claim("data", member, "/var/lib/entangle")],
     };
-    let mut pod = json!({ "spec": template.spec() });
+    template.add_vault_access(spec);
+    let mut pod = json!({ "spec": template.server(spec.tls_secret.as_deref()) });
     (pod["spec"]["hostname"], pod["spec"]["subdomain"]) = (json!(member), json!(site.headless_service()));
     let mut pod = with_hash(pod);
     let annotations = pod["metadata"]["annotations"].take();

@@ -1,8 +1,10 @@
 //! The controller of EntangleClusters: observe, plan one step, perform it, report.
 
+mod backup;
 mod manifests;
 mod observe;
 mod perform;
+mod settings;
 pub mod site;
 
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::crd::{ClusterStatus, EntangleCluster};
 use crate::error::Error;
 use crate::kubernetes::{Context, condition};
 use crate::plan::{self, FLOOR, Step};
-use crate::pods;
+use crate::{pods, pool};
 use observe::Observation;
 use site::Site;
 
@@ -59,10 +61,19 @@ async fn advance(context: &Context, cluster: &EntangleCluster, status: &mut Clus
     let found = observe::observe(&site).await?;
     let step = plan::next(&found.seen);
     report(&site, &found, step, status);
+    if let Some((is_healthy, reason, message)) = backup::health(&site).await? {
+        let before = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        status.conditions.push(condition(cluster, before, "BackupSucceeded", is_healthy, (reason, &message)));
+    }
     perform::apply_services(&site, &found).await?;
     perform::perform(&site, &found, step).await?;
     match step {
-        Step::Settled => perform::create_access(&site).await?,
+        Step::Settled => {
+            perform::create_access(&site).await?;
+            pool::revoke_unused_tokens(&site).await?;
+            backup::apply(&site).await?;
+            settings::apply(&site).await?;
+        }
         Step::WaitForStore | Step::WaitFor(_) => {}
         _ => {
             let (reason, note) = perform::describe(&site, step);

@@ -125,7 +125,7 @@ impl<'a> Site<'a> {
     }
 }
 
-fn state_name(cluster: &EntangleCluster) -> String {
+pub fn state_name(cluster: &EntangleCluster) -> String {
     format!("{}-operator", cluster.name_any())
 }
 

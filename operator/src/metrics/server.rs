@@ -74,8 +74,11 @@ async fn load(client: &kube::Client, certificates: &Path) -> anyhow::Result<Trus
     let names: Option<Vec<String>> =
         published.get("requestheader-allowed-names").map(|names| serde_json::from_str(names)).transpose()?;
     let chain = CertificateDer::pem_file_iter(certificates.join("tls.crt"))?.collect::<Result<_, _>>()?;
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(Arc::new(roots)).build()?)
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?;
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
         .with_single_cert(chain, PrivateKeyDer::from_pem_file(certificates.join("tls.key"))?)?;
     Ok(Trust { acceptor: TlsAcceptor::from(Arc::new(config)), names: names.unwrap_or_default().into() })
 }

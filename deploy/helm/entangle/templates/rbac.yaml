@@ -17,6 +17,7 @@ rules:
   # To see whether a member's node is cordoned.
   - { apiGroups: [""], resources: [nodes], verbs: [get] }
   - { apiGroups: [apps], resources: [deployments], verbs: [get, list, watch, create, patch] }
+  - { apiGroups: [batch], resources: [cronjobs], verbs: [get, create, patch, delete] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, create, patch] }
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, create, patch, delete] }
   - { apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch] }

@@ -1,0 +1,97 @@
+//! Scheduled backups: a CronJob that runs `entangle backup` against the cluster's Service.
+
+use k8s_openapi::api::batch::v1::CronJob;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+
+use super::manifests;
+use super::site::{ACCESS_KEY, SECRET_KEY, Site, state_name};
+use crate::crd::Backup;
+use crate::error::Error;
+use crate::kubernetes::secret_text;
+use crate::pods::{self, Mount, S3_PORT, Template, from_secret, variable};
+
+/// Attempts after the first, for each scheduled time. Each continues where the one before stopped.
+const RETRIES: u32 = 3;
+
+pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
+    let Some(backup) = &site.cluster.spec.backup else { return site.namespace.withdraw::<CronJob>(&name(site)).await };
+    // A pod that lacks a Secret would wait for it without any sign at the cluster.
+    secret_text(&site.namespace.secret(&backup.key_secret).await?, "key")?;
+    if let Some(secret) = &backup.credentials_secret {
+        site.namespace.secret(secret).await?;
+    }
+    let mut ca_secret = None;
+    if let Some(secret) = &site.cluster.spec.tls_secret {
+        ca_secret = secret_text(&site.namespace.secret(secret).await?, "ca.crt").ok().map(|_| secret.as_str());
+    }
+    site.namespace.apply::<CronJob>(cron_job(site, backup, ca_secret)).await.map(drop)
+}
+
+/// Whether the last finished backup succeeded, with a reason and a message. `None` before the first one has finished.
+pub async fn health(site: &Site<'_>) -> Result<Option<(bool, &'static str, String)>, Error> {
+    if site.cluster.spec.backup.is_none() {
+        return Ok(None);
+    }
+    let Some(status) = site.namespace.get::<CronJob>(&name(site)).await?.and_then(|job| job.status) else {
+        return Ok(None);
+    };
+    let is_running = status.active.is_some_and(|jobs| !jobs.is_empty());
+    Ok(match (status.last_schedule_time, status.last_successful_time) {
+        (scheduled, Some(done)) if is_running || scheduled.as_ref().is_none_or(|scheduled| scheduled.0 <= done.0) => {
+            Some((true, "Completed", format!("The last backup was completed at {}", done.0)))
+        }
+        (Some(scheduled), _) if !is_running => {
+            let pods = pods::selector("backup", &site.cluster.name_any());
+            Some((false, "Failed", format!("The backup of {} failed; run kubectl logs -l {pods}", scheduled.0)))
+        }
+        _ => None,
+    })
+}
+
+fn name(site: &Site<'_>) -> String {
+    format!("{}-backup", site.cluster.name_any())
+}
+
+fn cron_job(site: &Site<'_>, backup: &Backup, ca_secret: Option<&str>) -> Value {
+    let (cluster, spec) = (site.cluster.name_any(), &site.cluster.spec);
+    let labels = pods::labels("backup", &cluster);
+    let mut command = vec!["backup", "--to", backup.url.as_str(), "--key-file", "/etc/entangle/backup/key"];
+    command.extend(backup.args.iter().map(String::as_str));
+    let mut mounts = Mount::shared(spec);
+    mounts.push(Mount::secret("backup", &backup.key_secret));
+    // These take precedence over the `AWS_` variables, which are those of the backup's bucket.
+    let mut env = vec![
+        variable("ENTANGLE_ENDPOINT", &format!("{}://{cluster}.{}.svc:{S3_PORT}", site.scheme(), site.namespace.name)),
+        from_secret("ENTANGLE_ACCESS_KEY", &state_name(site.cluster), ACCESS_KEY),
+        from_secret("ENTANGLE_SECRET_KEY", &state_name(site.cluster), SECRET_KEY),
+    ];
+    if let Some(secret) = ca_secret {
+        mounts.push(Mount::secret("tls", secret).only("ca.crt"));
+        env.push(variable("ENTANGLE_CA", "/etc/entangle/tls/ca.crt"));
+    }
+    // The members' requests would be far too large, and their variables are settings of `serve`.
+    let settings = crate::crd::PodSettings { resources: None, env: Default::default(), ..spec.pod.clone() };
+    let default_resources = json!({ "requests": { "cpu": "100m", "memory": "256Mi" } });
+    let template = Template {
+        image: site.image(),
+        command: &command,
+        labels: &labels,
+        settings: &settings,
+        env,
+        default_resources,
+        mounts,
+    };
+    let mut pod = template.spec();
+    pod["restartPolicy"] = json!("Never");
+    if let Some(secret) = &backup.credentials_secret {
+        pod["containers"][0]["envFrom"] = json!([{ "secretRef": { "name": secret } }]);
+    }
+    let mut metadata = manifests::metadata(site, &name(site));
+    metadata["labels"] = labels.clone();
+    let job = json!({ "backoffLimit": RETRIES, "template": { "metadata": { "labels": labels }, "spec": pod } });
+    json!({
+        "metadata": metadata,
+        "spec": { "schedule": backup.schedule, "timeZone": "Etc/UTC", "concurrencyPolicy": "Forbid", "jobTemplate": { "spec": job } },
+    })
+}
