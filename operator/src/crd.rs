@@ -118,10 +118,12 @@ pub struct Backup {
     /// A Secret whose entries become environment variables, for the credentials of `url`.
     #[schemars(length(max = 253))]
     pub credentials_secret: Option<String>,
-    /// Further arguments of `entangle backup`.
-    #[serde(default)]
-    #[schemars(length(max = 16))]
-    pub args: Vec<String>,
+    /// The URL of a compatible service.
+    #[schemars(length(max = 1024), pattern(r"^https?://[^@?#\s]+$"))]
+    pub endpoint: Option<String>,
+    /// How many backups to keep. The default is all.
+    #[schemars(range(min = 1))]
+    pub keep: Option<u32>,
 }
 
 #[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]

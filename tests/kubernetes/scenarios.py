@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
 from pathlib import Path
@@ -28,7 +29,7 @@ def wait(what, condition, seconds=300):
     deadline = time.monotonic() + seconds
     while not (found := condition()):
         if time.monotonic() > deadline:
-            subprocess.run("kubectl get pods,pvc,hpa -A; kubectl get ec,egp,hpa -o yaml", shell=True, check=False)
+            subprocess.run("kubectl get pods,pvc,hpa -A; kubectl describe ec,egp,hpa", shell=True, check=False)
             raise TimeoutError(what)
         time.sleep(1)
     print(f"{time.monotonic() - BEGAN:5.0f} s  {what}", flush=True)
@@ -250,7 +251,7 @@ def vaults(_):
 
 
 def backup(_):
-    schedule = {"schedule": "* * * * *", "url": "/mnt/backups", "keySecret": "backup-key"}
+    schedule = {"schedule": "* * * * *", "url": "/mnt/backups", "keySecret": "backup-key", "keep": 2}
     with solo(sharedClaims=shared_claims("backups"), backup=schedule):
         wait("the missing key is reported", lambda: "backup-key does not exist" in stalled("solo"))
         call("POST", f"{CORE}/secrets", {"metadata": {"name": "backup-key"}, "stringData": {"key": os.urandom(32).hex()}})
@@ -275,18 +276,17 @@ def autoscale(workload):
         rows.append(row | {"write latency in ms": 1000 * workload.latency})
         return len(ready) if pool["spec"]["replicas"] == len(ready) else None
 
-    workload.s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(16 << 20))
-    resources = {"requests": {"cpu": "100m", "memory": "16Mi"}}
+    resources = {"requests": {"cpu": "100m", "memory": "64Mi"}}
     for target, value, size, burst in [
         ("cpuPercent", 70, 4, busy_clients),
-        ("memoryPercent", 100, 24, stalled_downloads),
-        ("requestsInFlight", 8, 24, stalled_downloads),
+        ("memoryPercent", 80, 20, slow_uploads),
+        ("requestsInFlight", 8, 16, slow_uploads),
     ]:
         targets = dict.fromkeys(("cpuPercent", "memoryPercent", "requestsInFlight")) | {target: value}
         limits = {"minReplicas": 1, "maxReplicas": 3, "scaleDownDelaySeconds": 5}
         call("PATCH", f"{POOLS}/front", {"spec": {"autoscaling": targets | limits, "pod": {"resources": resources}}})
         burst_size = 0
-        for _ in range(12):
+        for _ in range(8):
             replicas()
             time.sleep(1)
         wait(f"{target}: one gateway before the burst", lambda: replicas() == 1)
@@ -309,14 +309,25 @@ def busy_clients(workload, count):
 
 
 @contextlib.contextmanager
-def stalled_downloads(workload, count):
-    url = workload.s3.generate_presigned_url("get_object", {"Bucket": BUCKET, "Key": "large"})
+def slow_uploads(workload, count):
+    """Each sends nearly one chunk, which the gateway must hold, and then a byte now and then."""
+    url = workload.s3.generate_presigned_url("put_object", {"Bucket": BUCKET, "Key": "never-finished"})
     _, _, host, target = url.split("/", 3)
-    with contextlib.ExitStack() as connections:
-        for _ in range(count):
-            connection = connections.enter_context(socket.create_connection((host.split(":")[0], 9000)))
-            connection.sendall(f"GET /{target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+    head = f"PUT /{target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {4 << 20}\r\n\r\n".encode()
+    stopping = threading.Event()
+
+    def upload():
+        with contextlib.suppress(OSError), socket.create_connection((host.split(":")[0], 9000)) as connection:
+            connection.sendall(head + bytes(4_000_000))
+            while not stopping.wait(5):
+                connection.sendall(b"x")
+
+    for _ in range(count):
+        threading.Thread(target=upload, daemon=True).start()
+    try:
         yield
+    finally:
+        stopping.set()
 
 
 def second_region(_):

@@ -56,8 +56,10 @@ fn name(site: &Site<'_>) -> String {
 fn cron_job(site: &Site<'_>, backup: &Backup, ca_secret: Option<&str>) -> Value {
     let (cluster, spec) = (site.cluster.name_any(), &site.cluster.spec);
     let labels = pods::labels("backup", &cluster);
+    let keep = backup.keep.map(|keep| keep.to_string());
     let mut command = vec!["backup", "--to", backup.url.as_str(), "--key-file", "/etc/entangle/backup/key"];
-    command.extend(backup.args.iter().map(String::as_str));
+    command.extend(backup.endpoint.iter().flat_map(|endpoint| ["--store-endpoint", endpoint.as_str()]));
+    command.extend(keep.iter().flat_map(|keep| ["--keep", keep.as_str()]));
     let mut mounts = Mount::shared(spec);
     mounts.push(Mount::secret("backup", &backup.key_secret));
     // These take precedence over the `AWS_` variables, which are those of the backup's bucket.

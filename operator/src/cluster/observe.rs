@@ -138,7 +138,8 @@ fn has_failed(site: &Site<'_>, pod: &core::Pod) -> bool {
     let is_overdue = site.cluster.spec.replace_after_seconds.is_some_and(|limit| down_s > i64::from(limit));
     match state(pod) {
         PodState::Ready | PodState::Deleting => false,
-        state => is_overdue || (state == PodState::Waiting && last_exit == Some(EXIT_EMPTY)),
+        // Also while it runs: a crash loop starts the container again and again, and the verdict must not flap with it.
+        _ => is_overdue || last_exit == Some(EXIT_EMPTY),
     }
 }
 

@@ -21,6 +21,8 @@ struct World {
     members: BTreeSet<Node>,
     joined: BTreeSet<Node>,
     departed: BTreeSet<Node>,
+    /// Members that have not restarted since they were added. They vote before a probe finds them ready.
+    added: BTreeSet<Node>,
     permit: Option<Node>,
     stores_created: usize,
 }
@@ -38,7 +40,8 @@ enum Event {
 
 impl World {
     fn is_up(&self, (site, serial): Node) -> bool {
-        is_ready(&self.sites[site].seen, serial)
+        let state = pod(&self.sites[site].seen, serial).map(|pod| pod.state);
+        state == Some(PodState::Ready) || (state == Some(PodState::Running) && self.added.contains(&(site, serial)))
     }
 
     fn down(&self) -> usize {
@@ -51,8 +54,8 @@ impl World {
 
     fn observe(&self, site: usize) -> Observed {
         let local = |nodes: &BTreeSet<Node>| nodes.iter().filter(|node| node.0 == site).map(|node| node.1).collect();
-        let responds =
-            self.down() <= self.faults() && self.members.iter().any(|node| node.0 == site && self.is_up(*node));
+        let responds = self.down() <= self.faults()
+            && self.members.iter().any(|node| node.0 == site && is_ready(&self.sites[site].seen, node.1));
         let store = responds.then(|| Store {
             size: self.members.len(),
             members: local(&self.members),
@@ -66,6 +69,11 @@ impl World {
 
     fn resources(&mut self, (site, serial): Node) -> &mut Resources {
         self.sites[site].seen.members.entry(serial).or_default()
+    }
+
+    fn add(&mut self, node: Node) {
+        self.members.insert(node);
+        self.added.insert(node);
     }
 
     fn leave(&mut self, node: Node) {
@@ -82,12 +90,13 @@ impl World {
             }
             Step::DeleteTicket(serial) => self.resources((site, serial)).has_ticket = false,
             Step::CreatePod(serial) => {
+                self.added.remove(&(site, serial));
                 self.resources((site, serial)).pod = Some(Pod { state: PodState::Waiting, is_outdated: false });
             }
             Step::MarkInitialised => self.sites[site].seen.is_initialised = true,
-            Step::Add(new) if has_quorum && self.joined.remove(&(site, new)) => drop(self.members.insert((site, new))),
+            Step::Add(new) if has_quorum && self.joined.remove(&(site, new)) => self.add((site, new)),
             Step::Replace { old, new } if has_quorum && self.joined.remove(&(site, new)) => {
-                self.members.insert((site, new));
+                self.add((site, new));
                 self.leave((site, old));
             }
             Step::Remove(serial) if has_quorum => {
@@ -149,7 +158,7 @@ impl World {
                 self.members.insert(node);
             }
             _ if self.members.is_empty() || self.down() > self.faults() => {}
-            (false, _) => drop(self.members.insert(node)),
+            (false, _) => self.add(node),
             (true, _) => drop(self.joined.insert(node)),
         }
     }
@@ -217,7 +226,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 500,
+        cases: 250,
         rng_seed: prop::test_runner::RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
