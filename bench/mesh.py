@@ -39,7 +39,7 @@ SYSTEMS = {"relaying": Relaying, "direct": Direct, "etcd": systems.Etcd}
 
 
 def limit_ms(network: wan.Wan, cut: list[Link], region: str) -> float:
-    """The round trip from a region to its nearest fast quorum, over paths with at most one relay."""
+    """The shorter of the round trip to a fast quorum and the trip around an echo quorum. A path has at most one relay."""
 
     def direct(a: str, b: str) -> float:
         return math.inf if (a, b) in cut or (b, a) in cut else (network.matrix[a][b] + network.matrix[b][a]) / 2
@@ -48,7 +48,9 @@ def limit_ms(network: wan.Wan, cut: list[Link], region: str) -> float:
         return min(direct(a, b), *(direct(a, via) + direct(via, b) for via in network.regions if via not in (a, b)))
 
     members = len(network.regions)
-    return wan.nearest(best, region, network.regions, members // 2 + (members - 1) // 2)
+    pairs = itertools.combinations([other for other in network.regions if other != region], 2)
+    echoes = [(best(region, a) + best(a, b) + best(b, region)) / 2 for a, b in pairs] if members == 5 else []
+    return min([wan.nearest(best, region, network.regions, members // 2 + (members - 1) // 2), *echoes])
 
 
 def median_ms(finish: Any, log: pathlib.Path) -> float:
