@@ -3,7 +3,7 @@
 #
 #   run.sh lint                type check, ESLint and Prettier
 #   run.sh format              rewrites the sources with Prettier
-#   run.sh ARGUMENT...         for `playwright test`: console.spec, monitoring.spec, scale.spec or screenshots.spec
+#   run.sh ARGUMENT...         for `playwright test`: the names of the files *.spec.js
 #
 # NODE_BINARY names the binary; the default is that of `cargo build --release`. Needs Node.js 20 and Debian's apt.
 set -euo pipefail
