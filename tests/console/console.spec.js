@@ -367,6 +367,8 @@ test("shows a killed node within 5 s", async () => {
   await signIn(page, cluster.nodes[0].console, ADMIN);
   const health = page.getByRole("region", { name: "Health" });
   await expect(health).toContainText("Healthy");
+  await cluster.request("PUT", "/traffic");
+  await cluster.put("traffic", "key", "x", { node: cluster.nodes[1] });
   await expect(page.getByText("Per second, at 3 members")).toBeVisible();
   const killed = Date.now();
   cluster.nodes[2].process.kill("SIGKILL");

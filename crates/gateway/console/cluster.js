@@ -3,7 +3,7 @@
 import { ApiError, get, repeat, unreachable } from "./api.js";
 import { bytes, counted } from "./format.js";
 
-const POLL_MS = 1000;
+const POLL_MS = 2000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 

@@ -79,7 +79,7 @@ export function autopilotPage({ signal }) {
   };
   return [
     heading("Autopilot", "Places read leases and write homes where the load is.", button("Change mode", changeMode)),
-    live(signal, 2000, draw),
+    live(signal, 4000, draw),
   ];
 }
 

@@ -102,7 +102,7 @@ export function membersPage({ session, signal }) {
         ),
     ];
   };
-  return [heading("Members", ""), live(signal, 1000, draw)];
+  return [heading("Members", ""), live(signal, 2000, draw)];
 }
 
 /** @param {import("../cluster.js").Member[]} members */

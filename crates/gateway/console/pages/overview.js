@@ -17,7 +17,7 @@ import { badge, card, heading, live, name, stat, table } from "../ui.js";
 export function watchActivity(signal) {
   /** @type {{ members: Activity[] }} */
   const activity = { members: [] };
-  void repeat(2000, signal, async () =>
+  void repeat(3000, signal, async () =>
     Object.assign(activity, await get("activity", signal).catch(() => ({ members: [] }))),
   );
   return activity;
