@@ -125,6 +125,11 @@ test("uploads 100 MiB in parts, downloads it and verifies its receipt", async ()
   }
 });
 
+test("a link cannot name a native route as a bucket", async () => {
+  await visit(page, "buckets/_entangle/object?key=v1/status");
+  await expect(page.getByText("No such bucket")).toBeVisible();
+});
+
 test("names, metadata and tags stay text, in the feed too", async () => {
   await cluster.request("PUT", "/names");
   await visit(page, "buckets/names/changes");

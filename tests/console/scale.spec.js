@@ -1,6 +1,7 @@
 // What the console costs: the first page, opening a very large bucket, and the CPU of an open tab. Needs a release build and an idle
 // machine. CONSOLE_OBJECTS sets the size of the bucket, and CONSOLE_FILL_BINARY another build that fills it.
 
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 
@@ -52,10 +53,15 @@ test("a large bucket opens in under 300 ms", async ({ page }) => {
   filler.process.kill();
   await once(filler.process, "exit");
   Object.assign(cluster, { binary: process.env.NODE_BINARY, nodes: [] });
+  const began = Date.now();
   const node = await cluster.serve("single");
+  const restartMs = Date.now() - began;
   await expect
     .poll(async () => (await cluster.native("GET", "usage")).buckets[0].objects ?? 0, { timeout: 600_000 })
     .toBeGreaterThanOrEqual(OBJECTS);
+  const [resident] = readFileSync(`/proc/${node.process.pid}/status`, "utf8").match(/VmRSS.*/);
+  const disk = execFileSync("du", ["-m", "-d1", cluster.path("single")]);
+  console.log(`restart ${restartMs} ms; ${resident}; MiB on disk:\n${disk}`);
   await signIn(page, node.console, ADMIN);
   await visit(page, "buckets");
   // From the click to the first frame with the new rows, for the bucket and then for each folder down to the objects.

@@ -113,7 +113,7 @@ impl Core {
                 more.into_iter().chain([id]).for_each(|id| self.handle_settled(id, cut));
             }
             Message::Ask { read, slots, keys } if are_slots(&slots) => {
-                self.handle_ask(from, read, &slots, keys.as_ref())
+                self.handle_ask(from, read, &slots, keys.as_ref());
             }
             Message::Ask { .. } => {}
             Message::Answer { read, by, pending, watermark } => self.handle_answer(from, read, by, pending, watermark),

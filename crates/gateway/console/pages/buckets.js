@@ -14,6 +14,10 @@ import { setVersioning } from "./settings.js";
 /** @param {View} view */
 export function bucketsPage(view) {
   const { session, signal, path } = view;
+  // Without this check, a link could make the pages of an object act on a route under /_entangle.
+  if (path[0] && !/^[a-z0-9][a-z0-9.-]*$/.test(path[0])) {
+    return empty("bucket", "No such bucket", "This address does not name a bucket. Choose one under Buckets.");
+  }
   if (path[0]) return bucketPage(view, path[0]);
   const create = () => button("Create bucket", createBucket, { icon: "plus", style: "primary" });
   const load = async () => {

@@ -149,7 +149,7 @@ fn decide(
         // This is the normal state of a cluster within one region, and comes and goes with the requests.
         Some(Fallback::OutOfRange) => tracing::debug!("the autopilot's model was not trained for this cluster"),
         Some(reason) => {
-            tracing::warn!(reason = reason.name(), "the autopilot falls back from its model to the optimizer")
+            tracing::warn!(reason = reason.name(), "the autopilot falls back from its model to the optimizer");
         }
         None => {}
     }
