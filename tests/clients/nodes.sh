@@ -62,6 +62,27 @@ start_cluster() {
     done
 }
 
+# add_vaults: stores large bodies in three directories, with a 2+1 code.
+add_vaults() {
+    local name
+    for name in a b c; do
+        mkdir "$cluster_folder/vault-$name"
+        "$cluster_binary" vault add $name "$cluster_folder/vault-$name" --region $name --endpoint "${NODES[0]}" >/dev/null
+    done
+    "$cluster_binary" bucket placement s3:// --vaults a,b,c --code 2+1 --endpoint "${NODES[0]}" >/dev/null
+}
+
+# start_gateway [FLAG...]: sets GATEWAY to its endpoint. stop_cluster stops it too.
+start_gateway() {
+    local announced=$cluster_folder/gateway.json
+    "$cluster_binary" cluster token --gateway --data "$cluster_folder/n0" >"$cluster_folder/gateway-token"
+    "$cluster_binary" --json gateway --join "@$cluster_folder/gateway-token" --s3 127.0.0.1:0 --admin off "$@" \
+        >"$announced" 2>"$cluster_folder/gateway.log" </dev/null &
+    cluster_pids+=($!)
+    cluster_retry test -s "$announced"
+    GATEWAY=$(python3 -c 'import json, sys; print(json.load(sys.stdin)["endpoint"])' <"$announced")
+}
+
 # A node that has just been started takes a moment.
 cluster_retry() {
     local try said

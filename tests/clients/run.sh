@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Runs real S3 clients against a real node, over HTTP and over HTTPS, and against three nodes, where each request goes to the next one.
+# The scheme `gateway` puts a gateway with HTTPS in front of three nodes, and their large bodies into three vaults.
 # First: tests/clients/install.sh, and a built binary.
 #
 #   run.sh [CLIENT...]            boto3, aws-cli, s3cmd, rclone, mc, s5cmd, restic, javascript; all of them without arguments
 #   NODE_BINARY               the binary; default: target/release/entangle
-#   CLIENT_SCHEMES              default: "http https cluster"
+#   CLIENT_SCHEMES              default: "http https cluster gateway"
 #   OTHER_SERVER=URL     runs the clients against another S3 server instead (credentials from AWS_*): tests the tests
 set -euo pipefail
 
@@ -86,6 +87,16 @@ run_at_cluster() {
     stop_cluster || failed+=("a node of the cluster")
 }
 
+run_at_gateway() {
+    start_cluster "$work/behind-gateway"
+    add_vaults
+    make_certificates
+    start_gateway --direct-vaults --s3-tls-cert "$work/tls/node.pem" --s3-tls-key "$work/tls/node.key"
+    export S3_ENDPOINT=$GATEWAY S3_CA=$work/tls/ca.pem
+    for client in "${clients[@]}"; do run_client "$client" gateway; done
+    stop_cluster || failed+=("a node or the gateway")
+}
+
 failed=()
 run_client() {
     local client=$1 scheme=$2 started=$SECONDS
@@ -106,9 +117,9 @@ if [[ -n "${OTHER_SERVER:-}" ]]; then
     for client in "${clients[@]}"; do run_client "$client" other; done
 else
     export AWS_ACCESS_KEY_ID=CLIENTTESTKEY AWS_SECRET_ACCESS_KEY=client-test-secret-0123456789
-    for scheme in ${CLIENT_SCHEMES:-http https cluster}; do
-        if [[ $scheme == cluster ]]; then
-            run_at_cluster
+    for scheme in ${CLIENT_SCHEMES:-http https cluster gateway}; do
+        if [[ $scheme == cluster || $scheme == gateway ]]; then
+            "run_at_$scheme"
             continue
         fi
         start_node "$scheme"

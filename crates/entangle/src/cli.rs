@@ -262,6 +262,9 @@ pub(crate) struct ServeArgs {
     /// Size of the object cache [default: 1/32 of --memory, at most 64MiB]
     #[arg(long, value_name = "SIZE")]
     memory_objects: Option<String>,
+    /// Directory with a credentials file NAME.env for each vault [default: KEYS/vaults]
+    #[arg(long, value_name = "DIR")]
+    vault_credentials: Option<String>,
     /// Time in which every copy of a large object is read once [default: 30d]
     #[arg(long, value_name = "TIME")]
     scrub_period: Option<String>,
@@ -337,6 +340,7 @@ impl ServeArgs {
             ("memory.limit", &self.memory),
             ("memory.state", &self.memory_state),
             ("memory.objects", &self.memory_objects),
+            ("vault.credentials", &self.vault_credentials),
             ("scrub.period", &self.scrub_period),
             ("repair.interval", &self.repair_interval),
             ("repair.after", &self.repair_after),

@@ -41,6 +41,9 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return refuse_usage(&error),
     };
+    if matches!(cli.command, cli::Command::Gateway(_)) {
+        restart_without_huge_pages();
+    }
     let console = Console::detect(cli.json);
     let exit = match run(cli, console) {
         Ok(exit) => exit,
@@ -51,6 +54,21 @@ fn main() -> ExitCode {
         }
     };
     ExitCode::from(exit as u8)
+}
+
+/// Gateways are scaled by their memory use. With transparent huge pages every thread keeps several megabytes, and freed
+/// buffers stay resident. The allocator reads this setting before `main` runs, so the process must start again.
+fn restart_without_huge_pages() {
+    use std::os::unix::process::CommandExt as _;
+    const SETTING: &str = "MIMALLOC_ALLOW_THP";
+    let mut arguments = std::env::args_os();
+    if cfg!(target_os = "linux")
+        && std::env::var_os(SETTING).is_none()
+        && let (Ok(program), Some(name)) = (std::env::current_exe(), arguments.next())
+    {
+        // Returns only if it fails, and the gateway then runs as it is.
+        let _ = std::process::Command::new(program).arg0(name).args(arguments).env(SETTING, "0").exec();
+    }
 }
 
 fn run(cli: Cli, console: Console) -> anyhow::Result<Exit> {

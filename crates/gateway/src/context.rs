@@ -14,6 +14,7 @@ use s3s::{S3Request, S3Result, s3_error};
 use crate::access::{Circumstances, Claim};
 use crate::auth::{Caller, Signer};
 use crate::body::{Document, Inbound, Payload};
+use crate::delegation::Delegate;
 use crate::preflight::{PayloadHash, Preflight};
 use crate::request::SetAside;
 
@@ -74,6 +75,8 @@ pub(crate) struct RequestContext {
     pub(crate) aside: SetAside,
     /// What the head says that rules of access can speak of.
     pub(crate) about: Circumstances,
+    /// The stateless gateway that offers to handle the body.
+    pub(crate) delegate: Option<Arc<Delegate>>,
     document: Mutex<Document>,
     form_file: Mutex<Option<Box<Payload>>>,
     memory: Mutex<Option<Reservation>>,
@@ -98,6 +101,7 @@ impl RequestContext {
             preflight: Preflight::default(),
             aside: SetAside::default(),
             about: Circumstances::default(),
+            delegate: None,
             document: Mutex::default(),
             form_file: Mutex::default(),
             memory: Mutex::default(),

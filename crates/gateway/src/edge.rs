@@ -74,6 +74,7 @@ impl Edge {
         let path = head.uri.path().to_owned();
         let asked = pipeline.origins.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
+        context.delegate = head.extensions.remove();
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
         if logged.is_some() {
             context.enable_logging();

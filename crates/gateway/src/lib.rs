@@ -16,6 +16,7 @@ mod autopilot_metrics;
 mod body;
 mod config;
 mod context;
+mod delegation;
 mod edge;
 mod error;
 mod form;

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -174,6 +175,7 @@ impl http_body::Body for CountedBody {
 impl Drop for CountedBody {
     fn drop(&mut self) {
         let took = self.started.elapsed();
+        self.sent += self.context.delegate.as_ref().map_or(0, |delegate| delegate.sent_len.load(Ordering::Relaxed));
         let operation = self.context.operation();
         let status = self.context.late_status().map_or(self.status, |status| status.as_u16());
         self.in_flight.ended(operation, status, took, self.context.inbound.received_len(), self.sent);

@@ -126,6 +126,8 @@ pub struct NodeConfig {
     pub hold_leases: bool,
     /// The autopilot's model file, instead of the built-in model.
     pub autopilot_model: Option<PathBuf>,
+    /// The directory of the vaults' credentials files, instead of `vaults` in the keys directory.
+    pub vault_credentials: Option<PathBuf>,
     /// The region that this node says it is in.
     pub region: String,
     /// Witnesses outside the cluster that are to cosign the log, at most [`types::limits::WITNESSES_MAX`]; alike at all members.
@@ -163,6 +165,7 @@ impl NodeConfig {
             lifecycle_every: Duration::from_secs(60),
             hold_leases: true,
             autopilot_model: None,
+            vault_credentials: None,
             region: "us-east-1".to_owned(),
             witnesses: Vec::new(),
             witness_quorum: 0,

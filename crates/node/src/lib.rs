@@ -55,6 +55,13 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
+/// What a stateless gateway needs to transfer bodies in place of a member.
+pub mod grant {
+    pub use crate::blobs::direct::{DirectTraffic, DirectVaults, describe_chunk};
+    pub use crate::blobs::grant::{ChunkGrant, KeyBytes, VaultAddress};
+    pub use crate::group::read::body::{SegmentSource, Segments};
+}
+
 pub use api::operate::OperateError;
 pub use api::{AutopilotError, RecordedDecision};
 pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};

@@ -28,6 +28,15 @@ pub(crate) struct GatewayArgs {
     /// Forward administrative requests too, such as changes of keys and members
     #[arg(long)]
     pub(crate) allow_admin: bool,
+    /// Read and write external vaults directly, instead of through the members
+    #[arg(long)]
+    pub(crate) direct_vaults: bool,
+    /// Directory with a credentials file NAME.env for each vault [default: credentials from the environment]
+    #[arg(long, value_name = "DIR")]
+    vault_credentials: Option<String>,
+    /// Memory budget, as for `serve`. Bodies that do not fit into it are left to the members
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
     /// Log level or filter [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -45,6 +54,8 @@ impl GatewayArgs {
             ("s3.tls_cert", &self.s3_tls_cert),
             ("s3.tls_key", &self.s3_tls_key),
             ("admin.listen", &self.admin),
+            ("vault.credentials", &self.vault_credentials),
+            ("memory.limit", &self.memory),
             ("log.filter", &self.log),
             ("log.format", &self.log_format),
         ];

@@ -38,6 +38,10 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         tls: settings.tls.clone().map(|files| TlsConfig { cert: files.cert, key: files.key }),
         requests_max: args.requests.into(),
         allows_administration: args.allow_admin,
+        accesses_vaults: args.direct_vaults,
+        vault_credentials: settings.vault_credentials.clone(),
+        // The rest is for connections and for the requests that are only forwarded.
+        transfer_memory_len: usize::try_from(settings.memory.budget_len / 4 * 3).unwrap_or(usize::MAX),
     };
     let proxy = Proxy::bind(config).await.map_err(|error| Failure::failed(error.to_string()))?;
     let (s3, admin) = proxy.addresses();

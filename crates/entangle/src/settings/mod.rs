@@ -88,6 +88,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("memory.limit", "memory", "ENTANGLE_MEMORY", ""),
     setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", ""),
     setting("memory.objects", "memory-objects", "ENTANGLE_MEMORY_OBJECTS", ""),
+    setting("vault.credentials", "vault-credentials", "ENTANGLE_VAULT_CREDENTIALS", ""),
     setting("scrub.period", "scrub-period", "ENTANGLE_SCRUB_PERIOD", "30d"),
     setting("repair.interval", "repair-interval", "ENTANGLE_REPAIR_INTERVAL", "5m"),
     setting("repair.after", "repair-after", "ENTANGLE_REPAIR_AFTER", "10m"),
@@ -163,6 +164,7 @@ pub(crate) struct Settings {
     pub(crate) engine: node::Engine,
     pub(crate) hold_leases: bool,
     pub(crate) autopilot_model: Option<PathBuf>,
+    pub(crate) vault_credentials: Option<PathBuf>,
     pub(crate) ledger_public: bool,
     pub(crate) receipts: bool,
     /// Witnesses outside the cluster that are to cosign the ledger.
@@ -227,6 +229,7 @@ impl Settings {
             engine: parse::engine(&layers.find("engine"), layers.optional("raft.leader").as_ref())?,
             hold_leases: parse::boolean(&layers.find("leases.hold"))?,
             autopilot_model: layers.optional("autopilot.model").map(|found| found.text.into()),
+            vault_credentials: layers.optional("vault.credentials").map(|found| found.text.into()),
             ledger_public: parse::boolean(&layers.find("ledger.public"))?,
             receipts: parse::boolean(&layers.find("ledger.receipts"))?,
             witness_quorum: witnesses::quorum(&layers.find("ledger.witness_quorum"), &witnesses)?,

@@ -38,6 +38,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.receipts = settings.receipts && !settings.bench.without_ledger;
     config.hold_leases = settings.hold_leases;
     config.autopilot_model.clone_from(&settings.autopilot_model);
+    config.vault_credentials.clone_from(&settings.vault_credentials);
     config.witnesses.clone_from(&settings.witnesses);
     config.witness_quorum = settings.witness_quorum;
     config.region.clone_from(&settings.region);

@@ -19,7 +19,7 @@ use crate::limits::CLOCK_SKEW_SECONDS_MAX;
 use crate::request::{Query, dates};
 pub(crate) use identities::{Caller, Identities, Unsigned};
 pub(crate) use session::{Session, SourceKey};
-pub(crate) use v4::signing_key;
+pub(crate) use v4::signing_key_bytes;
 
 /// The access key that signed a request, and how.
 #[derive(Clone, Debug)]

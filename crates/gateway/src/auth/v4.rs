@@ -195,10 +195,19 @@ pub(super) fn is_for(scope: &str, service: &str) -> bool {
 }
 
 /// The key that signs within a credential scope.
-pub(crate) fn signing_key(secret: &str, scope: &str) -> hmac::Key {
-    let first = hmac::Key::new(hmac::HMAC_SHA256, &[b"AWS4", secret.as_bytes()].concat());
-    let derive = |key, part: &str| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
-    scope.split('/').fold(first, derive)
+pub(crate) fn signing_key_bytes(secret: &str, scope: &str) -> [u8; 32] {
+    let derive = |key: &[u8], part: &str| {
+        let mut derived = [0; 32];
+        derived.copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), part.as_bytes()).as_ref());
+        derived
+    };
+    let mut parts = scope.split('/');
+    let first = derive(&[b"AWS4", secret.as_bytes()].concat(), parts.next().unwrap_or_default());
+    parts.fold(first, |key, part| derive(&key, part))
+}
+
+fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, &signing_key_bytes(secret, scope))
 }
 
 pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {

@@ -6,28 +6,34 @@
 
 use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
+use minicbor::{Decode, Encode};
 
 use super::BodyFault;
-use crate::auth::signing_key;
+use crate::auth::signing_key_bytes;
 use crate::limits::{CHUNK_LINE_LEN_MAX, TRAILERS_LEN_MAX};
 
 /// What chunk signatures are computed from beside the chunks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct ChunkScope {
     /// `x-amz-date`.
+    #[n(0)]
     pub(crate) date: String,
     /// `date/region/service/aws4_request`.
+    #[n(1)]
     pub(crate) scope: String,
     /// The signature of the head.
+    #[n(2)]
     pub(crate) seed: String,
 }
 
 /// How a body is chunked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Chunking {
     /// Chunks are signed.
+    #[n(0)]
     pub(crate) signed: Option<ChunkScope>,
     /// Trailers follow the last chunk.
+    #[n(1)]
     pub(crate) trailer: bool,
 }
 
@@ -43,9 +49,9 @@ struct Signatures {
 }
 
 impl Signatures {
-    fn new(scope: ChunkScope, secret: &str) -> Self {
+    fn new(scope: ChunkScope, key: &[u8; 32]) -> Self {
         Self {
-            key: signing_key(secret, &scope.scope),
+            key: hmac::Key::new(hmac::HMAC_SHA256, key),
             previous: scope.seed.clone(),
             scope,
             chunk: digest::Context::new(&digest::SHA256),
@@ -111,11 +117,17 @@ pub(crate) struct ChunkDecoder {
 impl ChunkDecoder {
     /// `secret` is that of the access key that signed the head.
     pub(crate) fn new(chunking: Chunking, secret: &str) -> Self {
+        let key = chunking.signed.as_ref().map(|scope| signing_key_bytes(secret, &scope.scope));
+        Self::with_signing_key(chunking, &key.unwrap_or_default())
+    }
+
+    /// `key` is the signing key of the head's credential scope. Unsigned chunks do not use it.
+    pub(crate) fn with_signing_key(chunking: Chunking, key: &[u8; 32]) -> Self {
         Self {
             state: State::Line,
             line: Vec::new(),
             trailer: chunking.trailer,
-            signatures: chunking.signed.map(|scope| Signatures::new(scope, secret)),
+            signatures: chunking.signed.map(|scope| Signatures::new(scope, key)),
             trailers: Vec::new(),
         }
     }

@@ -2,14 +2,17 @@
 
 use aws_lc_rs::digest as lc;
 use md5::{Digest as _, Md5};
+use minicbor::{Decode, Encode};
 use types::object::ChecksumAlgorithm;
 
 /// Which hashes a body needs beside MD5.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Wanted {
     /// SHA-256 for `x-amz-content-sha256`.
+    #[n(0)]
     pub(crate) payload_sha256: bool,
     /// The checksum asked for, sent, or made by default.
+    #[n(1)]
     pub(crate) checksum: Option<ChecksumAlgorithm>,
 }
 
@@ -25,13 +28,16 @@ impl Wanted {
 }
 
 /// What was computed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Digests {
     /// MD5.
+    #[n(0)]
     pub(crate) md5: [u8; 16],
     /// SHA-256, if the payload's hash or the checksum needs it.
+    #[n(1)]
     pub(crate) sha256: Option<[u8; 32]>,
     /// The checksum's value.
+    #[n(2)]
     pub(crate) checksum: Option<(ChecksumAlgorithm, Vec<u8>)>,
 }
 

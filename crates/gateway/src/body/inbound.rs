@@ -62,7 +62,7 @@ impl Inbound {
         self.fault.lock().clone()
     }
 
-    pub(super) fn add_received(&self, len: usize) {
+    pub(crate) fn add_received(&self, len: usize) {
         self.received_len.fetch_add(len as u64, Ordering::Relaxed);
     }
 

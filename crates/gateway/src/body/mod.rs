@@ -26,7 +26,7 @@ pub(crate) use expected::{ALGORITHMS, Expected, checksum_name, parse_checksum};
 pub(crate) use form::{Form, FormError, FormParser, parse_in_steps};
 pub(crate) use inbound::Inbound;
 pub(crate) use reader::Payload;
-pub(crate) use sink::{Sink, Stored};
+pub(crate) use sink::{Hasher, Sink, Stored};
 
 /// Why a body was refused. Nothing of it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::chunked::ChunkDecoder;
-use super::{BodyFault, Form, FormError, FormParser, Inbound};
+use super::{BodyFault, Chunking, Form, FormError, FormParser, Inbound};
 use crate::context::RequestContext;
 use crate::preflight::PayloadHash;
 
@@ -45,6 +45,22 @@ impl Payload {
         if let PayloadHash::Chunked(chunking) = &context.preflight.payload {
             let secret = context.signer.as_ref().map_or("", |signer| signer.credentials.secret_key.expose());
             payload.decoder = Decoder::Chunked(Box::new(ChunkDecoder::new(chunking.clone(), secret)));
+        }
+        payload
+    }
+
+    /// Takes a body of `len` decoded bytes at a stateless gateway, which has a signing key instead of the secret.
+    pub(crate) fn delegated(
+        inbound: &Arc<Inbound>,
+        idle: Duration,
+        len: u64,
+        chunking: Option<(Chunking, Option<&[u8; 32]>)>,
+    ) -> Self {
+        let mut payload = Self::of_form(inbound, idle);
+        payload.declared = Some(len);
+        if let Some((chunking, key)) = chunking {
+            let decoder = ChunkDecoder::with_signing_key(chunking, key.unwrap_or(&[0; 32]));
+            payload.decoder = Decoder::Chunked(Box::new(decoder));
         }
         payload
     }

@@ -29,7 +29,7 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    fn new(placed: PlacedBody, digests: Digests) -> Self {
+    pub(crate) fn new(placed: PlacedBody, digests: Digests) -> Self {
         let PlacedBody { body, len, digest, sealed_key } = placed;
         Self { body, len, digest, md5: digests.md5, digests, sealed_key }
     }
@@ -67,7 +67,7 @@ pub(crate) struct Encrypting {
 }
 
 /// Hashes a body in batches on blocking threads.
-struct Hasher {
+pub(crate) struct Hasher {
     batch: Vec<Bytes>,
     batch_len: usize,
     lanes: Vec<Lane>,
@@ -164,11 +164,11 @@ impl Placing {
 }
 
 impl Hasher {
-    fn new(wanted: Wanted) -> Self {
+    pub(crate) fn new(wanted: Wanted) -> Self {
         Self { batch: Vec::new(), batch_len: 0, lanes: Lane::of(wanted), wanted }
     }
 
-    async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
+    pub(crate) async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
         self.batch_len += bytes.len();
         self.batch.push(bytes);
         if self.batch_len >= HASH_BATCH_LEN { self.hash_batch().await } else { Ok(()) }
@@ -185,7 +185,7 @@ impl Hasher {
         self.lanes[last].start(batch).await
     }
 
-    async fn finish(mut self) -> Result<Digests, WriteError> {
+    pub(crate) async fn finish(mut self) -> Result<Digests, WriteError> {
         if !self.batch.is_empty() {
             self.hash_batch().await?;
         }

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use node::grant::DirectVaults;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use serde_json::json;
 
@@ -38,7 +40,10 @@ impl hyper::service::Service<Request<Incoming>> for Admin {
             "/metrics" => metrics_response(&state.metrics),
             "/status" => {
                 let (load, busy) = (state.load.figures(), are_busy(&members));
-                let status = json!({ "ready": is_ready, "load": load, "members_busy": busy, "members": members });
+                let vaults = state.worker.vaults.as_ref().map(|vaults| vaults.traffic());
+                let status = json!({
+                    "ready": is_ready, "load": load, "members_busy": busy, "members": members, "vaults": vaults,
+                });
                 answer(StatusCode::OK, "application/json", status.to_string())
             }
             _ => text(StatusCode::NOT_FOUND, "There are /healthz, /readyz, /metrics and /status.\n"),
@@ -54,6 +59,7 @@ fn are_busy(members: &[MemberStatus]) -> bool {
 pub(super) struct LoadCollector {
     pub(super) load: Arc<Load>,
     pub(super) members: Arc<dyn Members>,
+    pub(super) vaults: Option<Arc<DirectVaults>>,
 }
 
 impl fmt::Debug for LoadCollector {
@@ -74,6 +80,15 @@ impl Collector for LoadCollector {
         ] {
             let gauge = ConstGauge::new(value);
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
+        }
+        let traffic = self.vaults.as_ref().map(|vaults| vaults.traffic()).unwrap_or_default();
+        for (name, help, value) in [
+            ("gateway_vault_read_bytes", "Bytes that this gateway read from vaults", traffic.read_bytes),
+            ("gateway_vault_written_bytes", "Bytes that this gateway wrote to vaults", traffic.written_bytes),
+            ("gateway_vault_errors", "Failures after which a vault was left to the members", traffic.errors),
+        ] {
+            let counter = ConstCounter::new(value);
+            counter.encode(encoder.encode_descriptor(name, help, None, counter.metric_type())?)?;
         }
         Ok(())
     }

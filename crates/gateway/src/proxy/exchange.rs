@@ -14,14 +14,15 @@ use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use s3s::{Body, S3Error, s3_error};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::task::JoinSet;
 use types::limits::INLINE_BODY_LEN_MAX;
 
-use super::member::{FORWARDED, Forwarded, UNSERVED};
+use super::member::{DELEGATED, FORWARDED, Forwarded, UNSERVED};
 use super::replay::{Attempt, Replay};
 use super::{Duplex, State};
-use crate::context::Peer;
+use crate::context::{Peer, RequestContext};
+use crate::delegation::{Channel, Job, Offer};
 use crate::limits::HTTP1_BUF_LEN_MAX;
 use crate::metrics::InFlight;
 use crate::response;
@@ -35,7 +36,7 @@ const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Forward(pub(super) Arc<State>);
 
 /// A member's response, with the task that reads it. Dropping the task cancels the request.
-type Relayed = (Response<Incoming>, JoinSet<()>);
+type Relayed = (Response<Body>, JoinSet<()>);
 
 impl hyper::service::Service<Request<Incoming>> for Forward {
     type Response = Response<ResponseBody>;
@@ -52,16 +53,17 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
     let (started, in_flight) = (Instant::now(), state.metrics.request_started());
     let (mut head, incoming) = request.into_parts();
     let request_body = take_body(&mut head, incoming);
-    prepare(state, &mut head);
     let mut slot = state.load.admit().await;
+    let offer = if may_have_large_body(&head) { state.worker.offer() } else { None };
+    prepare(state, &mut head, offer);
     let relayed = match slot {
-        Some(_) => forward(state, &head, &request_body).await,
+        Some(_) => forward(Exchange { state, head: &head, body: &request_body, offer }).await,
         None => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
     };
-    let (mut response, tasks) = match relayed {
-        Ok((response, tasks)) => (response.map(Body::from), tasks),
-        Err(error) => (response::of_error(error), JoinSet::new()),
-    };
+    let (mut response, tasks) = relayed.unwrap_or_else(|error| {
+        let context = RequestContext::new(state.ids.draw(), Arc::default());
+        (response::complete(response::of_error(error), &head.method, head.uri.path(), &context), JoinSet::new())
+    });
     remove_hop_headers(response.headers_mut());
     if request_body.client_waits() && head.version <= http::Version::HTTP_11 {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -102,8 +104,18 @@ fn take_body(head: &mut Parts, incoming: Incoming) -> Replay {
     Replay::new(incoming, head.headers.get(header::EXPECT).is_some_and(is_continue), client_waits)
 }
 
+/// Whether the request or its response may carry a body that is worth delegating.
+fn may_have_large_body(head: &Parts) -> bool {
+    let len = |name| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
+    let is_large = || {
+        let len = len("x-amz-decoded-content-length").or_else(|| len("content-length"));
+        len.is_some_and(|len| len > INLINE_BODY_LEN_MAX as u64)
+    };
+    head.method == Method::GET || (head.method == Method::PUT && is_large())
+}
+
 /// Turns the head of a client's request into that of an HTTP/1.1 request to a member. Nothing that may be signed changes.
-fn prepare(state: &State, head: &mut Parts) {
+fn prepare(state: &State, head: &mut Parts, offer: Option<Offer>) {
     if let Some(authority) = head.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
         head.headers.entry(header::HOST).or_insert(authority);
     }
@@ -114,6 +126,7 @@ fn prepare(state: &State, head: &mut Parts) {
         client: head.extensions.get::<Peer>().map(|peer| peer.0),
         is_secure: state.config.tls.is_some(),
         allows_administration: state.config.allows_administration,
+        offer,
     };
     head.headers.insert(FORWARDED, forwarded.to_header());
 }
@@ -123,8 +136,18 @@ fn remove_hop_headers(headers: &mut HeaderMap) {
     headers.remove(header::TRANSFER_ENCODING);
 }
 
+/// A request that is being forwarded.
+#[derive(Clone, Copy)]
+struct Exchange<'a> {
+    state: &'a State,
+    head: &'a Parts,
+    body: &'a Replay,
+    offer: Option<Offer>,
+}
+
 /// Tries members until one responds. A write goes to another member only if the first says that it did not serve it.
-async fn forward(state: &State, head: &Parts, body: &Replay) -> Result<Relayed, S3Error> {
+async fn forward(exchange: Exchange<'_>) -> Result<Relayed, S3Error> {
+    let Exchange { state, head, body, .. } = exchange;
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     let mut tried = Vec::new();
     loop {
@@ -139,9 +162,16 @@ async fn forward(state: &State, head: &Parts, body: &Replay) -> Result<Relayed, 
         let Some(attempt) = body.attempt() else {
             return Err(s3_error!(ServiceUnavailable, "The member is stopping, and stored nothing. Please try again."));
         };
-        match send(stream, head, attempt, body.clone()).await {
+        match exchange.send(member, stream, attempt).await {
             Ok((response, _)) if response.headers().contains_key(UNSERVED) => {}
-            Ok(relayed) => return Ok(relayed),
+            Ok((response, tasks)) if !response.headers().contains_key(DELEGATED) => {
+                return Ok((response.map(Body::from), tasks));
+            }
+            Ok((response, tasks)) => match Box::pin(exchange.download(member, response)).await {
+                Some(response) => return Ok((response?, tasks)),
+                None if Instant::now() < deadline => {}
+                None => return Err(s3_error!(ServiceUnavailable, "The member is stopping. Please try again.")),
+            },
             Err(error) if head.method.is_safe() => {
                 tracing::debug!(member, %error, "a read failed; trying another member");
             }
@@ -157,17 +187,60 @@ async fn forward(state: &State, head: &Parts, body: &Replay) -> Result<Relayed, 
     }
 }
 
-async fn send(stream: Box<dyn Duplex>, head: &Parts, attempt: Attempt, body: Replay) -> hyper::Result<Relayed> {
-    let mut builder = hyper::client::conn::http1::Builder::new();
-    let (mut sender, connection) = builder.max_buf_size(HTTP1_BUF_LEN_MAX).handshake(TokioIo::new(stream)).await?;
-    let mut tasks = JoinSet::new();
-    // The request or the response body reports the error.
-    tasks.spawn(async move { drop(connection.await) });
-    let mut request = Request::new(attempt);
-    (*request.method_mut(), *request.uri_mut()) = (head.method.clone(), head.uri.clone());
-    request.headers_mut().clone_from(&head.headers);
-    hyper::ext::on_informational(&mut request, move |_| body.release());
-    Ok((sender.send_request(request).await?, tasks))
+impl Exchange<'_> {
+    async fn send(
+        self,
+        member: u32,
+        stream: Box<dyn Duplex>,
+        attempt: Attempt,
+    ) -> hyper::Result<(Response<Incoming>, JoinSet<()>)> {
+        let mut builder = hyper::client::conn::http1::Builder::new();
+        let (mut sender, connection) = builder.max_buf_size(HTTP1_BUF_LEN_MAX).handshake(TokioIo::new(stream)).await?;
+        let mut tasks = JoinSet::new();
+        // The request or the response body reports the error.
+        tasks.spawn(async move { drop(connection.await) });
+        let mut request = Request::new(attempt);
+        (*request.method_mut(), *request.uri_mut()) = (self.head.method.clone(), self.head.uri.clone());
+        request.headers_mut().clone_from(&self.head.headers);
+        let asked = Arc::new(Notify::new());
+        let notify = Arc::clone(&asked);
+        hyper::ext::on_informational(&mut request, move |_| notify.notify_one());
+        let supply = async {
+            asked.notified().await;
+            Box::pin(self.upload(member)).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            response = sender.send_request(request) => Ok((response?, tasks)),
+            never = supply => never,
+        }
+    }
+
+    /// Receives the body if the member has a job for it, and otherwise sends the body to the member.
+    async fn upload(self, member: u32) {
+        if let Some((channel, Job::Upload(job))) = self.job(member).await
+            && let Some(inbound) = self.body.divert(self.head)
+        {
+            self.state.worker.upload(channel, &job, &inbound).await;
+        } else {
+            self.body.release();
+        }
+    }
+
+    /// Supplies the body of a response. `None` if the member has gone.
+    async fn download(self, member: u32, response: Response<Incoming>) -> Option<Result<Response<Body>, S3Error>> {
+        let (mut head, serving) = response.into_parts();
+        let len: u64 = head.headers.remove(DELEGATED)?.to_str().ok()?.parse().ok()?;
+        head.headers.insert(header::CONTENT_LENGTH, len.into());
+        let (channel, Job::Download(segments)) = self.job(member).await? else { return None };
+        let body = self.state.worker.download(channel, (segments, len), serving).await;
+        Some(body.map(|body| Response::from_parts(head, body)))
+    }
+
+    async fn job(self, member: u32) -> Option<(Channel, Job)> {
+        let offer = self.offer?;
+        Channel::open(self.state.members.open_to(member).await?, offer).await.ok()
+    }
 }
 
 /// The label of a request in the metrics. Only the member knows the S3 operation.

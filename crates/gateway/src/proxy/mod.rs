@@ -1,4 +1,5 @@
 //! The stateless gateway role: accepts S3 clients, and forwards each request to a member on a stream of its own.
+//! The module `delegation` handles the large bodies that members leave to the gateway.
 //!
 //! | part | file |
 //! | --- | --- |
@@ -14,16 +15,21 @@ mod load;
 mod member;
 mod replay;
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node::grant::DirectVaults;
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::config::TlsConfig;
+use crate::context::RequestIds;
+use crate::delegation::Worker;
 use crate::limits::{ADMIN_CONNECTIONS_MAX, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::server::{BindError, Port, Tls, listen};
@@ -41,6 +47,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Duplex for T {}
 pub trait Members: Send + Sync + 'static {
     /// Opens a stream to the best ready member that is not in `tried`, and returns it with the member's replica number.
     async fn open(&self, tried: &[u32]) -> Option<(u32, Box<dyn Duplex>)>;
+
+    /// Opens a stream to this member, ready or not.
+    async fn open_to(&self, replica: u32) -> Option<Box<dyn Duplex>>;
 
     /// The state of each connected member.
     fn status(&self) -> Vec<MemberStatus>;
@@ -76,6 +85,12 @@ pub struct ProxyConfig {
     pub requests_max: usize,
     /// Whether members accept administrative requests from this gateway.
     pub allows_administration: bool,
+    /// Whether this gateway reads and writes external vaults itself.
+    pub accesses_vaults: bool,
+    /// The directory of the vaults' credentials files.
+    pub vault_credentials: Option<PathBuf>,
+    /// Bytes of memory for the bodies that are being transferred.
+    pub transfer_memory_len: usize,
 }
 
 /// A stateless gateway whose ports are bound.
@@ -91,6 +106,9 @@ struct State {
     config: ProxyConfig,
     members: Arc<dyn Members>,
     load: Arc<Load>,
+    worker: Worker,
+    /// For the errors that the gateway makes itself.
+    ids: RequestIds,
     metrics: Arc<Metrics>,
     stopped: watch::Receiver<bool>,
 }
@@ -117,7 +135,10 @@ impl Proxy {
     pub async fn run(self, members: Arc<dyn Members>, shutdown: impl Future<Output = ()> + Send) {
         let (stop, stopped) = watch::channel(false);
         let load = Arc::new(Load::new(self.config.requests_max));
-        let collector = admin::LoadCollector { load: Arc::clone(&load), members: Arc::clone(&members) };
+        let vaults =
+            self.config.accesses_vaults.then(|| Arc::new(DirectVaults::new(self.config.vault_credentials.clone())));
+        let worker = Worker::new(vaults.clone(), self.config.transfer_memory_len);
+        let collector = admin::LoadCollector { load: Arc::clone(&load), members: Arc::clone(&members), vaults };
         let metrics = Arc::new(Metrics::with_collector(Box::new(collector)));
         let port = |name, listener, connections_max| Port {
             name,
@@ -129,7 +150,9 @@ impl Proxy {
             metrics: None,
         };
         let s3 = Port { tls: self.tls, metrics: Some(Arc::clone(&metrics)), ..port("s3", self.s3.0, CONNECTIONS_MAX) };
-        let state = Arc::new(State { config: self.config, members, load, metrics, stopped: stopped.clone() });
+        let ids = RequestIds::new(RandomState::new().hash_one(self.s3.1));
+        let state =
+            Arc::new(State { config: self.config, members, load, worker, ids, metrics, stopped: stopped.clone() });
         // The admin port stays open while the S3 port drains, so that a liveness probe does not cut the drain short.
         let (stop_admin, admin_stopped) = watch::channel(false);
         let admin = async {

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use http::request::Parts;
 use http_body::{Body, Frame};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+
+use crate::body::Inbound;
 
 /// Bytes of a body that are kept for another attempt.
 const KEPT_LEN_MAX: usize = 256 * 1024;
@@ -29,6 +32,8 @@ struct Source {
     /// The client waits for `100 Continue` too. Reading sends it.
     client_waits: bool,
     held_reader: Option<Waker>,
+    /// Has the body once the gateway receives it itself.
+    diverted: Option<Arc<Inbound>>,
 }
 
 /// The body for one attempt.
@@ -54,13 +59,14 @@ impl Replay {
             is_held,
             client_waits,
             held_reader: None,
+            diverted: None,
         })))
     }
 
     /// The body from its start. `None` if that is no longer available.
     pub(super) fn attempt(&self) -> Option<Attempt> {
         let mut source = self.0.lock();
-        if source.read_len > KEPT_LEN_MAX || source.has_failed {
+        if source.read_len > KEPT_LEN_MAX || source.has_failed || source.diverted.is_some() {
             return None;
         }
         source.attempt += 1;
@@ -76,19 +82,35 @@ impl Replay {
         }
     }
 
+    /// Takes a held body for the gateway's own use. The member gets none of it.
+    pub(super) fn divert(&self, head: &Parts) -> Option<Arc<Inbound>> {
+        let mut source = self.0.lock();
+        if !source.is_held {
+            return None;
+        }
+        source.diverted = Some(Inbound::new(head, source.incoming.take()?));
+        source.diverted.clone()
+    }
+
     /// Whether the client still waits to send its body.
     pub(super) fn client_waits(&self) -> bool {
         let source = self.0.lock();
-        source.client_waits && source.incoming.is_some()
+        let is_untouched = |inbound: &Arc<Inbound>| inbound.received_len() == 0;
+        source.client_waits && (source.incoming.is_some() || source.diverted.as_ref().is_some_and(is_untouched))
     }
 
     pub(super) fn read_len(&self) -> u64 {
-        self.0.lock().read_len as u64
+        let source = self.0.lock();
+        source.diverted.as_ref().map_or(source.read_len as u64, |inbound| inbound.received_len())
     }
 }
 
 impl Drop for Source {
     fn drop(&mut self) {
+        if let Some(inbound) = self.diverted.take() {
+            self.client_waits &= inbound.received_len() == 0;
+            self.incoming = inbound.take_body();
+        }
         if let Some(unread) = self.incoming.take().filter(|body| !self.client_waits && !body.is_end_stream()) {
             crate::edge::discard(unread);
         }
@@ -109,7 +131,7 @@ impl Body for Attempt {
             *sent += 1;
             return Poll::Ready(Some(Ok(Frame::data(piece.clone()))));
         }
-        if source.is_held && source.incoming.is_some() {
+        if source.diverted.is_some() || (source.is_held && source.incoming.is_some()) {
             source.held_reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -133,6 +155,6 @@ impl Body for Attempt {
 
     fn is_end_stream(&self) -> bool {
         let source = self.source.0.lock();
-        source.incoming.is_none() && !source.has_failed && self.sent >= source.kept.len()
+        source.incoming.is_none() && source.diverted.is_none() && !source.has_failed && self.sent >= source.kept.len()
     }
 }

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt as _;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use md5::{Digest as _, Md5};
+use node::grant::KeyBytes;
 use node::{BodyError, BodyStream, CachedObject};
 use s3s::{S3Result, s3_error};
 use types::attributes::{Attributes, KeyCheck};
@@ -108,7 +109,20 @@ impl CustomerKey {
 
     /// Encrypts the body that this request writes.
     pub(super) fn keystream(&self) -> Keystream {
-        Keystream::new(&self.derive("body", &self.salt.0))
+        Keystream::new(&self.body_key(self.salt).0)
+    }
+
+    /// The key of the body with this salt.
+    pub(super) fn body_key(&self, salt: Salt) -> KeyBytes {
+        KeyBytes(*self.derive("body", &salt.0))
+    }
+
+    /// The key of a range of an object, and the range's offset in that keystream. The range lies in one of `bodies`.
+    pub(super) fn key_of_range(&self, bodies: &[SaltedBody], range: &Range<u64>) -> Result<(KeyBytes, u64), BodyError> {
+        match bodies.get(bodies.partition_point(|(body, _)| body.end <= range.start)) {
+            Some((body, Some(salt))) if range.end <= body.end => Ok((self.body_key(*salt), range.start - body.start)),
+            _ => Err(BodyError::Damaged("an encrypted part has no salt".to_owned())),
+        }
     }
 
     /// What is stored with a new object or upload. The `checksum` is that of the plain bytes.
@@ -168,18 +182,16 @@ impl Frontend {
             let (start, end) = (position, position + piece.len() as u64);
             position = end;
             // The node yields no piece that spans two parts.
-            match bodies.get(bodies.partition_point(|(body, _)| body.end <= start)) {
-                Some((body, Some(salt))) if end <= body.end => {
-                    Ok(Keystream::new(&key.derive("body", &salt.0)).apply(start - body.start, &piece))
-                }
-                _ => Err(BodyError::Damaged("an encrypted part has no salt".to_owned())),
-            }
+            let (key, offset) = key.key_of_range(&bodies, &(start..end))?;
+            Ok(Keystream::new(&key.0).apply(offset, &piece))
         }))
     }
 }
 
-/// The byte range and the salt of each separately encrypted body of an object.
-fn salted_bodies(object: &CachedObject) -> Vec<(Range<u64>, Option<Salt>)> {
+/// The byte range and the salt of a separately encrypted body of an object.
+pub(super) type SaltedBody = (Range<u64>, Option<Salt>);
+
+pub(super) fn salted_bodies(object: &CachedObject) -> Vec<SaltedBody> {
     if object.parts.is_empty() {
         return vec![(0..object.row.len, object.row.attributes.customer_key.as_ref().map(|stored| stored.salt))];
     }

@@ -49,7 +49,7 @@ impl Frontend {
         let object = self.look(&input.bucket, &input.key, input.version_id.as_deref()).await?;
         let row = &object.row;
         context.set_shown(&object);
-        let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
+        let mut customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
         expect_known_to_override(&context, &request.uri)?;
         judge(
             &ReadCondition {
@@ -95,8 +95,10 @@ impl Frontend {
             output.checksum_type = Some(checksums::kind(checksum.kind));
         }
         let headers = own_headers(&context, row, customer_key.as_ref());
-        output.body =
-            Some(self.blob(&object, selection.bytes, customer_key, context.preflight.is_signed_by_key).await?);
+        output.body = Some(match self.delegate_download(&context, &object, &selection.bytes, &mut customer_key) {
+            Some(body) => body.into(),
+            None => self.blob(&object, selection.bytes, customer_key, context.preflight.is_signed_by_key).await?,
+        });
         Ok(S3Response::with_headers(output, headers))
     }
 

@@ -12,6 +12,7 @@ mod configuration;
 mod copy;
 mod cors;
 mod customer_keys;
+mod delegate;
 mod delete;
 mod encryption;
 mod freshness;

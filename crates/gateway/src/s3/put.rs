@@ -13,7 +13,7 @@ use types::{Op, OrderKey, Outcome};
 use super::attributes::{self, lock_headers, named_tags};
 use super::checksums::{self, set_checksum};
 use super::customer_keys::CustomerKey;
-use super::{Call, Frontend, conditions, encryption, etag, headers, len_i64, unexpected};
+use super::{Call, Frontend, conditions, delegate, encryption, etag, headers, len_i64, unexpected};
 use crate::body::{Expected, Payload, Sink, Stored, algorithm_of, receive};
 use crate::error;
 use crate::limits::UNRESERVED_LEN_MAX;
@@ -103,19 +103,25 @@ impl Frontend {
         let expected = Expected::of(&call.headers, &context.preflight, default)?;
         let is_delimited =
             context.inbound.is_delimited && !matches!(context.preflight.payload, PayloadHash::Chunked(_));
-        let payload = match (context.take_form_file(), context.payload_len()) {
-            (Some(file), _) => file,
+        let delegate = delegate::receiver(context);
+        let form_file = context.take_form_file();
+        let len = match (&form_file, context.payload_len()) {
+            (Some(file), _) => file.len_max(),
             (None, Some(len)) if len > PUT_LEN_MAX => return Err(s3_error!(EntityTooLarge)),
             (None, None) if !is_delimited => return Err(s3_error!(MissingContentLength)),
-            (None, _) => Payload::new(context, self.body_idle, PUT_LEN_MAX),
+            (None, len) => len.or(context.inbound.declared_len).unwrap_or(u64::MAX).min(PUT_LEN_MAX),
         };
-        let len = payload.len_max();
         let is_limited = !context.preflight.is_signed_by_key && len > INLINE_BODY_LEN_MAX as u64;
         let place = is_limited.then(|| {
             let memory = self.strangers_memory.try_acquire_many(Transfer::Upload(len).held_len())?;
             self.strangers_bodies.try_acquire().map(|place| (place, memory))
         });
         let _place = place.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
+        if let Some(delegate) = delegate {
+            let stored = Box::pin(self.delegate_upload((context, delegate), (bucket, len), &expected, encryption));
+            return Ok((stored.await?, expected.is_claimed()));
+        }
+        let payload = form_file.unwrap_or_else(|| Payload::new(context, self.body_idle, PUT_LEN_MAX));
         if len > UNRESERVED_LEN_MAX {
             let reserved = self.node.memory().reserve(Transfer::Upload(len)).await;
             context.hold(reserved.map_err(|error| error::write(&error))?);

@@ -13,6 +13,7 @@ mod cluster;
 mod common;
 mod cors;
 mod customer_keys;
+mod delegation;
 mod encryption;
 mod forms;
 mod group;

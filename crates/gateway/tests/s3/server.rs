@@ -17,6 +17,7 @@ pub(crate) struct Server {
     pub(crate) node: Node,
     pub(crate) address: SocketAddr,
     pub(crate) admin: SocketAddr,
+    pub(crate) forwarded: gateway::proxy::ForwardedRequests,
     stop: oneshot::Sender<()>,
     served: JoinHandle<()>,
     tls: Option<TlsConnector>,
@@ -33,6 +34,22 @@ fn folder() -> tempfile::TempDir {
     } else {
         tempfile::tempdir().unwrap()
     }
+}
+
+/// Writes a certificate for `localhost`, and returns its files and a client that trusts it.
+pub(crate) fn certificate(directory: &std::path::Path) -> (TlsConfig, TlsConnector) {
+    let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+    let files = TlsConfig { cert: directory.join("cert.pem"), key: directory.join("key.pem") };
+    std::fs::write(&files.cert, made.cert.pem()).unwrap();
+    std::fs::write(&files.key, made.signing_key.serialize_pem()).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    let config = rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    (files, TlsConnector::from(std::sync::Arc::new(config)))
 }
 
 impl Server {
@@ -54,20 +71,9 @@ impl Server {
 
     /// A server that speaks HTTPS, and whose clients do.
     pub(crate) async fn start_secure() -> Self {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let directory = tempfile::tempdir().unwrap();
-        let files = TlsConfig { cert: directory.path().join("cert.pem"), key: directory.path().join("key.pem") };
-        std::fs::write(&files.cert, made.cert.pem()).unwrap();
-        std::fs::write(&files.key, made.signing_key.serialize_pem()).unwrap();
-        let server = Self::start_with(|config| config.tls = Some(files)).await;
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(made.cert.der().clone()).unwrap();
-        let config = rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Self { tls: Some(TlsConnector::from(std::sync::Arc::new(config))), ..server }
+        let (files, connector) = certificate(directory.path());
+        Self { tls: Some(connector), ..Self::start_with(|config| config.tls = Some(files)).await }
     }
 
     /// A gateway before a node that runs.
@@ -78,11 +84,12 @@ impl Server {
         adjust(&mut config);
         let gateway = Gateway::bind(config, node.clone()).await.unwrap();
         let (address, admin) = (gateway.s3_address(), gateway.admin_address().unwrap());
+        let forwarded = gateway.forwarded();
         let (stop, stopped) = oneshot::channel::<()>();
         let served = tokio::spawn(gateway.run(async {
             let _ = stopped.await;
         }));
-        Self { node, address, admin, stop, served, tls: None, _folder: None }
+        Self { node, address, admin, forwarded, stop, served, tls: None, _folder: None }
     }
 
     /// A client with the server's key.

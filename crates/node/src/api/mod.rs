@@ -30,6 +30,7 @@ use crate::error::{StartError, StopReason, WriteError};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::ledger::receipts::inclusion_receipt;
+use crate::group::read::body::Segments;
 use crate::group::read::buckets::{BucketCache, Kept};
 use crate::group::read::cache::CachedObject;
 use crate::group::read::{AsOf, BodyStream, Position, ReadView};
@@ -236,6 +237,17 @@ impl Node {
     #[must_use]
     pub fn body(&self, object: &Arc<CachedObject>, range: core::ops::Range<u64>) -> BodyStream {
         crate::group::read::body::stream(self.group().blobs.clone(), object, range)
+    }
+
+    /// The same bytes, for a gateway to read and decrypt.
+    #[must_use]
+    pub fn segments(&self, object: &CachedObject, range: &core::ops::Range<u64>) -> Segments {
+        Segments::new(self.group().blobs.clone(), object, range)
+    }
+
+    /// Whether a vault holds the test object that a gateway has written. The object is deleted.
+    pub async fn has_probe(&self, vault: &str, token: [u8; 16]) -> bool {
+        self.group().blobs.has_probe(vault, token).await
     }
 
     /// Watches the objects of a bucket whose keys begin with a prefix. Whether there is such a bucket is the caller's question.

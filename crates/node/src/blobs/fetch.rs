@@ -320,7 +320,11 @@ impl Drop for Timer<'_> {
 type Source<'a, T> = (Duration, BoxFuture<'a, Option<T>>);
 
 /// Reads `needed` distinct values. Sources begin in order: as many as are needed, and one more for each that fails or is slow.
-async fn hedged<T>(sources: Vec<Source<'_, T>>, needed: usize, is_same: fn(&T, &T) -> bool) -> Option<Vec<T>> {
+pub(super) async fn hedged<T>(
+    sources: Vec<Source<'_, T>>,
+    needed: usize,
+    is_same: fn(&T, &T) -> bool,
+) -> Option<Vec<T>> {
     let (mut waiting, mut running, mut values) = (sources.into_iter(), FuturesUnordered::new(), Vec::new());
     let (mut more, mut hedge) = (needed, Duration::ZERO);
     while values.len() < needed {

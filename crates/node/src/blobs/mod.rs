@@ -3,7 +3,9 @@
 
 mod cache;
 mod chunks;
+pub(crate) mod direct;
 pub(crate) mod fetch;
+pub(crate) mod grant;
 pub(crate) mod health;
 mod range;
 pub(crate) mod renew;

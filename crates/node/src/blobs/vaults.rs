@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,13 +20,13 @@ use types::storage::{Rule, VaultState};
 use super::topology::Stripe;
 use crate::host::Host;
 use crate::host::folder::RESTORED;
-use crate::host::keys::pieces::{StorageKey, sealed_len};
+use crate::host::keys::pieces::{PieceKey, StorageKey, sealed_len};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::net::requests::WireChunk;
 
 /// The longest that a request, or one page of a listing, may take.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A failed request to a vault.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -128,9 +128,8 @@ struct Seen {
 
 impl Handle {
     pub(crate) fn new(host: &Host, row: VaultRow, key: Arc<StorageKey>) -> Self {
-        // An inherited vault `NAME.N` has the credentials of `NAME`.
-        let name = row.spec.name.split('.').next().unwrap_or_default();
-        let credentials = host.config.keys.join("vaults").join(format!("{name}.env"));
+        let directory = host.config.vault_credentials.clone().unwrap_or_else(|| host.config.keys.join("vaults"));
+        let credentials = credentials_file(&directory, &row.spec.name);
         Self { is_remote: row.spec.region != host.config.region, row, key, credentials, shared: Arc::default() }
     }
 
@@ -165,6 +164,10 @@ impl Handle {
     pub(crate) fn note_latency(&self, took: Duration) {
         let mut seen = self.shared.seen.lock();
         seen.latency = if seen.latency.is_zero() { took } else { (seen.latency * 3 + took) / 4 };
+    }
+
+    pub(super) fn piece_key(&self, chunk: WireChunk, shape: Shape) -> PieceKey {
+        self.key.of(&chunk.piece(shape), &chunk.chunk.digest)
     }
 
     /// Encrypts and stores a piece.
@@ -276,11 +279,7 @@ impl Handle {
         let mut client = self.shared.client.lock().await;
         let (path, row, known) = (self.credentials.clone(), self.row.clone(), client.clone());
         let connected = blocking(move || {
-            let settings = match std::fs::read_to_string(&path) {
-                Ok(text) => Settings::parse(&text)?,
-                Err(error) if error.kind() == ErrorKind::NotFound => Settings::from_environment(),
-                Err(error) => return Err(ExternalError::Config(format!("{}: {error}", path.display()))),
-            };
+            let settings = read_credentials(Some(&path))?;
             if let Some(known) = known.filter(|(before, _)| *before == settings) {
                 return Ok(known);
             }
@@ -335,6 +334,21 @@ pub(crate) fn by_code(pieces: &[super::topology::Piece]) -> BTreeMap<(u8, u8), V
     codes
 }
 
-fn timed_out() -> ExternalError {
+/// The credentials file of a vault. An inherited vault `NAME.N` has that of `NAME`.
+pub(super) fn credentials_file(directory: &Path, vault: &str) -> PathBuf {
+    directory.join(format!("{}.env", vault.split('.').next().unwrap_or_default()))
+}
+
+/// The settings in a credentials file or, without that file, in the environment.
+pub(super) fn read_credentials(file: Option<&Path>) -> Result<Settings, ExternalError> {
+    let Some(file) = file else { return Ok(Settings::from_environment()) };
+    match std::fs::read_to_string(file) {
+        Ok(text) => Settings::parse(&text),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Settings::from_environment()),
+        Err(error) => Err(ExternalError::Config(format!("{}: {error}", file.display()))),
+    }
+}
+
+pub(super) fn timed_out() -> ExternalError {
     ExternalError::Failed(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))
 }

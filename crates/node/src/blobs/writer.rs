@@ -13,11 +13,13 @@ use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
 
 use super::Blobs;
+use super::grant::{ChunkGrant, KeyBytes};
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::keys::{BodyKey, ClusterKey, random};
+use crate::net::requests::WireChunk;
 
 /// What a finished body is: where its bytes are, and what they are.
 #[derive(Clone, Debug)]
@@ -58,6 +60,8 @@ pub struct BodyWriter {
     /// The bucket whose placement rule applies, and its vaults as of the first chunk.
     bucket: String,
     stripe: Option<Arc<Stripe>>,
+    /// A gateway cuts and encrypts the chunks.
+    is_delegated: bool,
 }
 
 impl BodyWriter {
@@ -83,6 +87,7 @@ impl BodyWriter {
             successor: None,
             bucket: String::new(),
             stripe: None,
+            is_delegated: false,
         })
     }
 
@@ -93,7 +98,7 @@ impl BodyWriter {
 
     /// Takes the next bytes. Waits while the disk is behind.
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), WriteError> {
-        if self.launched > 0 && self.age() > self.blobs.host.config.placement_renewal {
+        if self.is_aging() {
             Box::pin(self.renew()).await?;
         }
         while !bytes.is_empty() {
@@ -140,6 +145,58 @@ impl BodyWriter {
         Ok(PlacedBody { len: placement.len(), digest, body: Body::Placed(placement), sealed_key })
     }
 
+    /// Leaves the body to a gateway, which calls [`BodyWriter::announce`] for each chunk instead of `write`. Returns the
+    /// key that the gateway must encrypt with.
+    pub fn delegate(&mut self) -> Option<KeyBytes> {
+        self.is_delegated = true;
+        self.key.as_ref().map(|key| KeyBytes(*key.bytes()))
+    }
+
+    /// Tells where a gateway may store the chunk that follows `pending` announced ones. Each announced chunk is then
+    /// passed, in order, to [`BodyWriter::adopt`] or [`BodyWriter::store_for_gateway`].
+    pub async fn announce(&mut self, chunk: Chunk, pending: usize) -> Result<Option<ChunkGrant>, WriteError> {
+        let index = u32::try_from(self.launched as usize + pending).map_err(|_| too_many_chunks())?;
+        if index == 0 {
+            self.begin()?;
+        }
+        // A pending chunk is being written under the present placement ID, which a renewal may replace.
+        if pending == 0 && self.is_aging() {
+            Box::pin(self.renew()).await?;
+        }
+        let chunk = WireChunk::new(self.id, self.placed_at, index, chunk);
+        Ok(self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_write(stripe, chunk)))
+    }
+
+    /// Adds a chunk that a gateway has stored as granted.
+    pub async fn adopt(&mut self, chunk: Chunk) -> Result<(), WriteError> {
+        while !self.flying.is_empty() {
+            self.land().await?;
+        }
+        self.launched = self.launched.checked_add(1).ok_or_else(too_many_chunks)?;
+        self.chunks.push(chunk);
+        Ok(())
+    }
+
+    /// Stores a chunk that a gateway has encrypted already.
+    pub async fn store_for_gateway(&mut self, bytes: Bytes) -> Result<(), WriteError> {
+        self.filling = bytes.into();
+        self.launch().await
+    }
+
+    /// Whether the placement is due for renewal.
+    #[must_use]
+    pub fn is_aging(&self) -> bool {
+        self.launched > 0 && self.age() > self.blobs.host.config.placement_renewal
+    }
+
+    /// Fixes the time and the vaults of the placement, at its first chunk.
+    fn begin(&mut self) -> Result<(), WriteError> {
+        self.placed_at = Timestamp(clock::now().wall_ns);
+        self.stripe = self.blobs.stripe(&self.bucket).map_err(|error| WriteError::Body(error.to_string()))?;
+        self.blobs.placed.begin(self.id, self.blobs.membership().epoch, self.stripe.clone());
+        Ok(())
+    }
+
     fn age(&self) -> Duration {
         Duration::from_nanos(clock::now().wall_ns.saturating_sub(self.placed_at.0))
     }
@@ -183,14 +240,12 @@ impl BodyWriter {
         self.blobs.host.has_space()?;
         let bytes = core::mem::take(&mut self.filling);
         let index = self.launched;
-        if index == 0 {
-            self.placed_at = Timestamp(clock::now().wall_ns);
-            self.stripe = self.blobs.stripe(&self.bucket).map_err(|error| WriteError::Body(error.to_string()))?;
-            self.blobs.placed.begin(self.id, self.blobs.membership().epoch, self.stripe.clone());
+        if index == 0 && !self.is_delegated {
+            self.begin()?;
         }
-        self.launched = index.checked_add(1).ok_or_else(|| WriteError::Body("it has too many chunks".to_owned()))?;
+        self.launched = index.checked_add(1).ok_or_else(too_many_chunks)?;
         let (blobs, id, placed_at) = (self.blobs.clone(), self.id, self.placed_at);
-        let (key, stripe) = (self.key.clone(), self.stripe.clone());
+        let (key, stripe) = (self.key.clone().filter(|_| !self.is_delegated), self.stripe.clone());
         let task = tokio::spawn(async move {
             let bytes = match key {
                 None => bytes.freeze(),
@@ -255,6 +310,10 @@ impl Drop for BodyWriter {
             });
         }
     }
+}
+
+fn too_many_chunks() -> WriteError {
+    WriteError::Body("it has too many chunks".to_owned())
 }
 
 /// Encrypts a chunk where it holds up no other task.

@@ -189,6 +189,11 @@ impl Members for MemberPool {
         }
     }
 
+    async fn open_to(&self, replica: u32) -> Option<Box<dyn Duplex>> {
+        let link = self.links.lock().values().find(|(_, heartbeat)| heartbeat.replica == replica)?.0.clone();
+        Some(Box::new(tokio::time::timeout(OPEN_TIMEOUT, link.open()).await.ok()?.ok()?))
+    }
+
     fn status(&self) -> Vec<MemberStatus> {
         let used = self.nearest(&[]);
         let status = |(address, (link, heartbeat)): (&SocketAddr, &(GatewayLink, Heartbeat))| MemberStatus {

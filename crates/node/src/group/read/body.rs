@@ -12,6 +12,7 @@ use types::object::{Placement, SealedKey};
 use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
+use crate::blobs::grant::{ChunkGrant, KeyBytes};
 use crate::blobs::topology::Stripe;
 use crate::blobs::writer::content_digest;
 use crate::error::BodyError;
@@ -51,13 +52,87 @@ async fn run(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>, fetch: Fetch) -> Re
     match fetch {
         Fetch::Inline(bytes) => Ok(bytes),
         Fetch::Chunk { body, index, wanted } => {
-            let Placement { id, placed_at, chunks } = &body.placement;
-            let chunk = WireChunk::new(*id, *placed_at, index, chunks[index as usize]);
-            let offset = u64::from(index) * CHUNK_LEN as u64 + wanted.start as u64;
-            let whereabouts = body.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), *id));
-            let bytes = blobs.read(chunk, wanted, whereabouts).await?;
+            let offset = offset_in_body(index, &wanted);
+            let bytes = body.read(&blobs, stripe.as_deref(), index, wanted).await?;
             if body.sealed_key.is_some() { decrypt(blobs, body, offset, bytes).await } else { Ok(bytes) }
         }
+    }
+}
+
+fn offset_in_body(index: u32, wanted: &Range<usize>) -> u64 {
+    u64::from(index) * CHUNK_LEN as u64 + wanted.start as u64
+}
+
+/// A range of an object, cut into segments that lie in one chunk each, for a gateway to read and decrypt.
+pub struct Segments {
+    blobs: Arc<Blobs>,
+    stripe: Option<Arc<Stripe>>,
+    /// Each with its range in the object.
+    fetches: Vec<(Range<u64>, Fetch)>,
+}
+
+/// Where a segment is.
+pub struct SegmentSource {
+    /// Its bytes in the object.
+    pub range: Range<u64>,
+    /// Where its chunk is expected in the vaults, and its bytes in that chunk.
+    pub grant: Option<(ChunkGrant, Range<usize>)>,
+    /// The key that it is encrypted with, and its offset in that keystream.
+    pub key: Option<(KeyBytes, u64)>,
+}
+
+impl Segments {
+    pub(crate) fn new(blobs: Arc<Blobs>, object: &CachedObject, range: &Range<u64>) -> Self {
+        let mut end = range.start;
+        let locate = |fetch: Fetch| {
+            let start = end;
+            end += match &fetch {
+                Fetch::Inline(bytes) => bytes.len() as u64,
+                Fetch::Chunk { wanted, .. } => wanted.len() as u64,
+            };
+            (start..end, fetch)
+        };
+        let fetches = plan(&object.pieces, range).into_iter().map(locate).collect();
+        Self { stripe: blobs.stripe(&object.bucket).ok().flatten(), blobs, fetches }
+    }
+
+    /// The number of segments.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.fetches.len()
+    }
+
+    /// Whether the bucket keeps its bodies in external vaults.
+    #[must_use]
+    pub fn are_in_vaults(&self) -> bool {
+        self.stripe.is_some()
+    }
+
+    /// The place and the key of a segment.
+    pub fn describe(&self, number: usize) -> Result<SegmentSource, BodyError> {
+        let (range, fetch) = self.get(number)?;
+        let mut source = SegmentSource { range: range.clone(), grant: None, key: None };
+        if let Fetch::Chunk { body, index, wanted } = fetch {
+            let grant = self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_read(stripe, body.chunk(*index)));
+            source.grant = grant.map(|grant| (grant, wanted.clone()));
+            let key = body.key(&self.blobs.host.keys.cluster).map_err(|error| BodyError::Damaged(error.to_string()))?;
+            source.key = key.map(|key| (KeyBytes(*key.bytes()), offset_in_body(*index, wanted)));
+        }
+        Ok(source)
+    }
+
+    /// The verified bytes of a segment from wherever they are, still encrypted with the key of [`Segments::describe`].
+    pub async fn read(&self, number: usize) -> Result<Bytes, BodyError> {
+        match &self.get(number)?.1 {
+            Fetch::Inline(bytes) => Ok(bytes.clone()),
+            Fetch::Chunk { body, index, wanted } => {
+                body.read(&self.blobs, self.stripe.as_deref(), *index, wanted.clone()).await
+            }
+        }
+    }
+
+    fn get(&self, number: usize) -> Result<&(Range<u64>, Fetch), BodyError> {
+        self.fetches.get(number).ok_or_else(|| BodyError::Damaged(format!("the range has no segment {number}")))
     }
 }
 
@@ -76,6 +151,22 @@ async fn decrypt(blobs: Arc<Blobs>, body: Arc<Placed>, offset: u64, bytes: Bytes
 }
 
 impl Placed {
+    fn chunk(&self, index: u32) -> WireChunk {
+        let Placement { id, placed_at, chunks } = &self.placement;
+        WireChunk::new(*id, *placed_at, index, chunks[index as usize])
+    }
+
+    async fn read(
+        &self,
+        blobs: &Arc<Blobs>,
+        stripe: Option<&Stripe>,
+        index: u32,
+        wanted: Range<usize>,
+    ) -> Result<Bytes, BodyError> {
+        let whereabouts = self.whereabouts.get_or_init(|| Whereabouts::of(stripe, self.placement.id));
+        blobs.read(self.chunk(index), wanted, whereabouts).await
+    }
+
     /// What its bytes are encrypted with. The key is sealed for the digests that its chunks are compared with.
     fn key(&self, cluster: &ClusterKey) -> Result<Option<&BodyKey>, BodyKeyError> {
         let Some(sealed) = &self.sealed_key else { return Ok(None) };

@@ -59,6 +59,11 @@ impl BodyKey {
         Self { bytes, cipher }
     }
 
+    /// For a gateway that encrypts or decrypts this body.
+    pub(crate) fn bytes(&self) -> &[u8; KEY_LEN] {
+        &self.bytes
+    }
+
     /// Encrypts plain bytes, or decrypts encrypted ones, in place: those that begin at `offset` in the body.
     pub(crate) fn apply(&self, offset: u64, bytes: &mut [u8]) {
         let block = offset / BLOCK_LEN as u64;

@@ -8,6 +8,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use bytes::Bytes;
 use store::external::PieceName;
+use zeroize::Zeroizing;
 
 use super::{ClusterKey, Secret, UnsealError, random};
 
@@ -34,7 +35,36 @@ impl StorageKey {
 
     /// Encrypts a whole piece.
     pub(crate) fn seal(&self, name: &PieceName, digest: &[u8; 32], plain: &[u8]) -> Bytes {
-        let key = self.of(name, digest);
+        self.of(name, digest).seal(plain)
+    }
+
+    /// Decrypts the blocks that begin at the plain offset `start`; `None` if any is not authentic.
+    pub(crate) fn unseal(&self, name: &PieceName, digest: &[u8; 32], start: usize, sealed: &[u8]) -> Option<Bytes> {
+        self.of(name, digest).unseal(start, sealed)
+    }
+
+    pub(crate) fn of(&self, name: &PieceName, digest: &[u8; 32]) -> PieceKey {
+        let (name, mut key) = (name.to_string(), Zeroizing::new([0; 32]));
+        let info = [DOMAIN, digest, name.as_bytes()];
+        self.0.expand(&info, &AES_256_GCM).and_then(|derived| derived.fill(&mut *key)).expect("a key can be derived");
+        PieceKey(key)
+    }
+}
+
+/// The key of one piece.
+pub(crate) struct PieceKey(Zeroizing<[u8; 32]>);
+
+impl PieceKey {
+    pub(crate) fn new(bytes: &[u8; 32]) -> Self {
+        Self(Zeroizing::new(*bytes))
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+
+    pub(crate) fn seal(&self, plain: &[u8]) -> Bytes {
+        let key = self.cipher();
         let mut sealed = Vec::with_capacity(sealed_len(plain.len()));
         for (number, block) in (0_u64..).zip(plain.chunks(BLOCK_LEN)) {
             let nonce = random::<NONCE_LEN>();
@@ -48,9 +78,8 @@ impl StorageKey {
         sealed.into()
     }
 
-    /// Decrypts the blocks that begin at the plain offset `start`; `None` if any is not authentic.
-    pub(crate) fn unseal(&self, name: &PieceName, digest: &[u8; 32], start: usize, sealed: &[u8]) -> Option<Bytes> {
-        let key = self.of(name, digest);
+    pub(crate) fn unseal(&self, start: usize, sealed: &[u8]) -> Option<Bytes> {
+        let key = self.cipher();
         let mut plain = Vec::with_capacity(sealed.len());
         for (number, block) in ((start / BLOCK_LEN) as u64..).zip(sealed.chunks(BLOCK_LEN + OVERHEAD_LEN)) {
             let (nonce, rest) = block.split_first_chunk::<NONCE_LEN>()?;
@@ -63,10 +92,8 @@ impl StorageKey {
         Some(plain.into())
     }
 
-    fn of(&self, name: &PieceName, digest: &[u8; 32]) -> LessSafeKey {
-        let name = name.to_string();
-        let info = [DOMAIN, digest, name.as_bytes()];
-        LessSafeKey::new(UnboundKey::from(self.0.expand(&info, &AES_256_GCM).expect("a key can be derived")))
+    fn cipher(&self) -> LessSafeKey {
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*self.0).expect("an AES-256 key has 32 bytes"))
     }
 }
 
