@@ -126,6 +126,11 @@ async fn one_member_at_a_time_holds_the_maintenance_permit() {
     assert_eq!(nodes.remove(2).ended(), 0);
     let members = until("a departed member's permit is void", async || first.maintain(&begin_2).await).await;
     assert_eq!((&members["maintenance"], &members["nodes"][2]["departed"]), (&json!(2), &json!(true)));
+
+    // A removal takes the permit itself, and the permit ends with the member.
+    first.maintain(&json!({ "end": "n2" })).await.unwrap();
+    let members = first.change_members(&json!({ "remove": "n2" })).await.unwrap();
+    assert!(members["maintenance"].is_null() && members["members"] == json!([1]), "{members}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use types::{Op, Outcome, ReplicaId};
 use super::Node;
 use crate::config::Engine;
 use crate::error::{ChangeError, WriteError};
-use crate::group::reconfig::{self, Change};
+use crate::group::reconfig::Change;
 
 /// What is said of a zone, and how it is with this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,20 +99,11 @@ impl Node {
     /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
     /// large objects. Whoever leaves has to run until then, unless it is lost.
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
-        self.respect_maintenance(change)?;
-        Box::pin(reconfig::change(self.group(), change, false)).await
+        Box::pin(self.change_with_permit(change, false)).await
     }
 
     /// The same, even if some large objects cannot be given enough copies.
     pub async fn force_change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
-        self.respect_maintenance(change)?;
-        Box::pin(reconfig::change(self.group(), change, true)).await
-    }
-
-    fn respect_maintenance(&self, change: Change) -> Result<(), ChangeError> {
-        match (change, self.maintenance()?) {
-            (Change::Remove(leaving), Some(holder)) if leaving != holder => Err(ChangeError::InMaintenance(holder)),
-            _ => Ok(()),
-        }
+        Box::pin(self.change_with_permit(change, true)).await
     }
 }

@@ -1,13 +1,17 @@
 //! What operators and their automation need from a node: the maintenance permit, revoked gateway tokens, and a joined
 //! node's request to become a member.
 
+use std::sync::Arc;
+
 use catalog::query;
+use dace::Membership;
 use types::command::Operate;
 use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
-use crate::error::WriteError;
+use crate::error::{ChangeError, WriteError};
+use crate::group::reconfig::{self, Change};
 use crate::net::requests::Request;
 
 /// Bytes of the response to [`Request::Promote`].
@@ -86,6 +90,42 @@ impl Node {
             }
         }
         Err(OperateError::NotPromoted(reason))
+    }
+
+    /// Changes the members. A removal holds the permit, so that no other member is stopped while the cluster shrinks.
+    pub(super) async fn change_with_permit(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
+        let Change::Remove(leaving) = change else { return reconfig::change(self.group(), change, force).await };
+        let is_taken = self.take_permit_to_remove(leaving).await?;
+        let changed = reconfig::change(self.group(), change, force).await;
+        // After a timeout the removal may still take effect.
+        let is_over = !matches!(changed, Ok(_) | Err(ChangeError::Refused(WriteError::TimedOut)));
+        if is_taken
+            && is_over
+            && let Err(error) = self.end_maintenance("", leaving).await
+        {
+            tracing::warn!(%error, "member {leaving} keeps the maintenance permit after a failed removal");
+        }
+        changed
+    }
+
+    /// Returns whether this call has taken the permit.
+    async fn take_permit_to_remove(&self, member: ReplicaId) -> Result<bool, ChangeError> {
+        let (group, membership) = (self.group(), self.membership());
+        let is_known = catalog::logic_needed(&Op::Operate(Operate::EndMaintenance(member))) <= membership.logic;
+        if !is_known || !membership.has(member) || membership.members.len() == 1 {
+            return Ok(false);
+        }
+        group.readiness.check_soon().await?;
+        self.catch_up_shared().await?;
+        let (holder, left) = (self.permit_holder()?, self.departed()?);
+        if holder == Some(member) {
+            return Ok(false);
+        }
+        let departed = holder.filter(|holder| left.contains(holder));
+        match group.writes.execute("", Op::Operate(Operate::BeginMaintenance { member, departed })).await? {
+            Outcome::Refused(_) => Err(ChangeError::InMaintenance(self.permit_holder()?.or(holder).unwrap_or(member))),
+            _ => Ok(true),
+        }
     }
 
     fn permit_holder(&self) -> Result<Option<ReplicaId>, ReadError> {

@@ -50,8 +50,8 @@ fn frees_space(op: &Op) -> bool {
     match op {
         Op::DeleteObjects(_) | Op::DeleteBucket(_) | Op::AbortUpload(_) | Op::DeleteAccessKey(_) | Op::Erase(_) => true,
         Op::ChangeIdentity(_) => true,
-        // So that a node with a larger disk can become a member.
-        Op::PutNode(_) | Op::AdmitNode(_) => true,
+        // So that a node with a larger disk can become a member, and the full one can leave.
+        Op::PutNode(_) | Op::AdmitNode(_) | Op::Operate(_) => true,
         Op::ConfigureBucket(configure) => configure.change.is_about_access(),
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
         _ => false,
