@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# CPU time of three members for each request, without and with a gateway. NODE_BINARY names the binary.
+# Large bodies go to the members' disks first, and then to three directories with a 2+1 code.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/../tests/clients/nodes.sh"
+work_with_cluster
+start_gateway --direct-vaults
+
+# Nanoseconds that the threads of the members, including those that have exited, have run.
+members_ns() {
+    local pid total=0 fields
+    for pid in "${cluster_pids[@]:0:3}"; do
+        read -r -a fields <"/proc/$pid/stat"
+        total=$((total + fields[13] + fields[14]))
+    done
+    echo $((total * 1000000000 / $(getconf CLK_TCK)))
+}
+
+# measure ENDPOINT OPERATION SIZE REQUESTS: microseconds for each request, including the members' idle work.
+measure() {
+    local load=("$cluster_binary" bench --endpoint "$1" --op "$2" --size "$3" --objects "${OBJECTS:-4}" --clients 4 --warm-up 0 --signed --run "$RANDOM") before
+    "${load[@]}" --requests 1 >/dev/null
+    before=$(members_ns)
+    "${load[@]}" --requests "$4" >/dev/null
+    echo $((($(members_ns) - before) / 1000 / $4))
+}
+
+compare() {
+    printf '%-8s %-4s %-5s %8d µs without, %8d µs with a gateway\n' "$1" "$2" "$3" \
+        "$(measure "${NODES[0]}" "${@:2}")" "$(measure "$GATEWAY" "${@:2}")"
+}
+
+compare inline get 1KiB "${SMALL:-20000}"
+for operation in put get; do compare disks $operation 8MiB "${LARGE:-40}"; done
+add_vaults
+for operation in put get; do compare vaults $operation 8MiB "${LARGE:-40}"; done
