@@ -37,7 +37,6 @@ pub struct Context {
     /// The image of resources that name none.
     pub image: String,
     pub cluster_domain: String,
-    pub recorder: Recorder,
 }
 
 impl Context {
@@ -49,7 +48,9 @@ impl Context {
         tracing::info!(resource = about.name_any(), reason, note);
         let note = Some(note[..note.floor_char_boundary(1000)].to_owned());
         let event = Event { type_, reason: reason.to_owned(), note, action: "Reconcile".to_owned(), secondary: None };
-        if let Err(error) = self.recorder.publish(&event, &about.object_ref(&())).await {
+        // A recorder that is kept merges all events of one reason, and shows only the note of the first.
+        let recorder = Recorder::new(self.client.clone(), MANAGER.into());
+        if let Err(error) = recorder.publish(&event, &about.object_ref(&())).await {
             tracing::warn!(%error, "an event could not be recorded");
         }
     }

@@ -20,13 +20,12 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::runtime::controller::{Action, Controller};
-use kube::runtime::events::Recorder;
 use kube::runtime::watcher::Config;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 use crd::{EntangleCluster, EntangleGatewayPool};
-use kubernetes::{Context, MANAGER};
+use kubernetes::Context;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -77,9 +76,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     // Fails only if a provider is installed already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let client = kube::Client::try_default().await?;
-    let recorder = Recorder::new(client.clone(), MANAGER.into());
-    let context =
-        Arc::new(Context { client: client.clone(), image: args.image, cluster_domain: args.cluster_domain, recorder });
+    let context = Arc::new(Context { client: client.clone(), image: args.image, cluster_domain: args.cluster_domain });
     let ours = Config::default().labels("app.kubernetes.io/name=entangle");
     let clusters = Controller::new(Api::<EntangleCluster>::all(client.clone()), Config::default())
         .owns(Api::<Pod>::all(client.clone()), ours.clone())

@@ -232,12 +232,12 @@ def cluster_version(_):
 def vaults(_):
     claims = shared_claims("east", "north")
     listed = [{"name": name, "url": f"/mnt/{name}", "region": name} for name in claims]
-    with solo(sharedClaims=claims, vaults=listed, placement={"data": 1, "parity": 1}, autopilot="off") as credentials:
+    with solo(sharedClaims=claims, vaults=listed, placement={"data": 1, "parity": 1}, autopilot="optimizer") as credentials:
         create(POOLS, "direct", {"cluster": "solo", "replicas": 1, "directVaults": True})
         gateway = wait("a gateway", lambda: [pod for pod in pods("direct") if is_ready(pod)])[0]["status"]["podIP"]
         events = "/apis/events.k8s.io/v1/namespaces/default/events"
         wait("the placement", lambda: any(event.get("note") == "Set the default placement" for event in items(events)))
-        assert entangle(credentials, "autopilot", "status")["local"]["mode"] == "off"
+        assert entangle(credentials, "autopilot", "status")["local"]["mode"] == "optimizer"
         wait("the gateway's Service", lambda: responds("direct-gateway.default.svc"))
         s3 = s3_client(credentials, "http://direct-gateway.default.svc:9000")
         s3.create_bucket(Bucket="large")
