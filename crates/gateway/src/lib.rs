@@ -18,6 +18,7 @@ mod body;
 mod config;
 mod console;
 mod context;
+mod delegation;
 mod edge;
 mod error;
 mod form;

@@ -14,6 +14,7 @@ mod common;
 mod console;
 mod cors;
 mod customer_keys;
+mod delegation;
 mod encryption;
 mod forms;
 mod group;

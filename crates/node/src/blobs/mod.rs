@@ -4,7 +4,9 @@
 mod cache;
 mod chunks;
 mod erased;
+pub(crate) mod direct;
 pub(crate) mod fetch;
+pub(crate) mod grant;
 pub(crate) mod health;
 mod pauses;
 mod range;
