@@ -206,6 +206,11 @@ impl<R> Reads<R> {
         for (_, waiting) in self.in_core.extract_if(.., |_, waiting| is_overdue(&waiting.read)) {
             reject(context, waiting, Rejection::Unavailable(readiness));
         }
+        for listings in self.barriers.values_mut().map(|(_, listings)| listings).chain([&mut self.unordered]) {
+            for waiting in listings.extract_if(.., |waiting| is_overdue(&waiting.read)) {
+                reject(context, waiting, Rejection::Unavailable(readiness));
+            }
+        }
     }
 
     pub(crate) fn into_waiting(self) -> impl Iterator<Item = R> {
