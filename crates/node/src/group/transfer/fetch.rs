@@ -39,8 +39,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_LEN_MAX: usize = SNAPSHOT_PIECE_LEN_MAX + (1 << 20);
 /// Bytes of the spans that are compared in one request: below what a request may have.
 const SPANS_LEN_MAX: usize = 40 << 10;
-/// Log entries that are requested together. Typical ones then fit into one response.
-const ENTRIES_PER_REQUEST: u64 = 2048;
+/// Log entries that are requested together until a response has shown their size.
+const FIRST_ENTRIES: u64 = 256;
 
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
@@ -262,19 +262,14 @@ impl Peer {
         decode(&answer).map_err(unsound)
     }
 
-    /// Exactly the log entries in `from..until`. Large ones take several requests, and an older build sends too many.
+    /// One response with the first of the log entries in `from..until`. An older build sends too many.
     async fn entries(self, number: u64, from: u64, until: u64) -> Result<Entries, FetchError> {
-        let (count, mut entries) = (usize::try_from(until - from).unwrap_or(usize::MAX), Vec::new());
-        while entries.len() < count {
-            let piece: Entries =
-                self.clone().ask(Request::Entries(number, from + entries.len() as u64, Some(until))).await?;
-            if piece.entries.is_empty() {
-                return Err(unsound("it lacks entries of its log"));
-            }
-            entries.extend(piece.entries);
+        let mut piece: Entries = self.ask(Request::Entries(number, from, Some(until))).await?;
+        if piece.entries.is_empty() {
+            return Err(unsound("it lacks entries of its log"));
         }
-        entries.truncate(count);
-        Ok(Entries { entries })
+        piece.entries.truncate(usize::try_from(until - from).unwrap_or(usize::MAX));
+        Ok(piece)
     }
 }
 
@@ -383,33 +378,52 @@ impl Source {
 
     async fn take_entries(&self, staged: &mut Staged, size: u64) -> Result<(), FetchError> {
         let (mut pipeline, mut requested) = (self.peer.pipeline(), staged.entries_from + staged.entries_len);
+        let mut per_request = FIRST_ENTRIES;
         loop {
             while !pipeline.is_full() && requested < size {
-                let until = size.min(requested + ENTRIES_PER_REQUEST);
-                pipeline.push(self.peer.clone().entries(self.number, requested, until));
+                let until = size.min(requested + per_request);
+                let piece = self.peer.clone().entries(self.number, requested, until);
+                pipeline.push(async move { (until, piece.await) });
                 requested = until;
             }
-            let Some(piece) = pipeline.next().await.map_err(not_stored)? else { return Ok(()) };
-            let (piece, mut next, mut last) = (piece?, staged.entries_from + staged.entries_len, staged.last);
-            let mut writes = Vec::with_capacity(piece.entries.len());
-            for (entry, side) in piece.entries {
-                self.peer.host.metrics.fetched_state(row_len(&entry, &side));
-                let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has another length"))?;
-                // The root covers the entry, and nothing else the side record.
-                check_side(&entry, &side).map_err(|error| unsound(format!("entry {next}: {error}")))?;
-                // Whoever signs a log vouches for this, too, and whoever sends it may lie.
-                let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
-                if last.replace(order).is_some_and(|last| order <= last) {
-                    return Err(unsound(format!("entry {next} does not stand above the one before it")));
+            let Some((until, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(()) };
+            let mut piece = piece?;
+            loop {
+                // A quarter of a response is left for entries that are larger than these.
+                let len: usize = piece.entries.iter().map(|(entry, side)| row_len(entry, side)).sum();
+                per_request = (SNAPSHOT_PIECE_LEN_MAX * 3 / 4 / (len / piece.entries.len())).max(1) as u64;
+                self.store_entries(staged, piece).await?;
+                let next = staged.entries_from + staged.entries_len;
+                if next >= until {
+                    break;
                 }
-                let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
-                writes.push(Write { table: Table::Ledger, key: row_key(next), value: Some(row_value(&row)) });
-                next += 1;
+                piece = self.peer.clone().entries(self.number, next, until).await?;
             }
-            let state = self.state.clone();
-            blocking(move || apply(&state, writes)).await.map_err(not_stored)??;
-            (staged.entries_len, staged.last) = (next - staged.entries_from, last);
         }
+    }
+
+    /// Checks and stores the entries that follow those already staged.
+    async fn store_entries(&self, staged: &mut Staged, piece: Entries) -> Result<(), FetchError> {
+        let (mut next, mut last) = (staged.entries_from + staged.entries_len, staged.last);
+        let mut writes = Vec::with_capacity(piece.entries.len());
+        for (entry, side) in piece.entries {
+            self.peer.host.metrics.fetched_state(row_len(&entry, &side));
+            let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has another length"))?;
+            // The root covers the entry, and nothing else the side record.
+            check_side(&entry, &side).map_err(|error| unsound(format!("entry {next}: {error}")))?;
+            // Whoever signs a log vouches for this, too, and whoever sends it may lie.
+            let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
+            if last.replace(order).is_some_and(|last| order <= last) {
+                return Err(unsound(format!("entry {next} does not stand above the one before it")));
+            }
+            let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
+            writes.push(Write { table: Table::Ledger, key: row_key(next), value: Some(row_value(&row)) });
+            next += 1;
+        }
+        let state = self.state.clone();
+        blocking(move || apply(&state, writes)).await.map_err(not_stored)??;
+        (staged.entries_len, staged.last) = (next - staged.entries_from, last);
+        Ok(())
     }
 }
 

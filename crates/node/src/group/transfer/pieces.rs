@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use types::state::{ReadError, StateRead, Table};
 
-use super::serve::{Rows, behind, row_len};
+use super::pipeline::WINDOW_MAX;
+use super::serve::{Rows, ServeError, behind, row_len};
 
 /// The rows of a table after one key, up to and including another.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,9 +49,14 @@ struct Boundaries {
 
 impl Pieces {
     /// A piece of a range, by its index. Those after the last one are empty.
-    pub(super) fn read(&self, state: &dyn StateRead, range: &RowRange, index: usize) -> Result<Rows, ReadError> {
+    pub(super) fn read(&self, state: &dyn StateRead, range: &RowRange, index: usize) -> Result<Rows, ServeError> {
         let mut known = self.0.lock();
-        if known.range.as_ref() != Some(range) {
+        let is_current = known.range.as_ref() == Some(range);
+        // A late request for the previous range would otherwise read all of that range again, under the lock.
+        if index > WINDOW_MAX + if is_current { known.ends.len() } else { 0 } {
+            return Err(ServeError::TooFarAhead);
+        }
+        if !is_current {
             *known = Boundaries { range: Some(range.clone()), ..Boundaries::default() };
         }
         let following =
@@ -69,7 +75,7 @@ impl Pieces {
         // A request for a later piece has overtaken this one, or the range has ended.
         let rest = known.ends.get(..index).map(following);
         drop(known);
-        rest.map_or(Ok(Rows { rows: Vec::new(), is_last: true }), |rest| rest.first_piece(state))
+        rest.map_or(Ok(Rows { rows: Vec::new(), is_last: true }), |rest| Ok(rest.first_piece(state)?))
     }
 }
 
@@ -96,7 +102,8 @@ mod tests {
                 assert_eq!((rows.iter().map(|(key, _)| key[0]).collect(), is_last), expected[index], "{order:?}");
             }
             let other = RowRange { after: None, ..range.clone() };
-            assert!(pieces.read(&state, &other, usize::MAX).unwrap().rows.is_empty());
+            assert!(matches!(pieces.read(&state, &other, WINDOW_MAX + 1), Err(ServeError::TooFarAhead)));
+            assert!(pieces.read(&state, &other, WINDOW_MAX).unwrap().rows.is_empty());
         }
     }
 }

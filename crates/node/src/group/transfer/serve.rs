@@ -103,6 +103,8 @@ pub(crate) enum ServeError {
     Empty,
     #[error("no such table")]
     NoSuchTable,
+    #[error("the piece is too far beyond those that were requested before")]
+    TooFarAhead,
     #[error("the spans are out of order")]
     Unsorted,
     #[error(transparent)]
@@ -155,10 +157,10 @@ impl Snapshots {
         let range = RowRange { table, after, until };
         let read = move || {
             let piece = match index {
-                Some(index) => pieces.read(state.as_ref(), &range, index as usize),
-                None => range.first_piece(state.as_ref()),
+                Some(index) => pieces.read(state.as_ref(), &range, index as usize)?,
+                None => range.first_piece(state.as_ref())?,
             };
-            Ok(encode(&piece?))
+            Ok(encode(&piece))
         };
         blocking(read).await?
     }
