@@ -3,8 +3,8 @@
 
 mod cache;
 mod chunks;
-mod erased;
 pub(crate) mod direct;
+mod erased;
 pub(crate) mod fetch;
 pub(crate) mod grant;
 pub(crate) mod health;
