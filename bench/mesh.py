@@ -129,7 +129,7 @@ def main() -> None:
     options.out.mkdir(parents=True, exist_ok=True)
     missing: list[str] = []
     # One after the other: fifteen nodes would queue for two cores.
-    results = {}
+    results: dict[str, dict[str, Outcome]] = {}
     for name in options.systems:
         results |= side_by_side.run({name: SYSTEMS[name]}, measure, options, missing)
     if not results:
