@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # CPU time of three members for each request, without and with a gateway. NODE_BINARY names the binary.
-# Large bodies go to the members' disks first, and then to three directories with a 2+1 code.
+# Large bodies go to the members' disks, or to three directories with a 2+1 code.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../tests/clients/nodes.sh"
 work_with_cluster
 start_gateway --direct-vaults
+# Both placements are set before the first large body, because a later change would make repair move bodies.
+add_vaults
+"$cluster_binary" bench --endpoint "${NODES[0]}" --bucket disks --requests 1 --warm-up 0 >/dev/null
+"$cluster_binary" bucket placement s3://disks --members --endpoint "${NODES[0]}" >/dev/null
 
 # Nanoseconds that the threads of the members, including those that have exited, have run.
 members_ns() {
@@ -18,7 +22,7 @@ members_ns() {
 
 # measure ENDPOINT OPERATION SIZE REQUESTS: microseconds for each request, including the members' idle work.
 measure() {
-    local load=("$cluster_binary" bench --endpoint "$1" --op "$2" --size "$3" --objects "${OBJECTS:-4}" --clients 4 --warm-up 0 --signed --run "$RANDOM") before
+    local load=("$cluster_binary" bench --endpoint "$1" --op "$2" --size "$3" --objects "${OBJECTS:-4}" --clients 4 --warm-up 0 --signed --bucket "$bucket") before
     "${load[@]}" --requests 1 >/dev/null
     before=$(members_ns)
     "${load[@]}" --requests "$4" >/dev/null
@@ -26,11 +30,11 @@ measure() {
 }
 
 compare() {
+    local bucket=$1
     printf '%-8s %-4s %-5s %8d µs without, %8d µs with a gateway\n' "$1" "$2" "$3" \
         "$(measure "${NODES[0]}" "${@:2}")" "$(measure "$GATEWAY" "${@:2}")"
 }
 
 compare inline get 1KiB "${SMALL:-20000}"
 for operation in put get; do compare disks $operation 8MiB "${LARGE:-40}"; done
-add_vaults
 for operation in put get; do compare vaults $operation 8MiB "${LARGE:-40}"; done
