@@ -22,7 +22,7 @@ members_ns() {
 
 # measure ENDPOINT OPERATION SIZE REQUESTS: microseconds for each request, including the members' idle work.
 measure() {
-    local load=("$cluster_binary" bench --endpoint "$1" --op "$2" --size "$3" --objects "${OBJECTS:-4}" --clients 4 --warm-up 0 --signed --bucket "$bucket") before
+    local load=("$cluster_binary" bench --endpoint "$1" --op "$2" --size "$3" --objects "${OBJECTS:-4}" --clients 4 --warm-up 0 --signed --bucket "$bucket" --run "$RANDOM") before
     "${load[@]}" --requests 1 >/dev/null
     before=$(members_ns)
     "${load[@]}" --requests "$4" >/dev/null
