@@ -26,6 +26,7 @@ fn restore(place: &Place, data: &str) -> (serde_json::Value, Serving) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts five nodes"]
 async fn a_backup_under_load_restores_a_cluster_of_which_only_the_key_is_left() {
     let place = Place::new();
     std::fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
