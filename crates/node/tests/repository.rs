@@ -7,6 +7,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use node::repository::TakeOptions;
 use node::repository::{self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken};
 use node::{GroupConfig, Node, NodeConfig, StorageConfig};
 use types::ReplicaId;
@@ -60,7 +61,13 @@ fn open(root: &Path, secret: &str) -> Repository {
 }
 
 async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Taken, RepositoryError> {
-    repository::take(repository, &Balancer::of(&[node], async {}), verify, &mut |_| {}).await
+    repository::take(
+        repository,
+        &Balancer::of(&[node], async {}),
+        TakeOptions { verify, without_bodies: false },
+        &mut |_| {},
+    )
+    .await
 }
 
 fn wanted(root: &Path, name: &str) -> Restore {
@@ -113,7 +120,7 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
         assert!(garbage.exists(), "collection pauses during a backup");
     };
     let balancer = Balancer::of(&[group.node(1), group.node(2), group.node(3)], meanwhile);
-    let taken = repository::take(&repository, &balancer, false, &mut |_| {}).await.unwrap();
+    let taken = repository::take(&repository, &balancer, TakeOptions::default(), &mut |_| {}).await.unwrap();
     drop(balancer);
     assert_eq!(hex::encode(node.root_at(taken.backup.tree_size).unwrap()), taken.backup.root);
     sweep(node).await;
@@ -215,6 +222,14 @@ async fn damage_and_other_keys_are_refused() {
     let lost = take(&repository, &node, false).await.unwrap_err();
     assert!(matches!(&lost, RepositoryError::Body(name, _) if name.contains("photos/large")), "{lost}");
     assert_eq!(repository.list().await.unwrap().0.len(), 2);
+    let lenient = TakeOptions { verify: false, without_bodies: true };
+    let partial = repository::take(&repository, &Balancer::of(&[&node], async {}), lenient, &mut |_| {}).await.unwrap();
+    assert!(partial.missing.first().unwrap().contains("photos/large"), "{partial:?}");
+    assert!(matches!(fails(&repository, wanted(root, "new")).await, RepositoryError::Bodies(1, _)));
+
+    fs::copy(other_folder.path().join("data-keys/cluster.key"), root.join("data-keys/cluster.key")).unwrap();
+    let replaced = take(&repository, &node, false).await.unwrap_err();
+    assert!(replaced.to_string().contains("cluster.key"), "{replaced}");
     node.shutdown().await;
     other.shutdown().await;
 }

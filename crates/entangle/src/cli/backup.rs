@@ -35,6 +35,9 @@ pub(crate) struct BackupArgs {
     /// Also read back what earlier backups stored, and replace what is damaged
     #[arg(long)]
     pub(crate) verify: bool,
+    /// Continue even if the bodies of some large objects cannot be read; they are listed, and the exit code is 3
+    #[arg(long, conflicts_with = "data")]
+    pub(crate) without_bodies: bool,
     /// Back up this data directory of a stopped single node instead. Copy its keys directory (--keys, or DATA-keys) separately
     #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "keep", "verify", "endpoint", "access_key", "ca"])]
     pub(crate) data: Option<PathBuf>,

@@ -41,7 +41,8 @@ pub(super) async fn run_backup(
     // A wrong endpoint or access key fails here, at once and before anything is written.
     remote.client.status().await.map_err(|error| remote.failure(&error))?;
     let mut progress = Progress::new(&console);
-    let taken = repository::take(&repository, &remote, args.verify, &mut |step| show(&mut progress, &step)).await?;
+    let options = repository::TakeOptions { verify: args.verify, without_bodies: args.without_bodies };
+    let taken = repository::take(&repository, &remote, options, &mut |step| show(&mut progress, &step)).await?;
     drop(progress);
 
     let mut rows = describe(&taken.backup);
@@ -50,6 +51,13 @@ pub(super) async fn run_backup(
         rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
     }
     let mut json = json!({ "backup": args.to.display().to_string(), "report": taken });
+    if !taken.missing.is_empty() {
+        // Older backups may hold these bodies, so none is deleted.
+        rows.extend(taken.missing.iter().take(NAMED_MAX).map(|name| ("missing", name.clone())));
+        let head = format!("The backup lacks {}.", counted(taken.missing.len() as u64, "body", "bodies"));
+        let text = format!("{}\n\n{}", console.style.bad(&head), columns(console.style, &rows));
+        return Ok(Report { exit: Exit::Unverified, json, text });
+    }
     if let Some(keep) = args.keep {
         match repository::prune(&repository, keep).await {
             Ok(pruned) => {

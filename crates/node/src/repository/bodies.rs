@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use catalog::query;
-use catalog::rows::BodyAt;
+use catalog::rows::{BodyAt, body_key};
+
 use types::OrderKey;
 use types::object::Placement;
 use types::state::{ReadError, StateRead, Table, Visit};
@@ -60,6 +61,8 @@ impl Body {
 #[derive(Default)]
 pub(super) struct BodyFinder {
     owners: HashMap<OrderKey, Missing>,
+    /// The sum of the fingerprints of the inline bodies that the rows name.
+    pub(super) inline: u64,
 }
 
 impl BodyFinder {
@@ -68,6 +71,9 @@ impl BodyFinder {
         query::each_object(rows, |place, row| {
             let owner = Missing { bucket: place.bucket, key: place.key, version: row.version_text(), len: row.len };
             match row.body {
+                BodyAt::Inline => {
+                    self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, 0), &row.digest))
+                }
                 BodyAt::Placed(placement) => bodies.push(Body { owner, placement }),
                 BodyAt::Parts(holder) if self.owners.len() < OWNERS_MAX => drop(self.owners.insert(holder, owner)),
                 _ => {}
@@ -75,6 +81,9 @@ impl BodyFinder {
             ControlFlow::Continue(())
         })?;
         query::each_part(rows, |holder, number, row| {
+            if row.body == BodyAt::Inline {
+                self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, number), &row.digest));
+            }
             if let BodyAt::Placed(placement) = row.body {
                 let owner = self.owners.get(&holder).cloned().unwrap_or_else(|| Missing {
                     bucket: String::new(),
@@ -88,4 +97,11 @@ impl BodyFinder {
         })?;
         Ok(bodies)
     }
+}
+
+/// Identifies an inline body with its content. Sums of these compare the catalog with the stored bodies, without reading those again.
+pub(super) fn fingerprint(key: &[u8], digest: &[u8; 32]) -> u64 {
+    let mut start = [0; 8];
+    blake3::Hasher::new().update(key).update(digest).finalize_xof().fill(&mut start);
+    u64::from_be_bytes(start)
 }

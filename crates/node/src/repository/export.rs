@@ -155,8 +155,14 @@ impl Exports {
         let snapshot = prove(group, &marker).await?;
         // After the snapshot, so that they include every key that has sealed one of its rows.
         let directory = &group.host.config.keys;
-        let rotated = RotatedKeys::read(directory).map_err(damaged)?.to_text().to_string();
-        let keys = ClusterKeys { first: *read_cluster_key(directory).map_err(damaged)?, rotated };
+        let (first, rotated) =
+            (read_cluster_key(directory).map_err(damaged)?, RotatedKeys::read(directory).map_err(damaged)?);
+        if !group.host.keys.cluster.is_covered_by(&first, &rotated) {
+            return Err(damaged(
+                "this node's cluster.key or rotated.keys was lost or replaced; copy it from another member",
+            ));
+        }
+        let keys = ClusterKeys { first: *first, rotated: rotated.to_text().to_string() };
         let (ciphertext, keys) = Recipient::wrap(public, &keys).ok_or(ExportError::Malformed)?;
         let sections = Arc::new(Sections { state, log: group.ledger.log.clone(), size: snapshot.size });
         let mut sessions = self.sessions.lock();

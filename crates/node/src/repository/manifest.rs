@@ -142,6 +142,9 @@ pub(super) struct Manifest {
     pub(super) indexes: ByteVec,
     #[n(3)]
     pub(super) bytes: u64,
+    /// The time in its ID: later than that of every earlier backup, even if a clock was wrong.
+    #[n(4)]
+    pub(super) sequence_ms: u64,
 }
 
 /// What users see of a backup.
@@ -165,7 +168,7 @@ impl Manifest {
     pub(super) fn summary(&self) -> Summary {
         let Snapshot { cluster, created_ms, size, root, .. } = self.snapshot;
         Summary {
-            id: format!("{created_ms:013}-{size}"),
+            id: format!("{:013}-{size}", self.sequence_ms),
             cluster: cluster.to_string(),
             created_ms,
             tree_size: size,

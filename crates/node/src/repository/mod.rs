@@ -36,7 +36,7 @@ pub use manifest::Summary;
 pub use protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune};
 pub use restore::{Restore, Restored, restore};
-pub use take::{Source, SourceError, Taken, take};
+pub use take::{Source, SourceError, TakeOptions, Taken, take};
 
 /// Why a backup was not taken, listed, deleted or restored.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ pub enum RepositoryError {
     #[error("{0}")]
     Source(SourceError),
     /// The cluster did not return a body.
-    #[error("the body of {0} cannot be read: {1}")]
+    #[error("the body of {0} cannot be read: {1}; --without-bodies continues without it")]
     Body(String, SourceError),
     /// The repository has no backup.
     #[error("the repository holds no backup; check the URL")]

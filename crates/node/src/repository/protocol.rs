@@ -69,6 +69,9 @@ pub(super) struct Segment {
     pub(super) last: ByteVec,
     #[n(1)]
     pub(super) reference: ByteVec,
+    /// The sum of the fingerprints of its inline bodies.
+    #[n(2)]
+    pub(super) inline: u64,
 }
 
 pub(super) fn encode<T: Encode<()>>(value: &T) -> Bytes {

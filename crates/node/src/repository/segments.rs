@@ -8,6 +8,7 @@ use ledger::tree::leaf_hash;
 use store::log::{LogError, LogFiles};
 use types::state::Table;
 
+use super::bodies::fingerprint;
 use super::export::ExportError;
 use super::manifest::{Kind, Reference};
 use super::protocol::Segment;
@@ -19,6 +20,8 @@ const SEGMENT_LEN_MEAN: u64 = 256 << 10;
 const SEGMENT_LEN_MAX: usize = 2 << 20;
 /// One response describes at most this many segments, which bounds the work of a request.
 const PAGE_SEGMENTS: usize = 32;
+/// The lengths of key and value.
+const ROW_HEADER_LEN: usize = 8;
 /// Ledger entries that are read at once.
 const ENTRIES_AT_ONCE: u64 = 1024;
 
@@ -36,20 +39,26 @@ impl Sections {
     /// Describes the next segments after a key. Blocks.
     pub(super) fn segments(&self, kind: Kind, after: Option<&[u8]>) -> Result<Vec<Segment>, ExportError> {
         let (mut page, mut rows, mut last) = (Vec::new(), Vec::new(), Vec::new());
-        let close = |last: &[u8], rows: &[u8]| Segment {
+        let mut inline = 0_u64;
+        let close = |last: &[u8], rows: &[u8], inline: u64| Segment {
+            inline,
             last: last.to_vec().into(),
             reference: Reference::of(kind, rows).to_bytes().into(),
         };
         self.scan(kind, after, &mut |key, row| {
             rows.extend_from_slice(row);
             key.clone_into(&mut last);
+            if kind == Kind::Bodies {
+                let value = &row[ROW_HEADER_LEN + key.len()..];
+                inline = inline.wrapping_add(fingerprint(key, blake3::hash(value).as_bytes()));
+            }
             if rows.len() >= SEGMENT_LEN_MAX || is_boundary(key, row.len()) {
-                page.push(close(key, &rows));
+                page.push(close(key, &rows, std::mem::take(&mut inline)));
                 rows.clear();
             }
             if page.len() < PAGE_SEGMENTS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        page.extend((!rows.is_empty()).then(|| close(&last, &rows)));
+        page.extend((!rows.is_empty()).then(|| close(&last, &rows, inline)));
         Ok(page)
     }
 

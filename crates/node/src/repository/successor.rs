@@ -38,19 +38,29 @@ pub(super) fn take_over(
         return Err(RepositoryError::Name(taken.node.member.replica, node.label));
     }
     let reconfig = Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic }.to_body());
-    let (principal, judged) = (String::new(), Vec::new());
-    let command = Command { salt: random(), principal, request: None, op: Op::PutNode(node), judged, logic: 0 };
-    let put = submission(&command).map_err(unverified)?.body;
+    // A node that had joined and was no member belongs to the source. Without an address it is not dialed.
+    let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
+    let founders = genesis(rows)?.members;
+    let was_member = |replica| ever.contains(&replica) || founders.iter().any(|founder| founder.replica == replica);
+    let known = query::nodes(rows)?.into_iter().map(|row| row.node);
+    let waiting = known.filter(|node| !node.mesh.is_empty() && !was_member(node.member.replica));
+    let puts: Vec<PutNode> = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]).collect();
 
     // No node is replica 0, and the epoch tells the commands of several restores apart.
-    let id = |counter| CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter };
-    let at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
+    let mut id = CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter: 1 };
+    let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
     let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
-    if let Outcome::Refused(refusal) = &executor.execute(epoch, (at, id(1)), &put).map_err(unverified)?.0.outcome {
-        return Err(StartError::State(format!("the new node was refused: {refusal:?}")).into());
+    for put in puts {
+        let (principal, judged) = (String::new(), Vec::new());
+        let command = Command { salt: random(), principal, request: None, op: Op::PutNode(put), judged, logic: 0 };
+        let body = submission(&command).map_err(unverified)?.body;
+        if let Outcome::Refused(refusal) = &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
+            return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());
+        }
+        (at, id.counter) = (at.next(), id.counter + 1);
     }
-    let (_, begun) = executor.execute(epoch, (at.next(), id(2)), &reconfig).map_err(unverified)?;
-    let (begun, block) = begun.zip(executor.close(epoch, at.next())).ok_or_else(|| unverified("no epoch began"))?;
+    let (_, begun) = executor.execute(epoch, (at, id), &reconfig).map_err(unverified)?;
+    let (begun, block) = begun.zip(executor.close(epoch, at)).ok_or_else(|| unverified("no epoch began"))?;
     stored.sealer.seal(&block).and_then(|_| stored.sealer.checkpoint()).map_err(StartError::from)?;
     EpochFolders::new(folder.root()).set_over(epoch)?;
     Ok(begun)

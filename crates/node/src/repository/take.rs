@@ -1,6 +1,6 @@
 //! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -37,6 +37,15 @@ pub trait Source {
     fn call(&self, request: Bytes) -> Pin<Box<dyn Future<Output = Result<Bytes, SourceError>> + '_>>;
 }
 
+/// How to take a backup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TakeOptions {
+    /// Read back the blobs that the repository already has, and replace damaged ones.
+    pub verify: bool,
+    /// Continue when a large body cannot be read.
+    pub without_bodies: bool,
+}
+
 /// A completed backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Taken {
@@ -47,32 +56,34 @@ pub struct Taken {
     pub written_bytes: u64,
     /// Damaged blobs of earlier backups that were replaced.
     pub repaired: u64,
+    /// Objects whose bodies could not be read.
+    pub missing: BTreeSet<String>,
 }
 
-/// Takes a backup. With `verify`, blobs that the repository already has are read back, and replaced if they are damaged.
+/// Takes a backup.
 pub async fn take(
     repository: &Repository,
     source: &dyn Source,
-    verify: bool,
+    options: TakeOptions,
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
     let lock = Lock::new(&repository.store, Purpose::Backup);
-    lock.hold(Box::pin(take_locked(repository, &lock, source, verify, report))).await
+    lock.hold(Box::pin(take_locked(repository, &lock, source, options, report))).await
 }
 
 async fn take_locked(
     repository: &Repository,
     lock: &Lock<'_>,
     source: &dyn Source,
-    verify: bool,
+    options: TakeOptions,
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
-    let owner = cluster_of(repository).await?;
+    let (owner, previous_ms) = newest(repository).await?.unzip();
     let stored = Mutex::new(Stored { lens: repository.blobs().await?, ..Stored::default() });
     let (recipient, public) = Recipient::generate().ok_or(RepositoryError::Interrupted)?;
     let begun = source.call(encode(&Request::Begin(public))).await.map_err(RepositoryError::Source)?;
     let begun: Begun = decode(&begun).ok_or_else(malformed)?;
-    let copier = Copier { repository, source, session: begun.session, verify, stored };
+    let copier = Copier { repository, source, session: begun.session, options, stored };
     let copy = async {
         if let Some(other) = owner.filter(|owner| *owner != begun.snapshot.cluster) {
             return Err(RepositoryError::OtherCluster(other));
@@ -88,19 +99,20 @@ async fn take_locked(
     // A session that stays behind expires.
     let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
     let (keys, Index { indexes, bytes, .. }) = copied?;
-    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes };
+    let sequence_ms = begun.snapshot.created_ms.max(previous_ms.unwrap_or(0) + 1);
+    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes, sequence_ms };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
-    let Stored { written_bytes, repaired, .. } = copier.stored.into_inner();
-    Ok(Taken { backup: manifest.summary(), written_bytes, repaired })
+    let Stored { written_bytes, repaired, missing, .. } = copier.stored.into_inner();
+    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing })
 }
 
-/// The cluster whose backups a repository holds. Fails if none of them opens, so that one repository has one key.
-async fn cluster_of(repository: &Repository) -> Result<Option<ClusterId>, RepositoryError> {
+/// The cluster and the time in the ID of the newest backup. Fails if no backup opens, so that one repository has one key.
+async fn newest(repository: &Repository) -> Result<Option<(ClusterId, u64)>, RepositoryError> {
     let mut closed = None;
     for (id, len) in repository.backups().await?.into_iter().rev() {
         match repository.manifest(&id, len).await {
-            Ok(manifest) => return Ok(Some(manifest.snapshot.cluster)),
+            Ok(manifest) => return Ok(Some((manifest.snapshot.cluster, manifest.sequence_ms))),
             Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
             Err(error) => return Err(error),
         }
@@ -117,6 +129,7 @@ struct Stored {
     verified: HashSet<u128>,
     written_bytes: u64,
     repaired: u64,
+    missing: BTreeSet<String>,
 }
 
 /// The references of a backup.
@@ -133,7 +146,7 @@ struct Copier<'a> {
     repository: &'a Repository,
     source: &'a dyn Source,
     session: SessionId,
-    verify: bool,
+    options: TakeOptions,
     stored: Mutex<Stored>,
 }
 
@@ -142,6 +155,7 @@ impl Copier<'_> {
     async fn copy(&self, state: &[u8; 32], report: Report<'_>) -> Result<Index, RepositoryError> {
         let mut phase = Phase::new(report, "backing up", 0, Unit::Bytes);
         let (mut index, mut digest, mut finder) = (Index::default(), StateDigest::new(), BodyFinder::default());
+        let mut inline = 0_u64;
         for kind in Kind::SECTIONS {
             let mut after: Option<ByteVec> = None;
             loop {
@@ -150,6 +164,7 @@ impl Copier<'_> {
                 if page.is_empty() {
                     break;
                 }
+                inline = page.iter().fold(inline, |sum, segment| sum.wrapping_add(segment.inline));
                 for batch in page.chunks(BLOBS_AT_ONCE) {
                     let copies: Vec<_> =
                         batch.iter().map(|next| self.segment(kind, after.replace(next.last.clone()), next)).collect();
@@ -163,8 +178,10 @@ impl Copier<'_> {
                 }
             }
         }
-        if digest.sha256() != *state {
-            return Err(unverified("the member's rows do not match its ledger; back up from another member"));
+        if digest.sha256() != *state || inline != finder.inline {
+            return Err(unverified(
+                "the member's rows or small bodies do not match its ledger; back up from another member",
+            ));
         }
         self.close(&mut index).await?;
         Ok(index)
@@ -193,8 +210,14 @@ impl Copier<'_> {
         let chunks = || bodies.iter().flat_map(|body| body.chunks().map(move |(chunk, blob)| (body, chunk, blob)));
         let copies = stream::iter(chunks()).map(|(body, chunk, blob)| async move {
             if !self.has(blob).await? {
-                let read = self.call(Step::Chunk(chunk, body.owner.bucket.clone())).await;
-                self.put(blob, read.map_err(|error| RepositoryError::Body(body.owner.to_string(), error))?).await?;
+                match self.call(Step::Chunk(chunk, body.owner.bucket.clone())).await {
+                    Ok(bytes) => self.put(blob, bytes).await?,
+                    // The reference stays, so a restore finds the blob missing and names the object.
+                    Err(_) if self.options.without_bodies => {
+                        self.stored.lock().missing.insert(body.owner.to_string());
+                    }
+                    Err(error) => return Err(RepositoryError::Body(body.owner.to_string(), error)),
+                }
             }
             Ok::<_, RepositoryError>(blob.len)
         });
@@ -227,7 +250,7 @@ impl Copier<'_> {
     async fn has(&self, blob: Reference) -> Result<bool, RepositoryError> {
         let name = self.repository.name_of(blob);
         let Some(len) = self.stored.lock().lens.get(&name).copied() else { return Ok(false) };
-        let is_trusted = !self.verify || self.stored.lock().verified.contains(&name);
+        let is_trusted = !self.options.verify || self.stored.lock().verified.contains(&name);
         if len == blob.len && is_trusted {
             return Ok(true);
         }
@@ -248,7 +271,7 @@ impl Copier<'_> {
         self.repository.put(blob, bytes).await?;
         let (name, mut stored) = (self.repository.name_of(blob), self.stored.lock());
         stored.lens.insert(name, blob.len);
-        stored.verified.extend(self.verify.then_some(name));
+        stored.verified.extend(self.options.verify.then_some(name));
         stored.written_bytes += u64::from(blob.len);
         Ok(())
     }

@@ -112,6 +112,14 @@ impl ClusterKey {
         *self.0.write() = next;
     }
 
+    /// Whether these stored keys include every key that has sealed something.
+    pub(crate) fn is_covered_by(&self, first: &[u8; 32], rotated: &RotatedKeys) -> bool {
+        let mut stored = vec![Generation::new(first)];
+        stored.extend(rotated.cluster_keys().map(|(key, _)| Generation::new(&key)));
+        let all = self.0.read();
+        all.keys[..=all.current].iter().all(|key| stored.iter().any(|other| other.sessions == key.sessions))
+    }
+
     /// The key that seals.
     pub(super) fn current(&self) -> Arc<Generation> {
         let all = self.0.read();
