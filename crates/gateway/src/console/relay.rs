@@ -75,7 +75,7 @@ async fn pass_on(
     head.headers = filtered(&head.headers, |name| REQUEST_HEADERS.contains(&name) || name.starts_with("if-"));
     // The console's own host name could be read as a bucket.
     head.headers.insert(header::HOST, HeaderValue::from_static("localhost"));
-    head.extensions.insert(Forwarded { client: None, is_secure, allows_administration: true });
+    head.extensions.insert(Forwarded { offer: None, client: None, is_secure, allows_administration: true });
     head.extensions.insert(signed_in);
     let Ok(response) = edge.call(Request::from_parts(head, body)).await;
     let mut response = response.map(Body::http_body_unsync);

@@ -72,7 +72,7 @@ impl BodyFinder {
             let owner = Missing { bucket: place.bucket, key: place.key, version: row.version_text(), len: row.len };
             match row.body {
                 BodyAt::Inline => {
-                    self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, 0), &row.digest))
+                    self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, 0), &row.digest));
                 }
                 BodyAt::Placed(placement) => bodies.push(Body { owner, placement }),
                 BodyAt::Parts(holder) if self.owners.len() < OWNERS_MAX => drop(self.owners.insert(holder, owner)),
