@@ -68,6 +68,7 @@ impl Store {
         let any: SocketAddr = ([127, 0, 0, 1], 0).into();
         let (files, connector) = certificate(self.vaults.path());
         let mut config = ProxyConfig {
+            admin_tls: None,
             s3: any,
             admin: Some(any),
             tls: Some(files),
