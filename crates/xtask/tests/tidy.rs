@@ -18,6 +18,7 @@ fn tidy_tree() -> Tree {
     let manifest = "[package]\nname = \"dace\"\n[lints]\nworkspace = true\n[dependencies]\nbytes = \"1\"\n";
     let files = [
         (".ci/run", commands),
+        (".ci/long", commands),
         ("Cargo.lock", "source = \"registry+https://github.com/rust-lang/crates.io-index\"\n"),
         ("README.md", commands),
         ("crates/dace/Cargo.toml", manifest),
@@ -161,7 +162,8 @@ fn the_readme_and_the_pipeline_give_the_same_commands() {
         "cargo run --release -- demo\ncargo test --workspace --quiet\n",
         "`cargo test --workspace`",
     );
-    assert_refused(".ci/run", "cargo test --workspace\n", "`cargo run --release -- demo`");
+    assert_refused(".ci/run", "cargo run --release -- demo\n", "`cargo test --workspace`");
+    assert_refused(".ci/long", "cargo test --workspace\n", "`cargo run --release -- demo`");
 }
 
 #[test]

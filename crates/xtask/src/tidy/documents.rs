@@ -2,10 +2,9 @@
 
 use super::{Finding, Tree};
 
-/// The README's first and second command.
-const COMMANDS: [&str; 2] = ["cargo run --release -- demo", "cargo test --workspace"];
-/// Where each of them must stand, exactly so on a line.
-const TELLERS: [&str; 2] = ["README.md", ".ci/run"];
+/// The README's two commands, and the script that runs each. Both files must have the command on a line of its own.
+const COMMANDS: [(&str, &str); 2] =
+    [("cargo run --release -- demo", ".ci/long"), ("cargo test --workspace", ".ci/run")];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -117,11 +116,11 @@ fn is_there(tree: &Tree, test: &str) -> bool {
 }
 
 fn check_commands(tree: &Tree, findings: &mut Vec<Finding>) {
-    for teller in TELLERS {
-        let text = tree.text(teller).unwrap_or_default();
-        for command in COMMANDS {
+    for (command, script) in COMMANDS {
+        for path in ["README.md", script] {
+            let text = tree.text(path).unwrap_or_default();
             if !text.lines().any(|line| line.trim() == command) {
-                findings.push(Finding::error(teller, 0, format!("has no line that is exactly `{command}`")));
+                findings.push(Finding::error(path, 0, format!("has no line that is exactly `{command}`")));
             }
         }
     }
