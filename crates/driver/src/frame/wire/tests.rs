@@ -148,8 +148,8 @@ enum OlderWire {
 
 #[test]
 fn an_older_build_reads_past_signed_heads() {
-    let notice = frames().pop().unwrap();
-    assert!(matches!(&notice, Frame::Notice(_, signed) if !signed.is_empty()));
+    let notice =
+        frames().into_iter().rfind(|frame| matches!(frame, Frame::Notice(_, signed) if !signed.is_empty())).unwrap();
     let bytes = notice.to_bytes();
     let mut decoder = minicbor::Decoder::new(&bytes[1..]);
     let OlderWire::Notice(epochs, over) = decoder.decode().unwrap() else { panic!("another frame") };
@@ -160,6 +160,19 @@ fn an_older_build_reads_past_signed_heads() {
 enum OlderMessage {
     #[n(2)]
     Settled(#[n(0)] CommandId, #[n(1)] Timestamp),
+    #[n(3)]
+    Ask(#[n(0)] u64, #[n(1)] Vec<u16>),
+}
+
+#[test]
+fn an_older_build_reads_past_the_range_of_a_question() {
+    let keys = Some(Zone(Bytes::from_static(b"b/k")));
+    let bytes = Frame::Message(Epoch(1), Message::Ask { read: 7, slots: SlotSet::of(vec![Slot(1)]), keys }).to_bytes();
+    let mut decoder = minicbor::Decoder::new(&bytes[1..]);
+    let OlderWire::Message(_, OlderMessage::Ask(read, slots)) = decoder.decode().unwrap() else {
+        panic!("another frame")
+    };
+    assert_eq!((read, slots, decoder.position()), (7, vec![1], bytes.len() - 1));
 }
 
 #[test]
