@@ -54,7 +54,7 @@ impl Frontend {
         )?;
         self.admit_source(&mut call, &source).await?;
         let metadata = match input.metadata_directive.as_ref().map(MetadataDirective::as_str) {
-            None | Some(MetadataDirective::COPY) if input.website_redirect_location.is_some() => {
+            None | Some(MetadataDirective::COPY) if call.headers.contains_key("x-amz-website-redirect-location") => {
                 return Err(s3_error!(
                     NotImplemented,
                     "A copy takes a website redirect only with the metadata directive REPLACE."
