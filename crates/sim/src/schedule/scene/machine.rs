@@ -121,7 +121,7 @@ impl Machine {
     fn submit(&mut self, number: usize) {
         let slots = self.scene.commands[number].2.clone();
         let salt = [7; 32];
-        let body = Bytes::from(encode_proposal(&slots, b"x"));
+        let body = Bytes::from(encode_proposal(&slots, &[crate::schedule::reads::keys_of(&slots)]));
         let body_hash = body_hash(&salt, &body);
         let now = self.now;
         // A replica that cannot take it now has refused it.
