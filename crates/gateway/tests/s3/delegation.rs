@@ -220,3 +220,16 @@ async fn the_member_steps_in_where_vaults_fail() {
     front.client.get("/coded/before").send().await.expect_error(503, "ServiceUnavailable");
     store.server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_vault_that_fails_only_for_the_gateway_is_counted_and_left_to_the_member() {
+    let (store, credentials) = (Store::start().await, tempfile::tempdir().unwrap());
+    // A directory cannot be read as a credentials file.
+    std::fs::create_dir(credentials.path().join("b.env")).unwrap();
+    let front = store.gateway(|config| config.vault_credentials = Some(credentials.path().to_owned())).await;
+    front.client.put("/coded/k").body(body(300_000)).send().await.expect_status(200);
+    assert!(front.count("errors").await > 0);
+    assert!(store.traffic().1 > 0);
+    assert!(front.client.get("/coded/k").send().await.body == body(300_000));
+    store.server.stop().await;
+}
