@@ -78,7 +78,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::ChangeIdentity(_) => Ok(()),
         Op::PutNode(put) => node(put),
         Op::AdmitNode(admit) => newcomer(admit),
-        Op::Barrier | Op::Operate(_) => Ok(()),
+        Op::Barrier | Op::Operate(_) | Op::Batch(_) => Ok(()),
         Op::BeginEpoch(begin) => {
             ensure((1..=EPOCH_LEN_MAX).contains(&begin.membership.len()), "the epoch is empty or too long")?;
             ensure((1..=MEMBERS_MAX).contains(&begin.members.len()), "a group has between 1 and 32 members")

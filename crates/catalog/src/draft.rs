@@ -42,6 +42,12 @@ impl<'a> Draft<'a> {
         self.pending[place(table)].insert(key.into(), None);
     }
 
+    pub(crate) fn extend(&mut self, writes: Vec<Write>) {
+        for Write { table, key, value } in writes {
+            self.pending[place(table)].insert(key, value);
+        }
+    }
+
     pub(crate) fn put_row<R: Row>(&mut self, key: Vec<u8>, row: &R) {
         self.put(Table::Catalog, key, row.to_value());
     }

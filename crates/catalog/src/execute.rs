@@ -1,6 +1,6 @@
 //! Executing a command: check it, look for it in the retry window, do it, say what happened.
 
-use types::command::{Command, Op};
+use types::command::{Batch, Command, Op};
 use types::fact::Fact;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
@@ -43,7 +43,33 @@ pub fn execute(
     id: CommandId,
     command: &Command,
 ) -> Result<Execution, ReadError> {
-    let mut run = Run { draft: Draft::new(state), timestamp, id, command, facts: Vec::with_capacity(1) };
+    match &command.op {
+        Op::Batch(batch) => execute_batch(state, timestamp, id, batch),
+        _ => execute_one(state, OrderKey { timestamp, id, item: 0 }, command),
+    }
+}
+
+/// Each command sees the changes of those before it, and has exactly one fact.
+fn execute_batch(
+    state: &dyn StateRead,
+    timestamp: Timestamp,
+    id: CommandId,
+    batch: &Batch,
+) -> Result<Execution, ReadError> {
+    let len = batch.commands().len();
+    let (mut draft, mut outcomes, mut facts) = (Draft::new(state), Vec::with_capacity(len), Vec::with_capacity(len));
+    for (item, command) in (0..).zip(batch.commands()) {
+        let execution = execute_one(&draft, OrderKey { timestamp, id, item }, command)?;
+        draft.extend(execution.writes);
+        outcomes.push(execution.outcome);
+        facts.extend(execution.facts);
+    }
+    Ok(Execution { outcome: Outcome::Batch(outcomes), writes: draft.into_writes(), facts })
+}
+
+fn execute_one(state: &dyn StateRead, first: OrderKey, command: &Command) -> Result<Execution, ReadError> {
+    let mut run =
+        Run { draft: Draft::new(state), timestamp: first.timestamp, first, command, facts: Vec::with_capacity(1) };
     let outcome = run.outcome()?;
     if command.logic >= LOGIC_WITH_ERASURE {
         run.facts.iter_mut().for_each(|told| fact::keep_source(told, &command.op));
@@ -82,7 +108,8 @@ impl From<Refusal> for Stop {
 pub(crate) struct Run<'a> {
     pub(crate) draft: Draft<'a>,
     pub(crate) timestamp: Timestamp,
-    id: CommandId,
+    /// The order key of the first item.
+    first: OrderKey,
     pub(crate) command: &'a Command,
     pub(crate) facts: Vec<Fact>,
 }
@@ -91,7 +118,7 @@ impl Run<'_> {
     /// The order key of one of the command's items.
     pub(crate) fn order(&self, item: usize) -> OrderKey {
         let item = u32::try_from(item).expect("a command has at most 1,000 items");
-        OrderKey { timestamp: self.timestamp, id: self.id, item }
+        OrderKey { item: self.first.item + item, ..self.first }
     }
 
     fn outcome(&mut self) -> Result<Outcome, ReadError> {
@@ -202,7 +229,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         Op::DeleteObjects(op) => check::is_bucket_name(&op.bucket),
         Op::CopyObject(op) => check::is_bucket_name(&op.bucket) && check::is_bucket_name(&op.source.bucket),
         Op::CreateUpload(op) => check::is_bucket_name(&op.bucket),
-        Op::Autopilot(_) => true,
+        Op::Autopilot(_) | Op::Batch(_) => true,
         Op::UploadPart(op) => check::is_bucket_name(&op.bucket),
         Op::CompleteUpload(op) => check::is_bucket_name(&op.bucket),
         Op::AbortUpload(op) => check::is_bucket_name(&op.bucket),

@@ -145,7 +145,7 @@ fn kind(op: &Op) -> FactKind {
         Op::DeleteBucket(_) => FactKind::BucketDelete,
         Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) => FactKind::BucketConfigure,
         Op::ChangeObject(_) => FactKind::ObjectChange,
-        Op::PutObject(_) => FactKind::Put,
+        Op::PutObject(_) | Op::Batch(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
         Op::CopyObject(_) => FactKind::Copy,
         // Not a kind of its own, which verifiers of earlier releases would refuse.
@@ -256,7 +256,7 @@ fn describe(fact: &mut Fact, command: &Command) {
             }
             detail.configuration = configuration(&told);
         }
-        Op::Barrier => {}
+        Op::Barrier | Op::Batch(_) => {}
         // Execution finds the number of a node.
         Op::AdmitNode(_) | Op::BeginEpoch(_) => detail.configuration = configuration(command),
         Op::PutZone(op) => {

@@ -15,7 +15,7 @@ use types::transaction::Operation;
 /// | 2 | `PutZone`, `AdmitNode`, `Barrier` |
 /// | 3 | `ConfigureBucket`, `ChangeObject`, `Transact`; attributes of objects, object lock, encrypted bodies, conditions on the version, what a command was judged by; the lifecycle of buckets; what a change did to the versions of its key, in its fact; in the retry window, refusals make room first |
 /// | 4 | `Erase`; a copy that is refused does not tell its source |
-/// | 5 | `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
+/// | 5 | `Batch`, `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
 pub const LOGIC_VERSION: u32 = 5;
 /// The version that knows storage classes, customer-provided keys and the extended policy language.
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
@@ -23,6 +23,8 @@ pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 pub const LOGIC_WITH_IDENTITIES: u32 = 5;
 /// The version that knows external vaults, and whose members push chunks and remove surplus copies.
 pub const LOGIC_WITH_VAULTS: u32 = 5;
+/// The version that knows batches.
+pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version that knows the maintenance permit and revoked gateway tokens.
@@ -65,6 +67,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     let is_old = match op {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
+        Op::Batch(_) => return LOGIC_WITH_BATCHES,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(_) | Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Quota(_), .. }) => {
             return LOGIC_WITH_IDENTITIES;

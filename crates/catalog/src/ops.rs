@@ -52,6 +52,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::BeginEpoch(op) => cluster::begin_epoch(run, op),
         Op::Operate(op) => operate::operate(run, *op),
         Op::Barrier => Ok(Outcome::Done),
+        Op::Batch(_) => unreachable!("`execute` takes a batch apart, and batches do not nest"),
         Op::PutZone(op) => cluster::put_zone(run, op),
         Op::ConfigureStorage(op) => storage::configure(run, op),
         Op::ConfigureBucket(op) => configure::bucket(run, op),

@@ -220,6 +220,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::ChangeIdentity(_) => (34, key::shared_window(b'I', "")),
         Op::PutNode(op) => (13, key::shared_window(b'n', &op.member.replica.to_string())),
         Op::Operate(_) => (50, key::shared_window(b'm', "")),
+        Op::Batch(_) => (23, key::window("", "")),
         Op::Barrier => (17, key::shared_window(b'r', "")),
         Op::AdmitNode(op) => (16, key::shared_window(b'n', &op.label)),
         Op::BeginEpoch(_) => (14, key::shared_window(b'e', "")),

@@ -54,6 +54,7 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         Op::AbortUpload(abort) => holds(&abort.bucket, &abort.key),
         Op::ChangeObject(change) => holds(&change.bucket, &change.key),
         Op::Erase(erase) => holds(&erase.bucket, &erase.key),
+        Op::Batch(batch) => batch.puts().any(|put| holds(&put.bucket, &put.key)),
         Op::Transact(transact) => transact.keys().any(|(bucket, key)| holds(bucket, key)),
     }
 }

@@ -188,6 +188,11 @@ impl Leases {
         table.zones.iter().rfind(|zone| catalog::zone::holds_key(zone.zone.as_bytes(), bucket, key))?.home
     }
 
+    /// The index of the narrowest zone that contains a key. Keys with the same one lie in the same zones.
+    pub(crate) fn innermost_zone(&self, bucket: &str, key: &str) -> Option<usize> {
+        self.table.load().zones.iter().rposition(|zone| catalog::zone::holds_key(zone.zone.as_bytes(), bucket, key))
+    }
+
     /// The current zones and leases.
     #[must_use]
     pub fn table(&self) -> Arc<ZoneTable> {

@@ -15,6 +15,7 @@
 //! Two parts run beside the driver, on other threads: a [`Feed`] streams a journal's [`Tail`] to one peer, and
 //! [`leases::Leases`] answers reads under a lease without a lock.
 
+pub mod batching;
 mod bootstrap;
 mod clock_watch;
 mod config;

@@ -11,6 +11,7 @@ mod leftover;
 // Tests.
 mod autopilot;
 mod backup;
+mod batches;
 mod cosigned;
 mod distance;
 mod echo;

@@ -119,6 +119,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_leased: arguments.leases || arguments.drift == Drift::Beyond,
             is_calm: arguments.calm,
             is_skewed: arguments.skew,
+            has_batches: arguments.batches,
             autopilot: arguments.autopilot,
             trace: arguments.trace,
             ..Options::new(seed, *nodes, *faults)
@@ -208,6 +209,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
     let calm = if arguments.calm { " --calm" } else { "" };
     let leases = if arguments.leases { " --leases" } else { "" };
     let skew = if arguments.skew { " --skew" } else { "" };
+    let batches = if arguments.batches { " --batches" } else { "" };
     let reconfigs = match arguments.reconfigs {
         Reconfigs::Some => "",
         Reconfigs::Always => " --reconfigs always",
@@ -220,7 +222,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
         None => "",
     };
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{reconfigs}{drift}{autopilot}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{reconfigs}{drift}{autopilot}",
         failure.seed
     );
 }

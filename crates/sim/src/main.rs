@@ -59,6 +59,9 @@ struct Arguments {
     /// Of a group: clocks 500 ms apart in every run, and not only in a quarter of them.
     #[arg(long)]
     skew: bool,
+    /// Of a group: some puts share a proposal.
+    #[arg(long)]
+    batches: bool,
     /// Of a group: runs an autopilot, which chooses lease holders and homes.
     #[arg(long, value_enum)]
     autopilot: Option<sim::group::Piloting>,

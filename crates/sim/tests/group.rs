@@ -6,6 +6,15 @@ use sim::group::{Coverage, Defect, Options, catch_defect, run};
 const SEEDS: u64 = 30;
 
 #[test]
+fn groups_hold_with_batches() {
+    for seed in 0..8 {
+        if let Err(failure) = run(Options { has_batches: true, ..Options::new(seed, 3, 1) }) {
+            panic!("seed {seed}: {}: {}", failure.violation.check, failure.violation.reason);
+        }
+    }
+}
+
+#[test]
 fn groups_hold() {
     for (nodes, faults) in [(2, 0), (3, 1), (4, 1), (5, 1), (5, 2), (7, 3)] {
         let mut met = Coverage::default();

@@ -40,6 +40,9 @@ pub enum Outcome {
     /// Attributes of an object were changed: of this version.
     #[n(9)]
     Changed(#[n(0)] VersionSelector),
+    /// One outcome for each command of a batch, in order. It is neither stored nor sent: each client gets its own part.
+    #[cbor(n(10))]
+    Batch(#[cbor(skip)] Vec<Outcome>),
 }
 
 /// What an operation of a transaction did.

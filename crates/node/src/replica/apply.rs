@@ -34,6 +34,14 @@ pub struct Executed {
 }
 
 impl Executed {
+    /// How many commands it stands for: more than one for a batch.
+    pub(crate) fn commands(&self) -> usize {
+        match &self.outcome {
+            Outcome::Batch(outcomes) => outcomes.len(),
+            _ => 1,
+        }
+    }
+
     /// Its entries in the ledger of its group, with their encoded side records. Made once, by whoever is first to need them: the
     /// answer has a receipt over the first, and later they are sealed.
     pub(crate) fn entries(&self, group: GroupId) -> &[(Entry, Vec<u8>)] {

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use types::command::{
-    Command, Condition, CopyObject, CreateBucket, DeleteBucket, DeleteItem, DeleteObjects, EtagMatch, Op, PutObject,
-    RequestToken, SetVersioning, Source, Versioning,
+    Batch, Command, Condition, CopyObject, CreateBucket, DeleteBucket, DeleteItem, DeleteObjects, EtagMatch, Op,
+    PutObject, RequestToken, SetVersioning, Source, Versioning,
 };
 use types::object::{Body, Metadata};
 use types::transaction::{Compare, Operation, Transact};
@@ -63,13 +63,15 @@ pub(crate) struct Mix {
     general_in: u64,
     etags: Vec<String>,
     made: u64,
+    /// Whether some puts come in batches, as at a coordinator under load.
+    has_batches: bool,
 }
 
 const WEIGHTS: usize = 9;
 
 impl Mix {
     /// A mix of its own kind for each seed.
-    pub(crate) fn new(seed: u64, nodes: usize) -> Self {
+    pub(crate) fn new(seed: u64, nodes: usize, has_batches: bool) -> Self {
         let mut random = Random::new(seed, "group workload");
         let usual = [30, 20, 8, 6, 5, 4, 2, 3, 6];
         let mut weights = usual.map(|weight| if random.one_in(4) { 0 } else { weight * (1 + random.below(3)) });
@@ -92,6 +94,7 @@ impl Mix {
             general_in,
             etags: Vec::new(),
             made: 0,
+            has_batches,
         }
     }
 
@@ -111,18 +114,22 @@ impl Mix {
     }
 
     pub(crate) fn write(&mut self, principal: &str, op: Op) -> Ask {
+        Ask::Write(Box::new(self.command(principal, op)))
+    }
+
+    fn command(&mut self, principal: &str, op: Op) -> Command {
         self.made += 1;
         let token = self.random.one_in(self.token_in);
         let request =
             token.then(|| RequestToken { id: format!("{principal}-{}", self.made), digest: self.random.bytes() });
-        Ask::Write(Box::new(Command {
+        Command {
             salt: self.random.bytes(),
             principal: principal.to_owned(),
             request,
             op,
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
-        }))
+        }
     }
 
     /// What a client of a region asks next.
@@ -135,6 +142,7 @@ impl Mix {
         let bucket = (if self.random.one_in(4) { WILD_BUCKET } else { STABLE_BUCKET }).to_owned();
         let key = self.key(region);
         match self.random.weighted(&weights) {
+            0 if self.has_batches && self.random.one_in(3) => self.batch(&principal, &bucket, region),
             0 => {
                 let op = self.put(bucket, key, Condition::default());
                 self.write(&principal, op)
@@ -171,6 +179,18 @@ impl Mix {
                 self.write(&principal, op)
             }
         }
+    }
+
+    /// Puts that share a proposal. Some are conditional, and keys may repeat.
+    fn batch(&mut self, principal: &str, bucket: &str, region: usize) -> Ask {
+        let mut commands = Vec::new();
+        for _ in 0..2 + self.random.below(4) {
+            let key = self.key(region);
+            let condition = if self.random.one_in(3) { self.condition() } else { Condition::default() };
+            let op = self.put(bucket.to_owned(), key, condition);
+            commands.push(self.command(principal, op));
+        }
+        Ask::Write(Box::new(Batch::command(commands)))
     }
 
     /// Writes and deletes over several keys, often of both buckets, with compares now and then.

@@ -86,6 +86,8 @@ pub struct Options {
     pub is_reconfigured: Option<bool>,
     /// Clocks begin 500 ms apart whatever the seed says: else in a quarter of the runs.
     pub is_skewed: bool,
+    /// Some puts share a proposal.
+    pub has_batches: bool,
     /// Nothing breaks.
     pub is_calm: bool,
     /// Whether to keep the lines of the trace.
@@ -107,6 +109,7 @@ impl Options {
             autopilot: None,
             is_reconfigured: None,
             is_skewed: false,
+            has_batches: false,
             is_calm: false,
             trace: false,
         }

@@ -77,7 +77,7 @@ impl World {
             .map(|_| Client { home: random.index(options.nodes), waiting: None, retries: None, turn: 0 })
             .collect();
         let mut world = Self {
-            mix: Mix::new(options.seed, nodes),
+            mix: Mix::new(options.seed, nodes, options.has_batches),
             judge: Judge::new(nodes, options.faults),
             trace: Trace::new(options.trace),
             coverage: Coverage::default(),

@@ -87,7 +87,7 @@ struct Place<'a> {
     command: &'a Command,
     timestamp: Timestamp,
     id: CommandId,
-    /// Which operation of a transaction; 0 for other commands.
+    /// Which operation of a transaction or a batch; 0 for other commands.
     operation: usize,
 }
 
@@ -101,7 +101,16 @@ impl Place<'_> {
 impl Model {
     /// Executes the next command.
     pub fn execute(&mut self, timestamp: Timestamp, id: CommandId, command: &Command) -> Outcome {
-        let place = Place { command, timestamp, id, operation: 0 };
+        let Op::Batch(batch) = &command.op else {
+            return self.execute_at(Place { command, timestamp, id, operation: 0 });
+        };
+        let places = batch.commands().iter().enumerate();
+        let places = places.map(|(operation, command)| Place { command, timestamp, id, operation });
+        Outcome::Batch(places.map(|place| self.execute_at(place)).collect())
+    }
+
+    fn execute_at(&mut self, place: Place<'_>) -> Outcome {
+        let Place { command, timestamp, .. } = place;
         self.facts += 1;
         let Some(token) = &command.request else { return self.apply(place) };
         let (operation, window) = window(&command.op);
@@ -168,6 +177,7 @@ impl Model {
             Op::Autopilot(_) => Ok(Outcome::Done),
             Op::ConfigureBucket(op) => self.configure(op),
             Op::ChangeObject(op) => self.change_object(place, op),
+            Op::Batch(_) => unreachable!("batches do not nest"),
             Op::Operate(_) => unreachable!("the workload has no operator"),
             Op::ChangeIdentity(_) => unreachable!("the workload has no roles and no limited keys"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
@@ -261,6 +271,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::ChangeIdentity(_) => (34, "identities".to_owned()),
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Operate(_) => (50, "operate".to_owned()),
+        Op::Batch(_) => unreachable!("a batch has no request token"),
         Op::Barrier => (17, "barrier".to_owned()),
         Op::ConfigureStorage(_) => (22, "storage".to_owned()),
         Op::AdmitNode(op) => (16, format!("node {}", op.label)),

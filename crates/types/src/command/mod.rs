@@ -1,6 +1,7 @@
 //! Commands: what clients ask the replicated state machine to do. Encoded as CBOR with numbered fields.
 
 mod autopilot;
+mod batch;
 mod buckets;
 mod cluster;
 mod erasure;
@@ -11,6 +12,7 @@ mod uploads;
 use minicbor::{Decode, Encode};
 
 pub use autopilot::{Autopilot, AutopilotMode, Decision, DecisionReason};
+pub use batch::Batch;
 pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
@@ -189,6 +191,9 @@ pub enum Op {
     /// `*` Changes the external vaults or a placement rule. From cluster version 5 on.
     #[n(22)]
     ConfigureStorage(#[n(0)] ConfigureStorage),
+    /// Puts that share a proposal. From cluster version 5 on.
+    #[n(23)]
+    Batch(#[n(0)] Batch),
 }
 
 /// Why bytes are not a command.
@@ -222,6 +227,7 @@ impl Op {
             Self::Autopilot(_) => None,
             Self::ChangeObject(change) => Some((&change.bucket, &change.key)),
             Self::Erase(erase) => Some((&erase.bucket, &erase.key)),
+            Self::Batch(batch) => batch.commands().first()?.op.first_key(),
             Self::Transact(transact) => transact.operations.first().map(Operation::key),
             Self::Genesis(_)
             | Self::CreateBucket(_)
@@ -302,6 +308,7 @@ impl Command {
             Op::Autopilot(_) => SlotSet::of(vec![Autopilot::slot()]),
             Op::ChangeObject(change) => one(&change.bucket, &change.key),
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
+            Op::Batch(batch) => SlotSet::of(batch.puts().map(|put| Slot::of(&put.bucket, &put.key)).collect()),
             Op::Transact(transact) if transact.operations.is_empty() && transact.compares.is_empty() => one("", ""),
             Op::Transact(transact) => SlotSet::of(transact.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
         }

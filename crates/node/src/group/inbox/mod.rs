@@ -9,6 +9,7 @@ use std::sync::mpsc::SyncSender;
 use dace::{Reconfig, Zone};
 use store::journal::{Flushed, Kept};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use types::command::Batch;
 use types::{Command, CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
 
 use crate::error::{ChangeError, WriteError};
@@ -18,6 +19,7 @@ use crate::group::transfer::fetch::Incoming;
 use crate::host::Host;
 use crate::net::Link;
 use crate::replica::backlog::Counted;
+use crate::replica::command::submission;
 use crate::replica::overlay::View;
 use crate::replica::seal::CopyView;
 use driver::Frame;
@@ -68,26 +70,52 @@ pub(crate) struct Proposal {
     pub(crate) answer: Asker,
 }
 
-/// Who waits for a command. Its entries count until it has its answer, also when the client has gone away.
-pub(crate) struct Asker {
-    answer: oneshot::Sender<Result<Answer, WriteError>>,
-    _counted: Counted,
+impl Proposal {
+    /// One proposal for the puts that `driver::batching` chose. Their clients get the error if there is none.
+    pub(crate) fn batch(puts: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let (commands, askers) = puts.into_iter().map(|put| (put.command, put.answer)).unzip();
+        let (command, answer) = (Batch::command(commands), Asker::Batch(askers));
+        match submission(&command) {
+            Ok(submission) => Some(Self { command, submission, answer }),
+            Err(error) => {
+                let _ = answer.send(Err(error));
+                None
+            }
+        }
+    }
+}
+
+/// Who waits for a command.
+pub(crate) enum Asker {
+    /// One client. Its entries count until it has its answer, also when the client has gone away.
+    Client { answer: oneshot::Sender<Result<Answer, WriteError>>, _counted: Counted },
+    /// The clients of a batch, in the order of its commands.
+    Batch(Vec<Self>),
 }
 
 impl Asker {
     pub(crate) fn new(answer: oneshot::Sender<Result<Answer, WriteError>>, counted: Counted) -> Self {
-        Self { answer, _counted: counted }
+        Self::Client { answer, _counted: counted }
     }
 
     /// Answers. An error if nobody waits for it any more.
     pub(crate) fn send(self, answer: Result<Answer, WriteError>) -> Result<(), ()> {
-        self.answer.send(answer).map_err(drop)
+        match self {
+            Self::Client { answer: client, .. } => client.send(answer).map_err(drop),
+            Self::Batch(askers) => {
+                let part = |item| answer.as_ref().map(|answer| answer.of_item(item)).map_err(Clone::clone);
+                (0..).zip(askers).map(|(item, asker)| asker.send(part(item))).fold(Err(()), Result::or)
+            }
+        }
     }
 
     /// Whether nobody waits any more.
     #[cfg(feature = "raft")]
     pub(crate) fn has_gone(&self) -> bool {
-        self.answer.is_closed()
+        match self {
+            Self::Client { answer, .. } => answer.is_closed(),
+            Self::Batch(askers) => askers.iter().all(Self::has_gone),
+        }
     }
 }
 

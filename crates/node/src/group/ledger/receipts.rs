@@ -8,9 +8,9 @@ use std::time::Duration;
 use ledger::entry::Entry;
 use ledger::receipt::{BatchProver, CommitReceipt, Proof, Receipt, Speaker, Statements, Voucher};
 use store::journal::Flushed;
-use types::OrderKey;
-use types::fact::FactOutcome;
+use types::fact::{Fact, FactOutcome};
 use types::journal::RecordHeader;
+use types::{OrderKey, Outcome};
 
 use super::Ledger;
 use super::heads::Quorum;
@@ -71,21 +71,46 @@ impl AnswerBatch {
 pub(crate) struct Answer {
     batch: Arc<AnswerBatch>,
     index: usize,
+    /// The item of its first entry: its place among the commands of a [`types::command::Batch`], or 0.
+    item: u32,
     pub(crate) course: Option<Course>,
 }
 
 impl Answer {
     pub(crate) fn new(batch: Arc<AnswerBatch>, index: usize, course: Option<Course>) -> Self {
-        Self { batch, index, course }
+        Self { batch, index, item: 0, course }
     }
 
-    pub(crate) fn executed(&self) -> &Executed {
+    /// The part of the answer to a batch that belongs to one of its commands.
+    pub(crate) fn of_item(&self, item: u32) -> Self {
+        Self { batch: self.batch.clone(), item, ..*self }
+    }
+
+    /// The order key of the first entry.
+    pub(crate) fn order(&self) -> OrderKey {
+        let executed = self.executed();
+        OrderKey { timestamp: executed.timestamp, id: executed.id, item: self.item }
+    }
+
+    /// The fact of the first entry.
+    pub(crate) fn fact(&self) -> Option<&Fact> {
+        self.executed().facts.get(self.item as usize)
+    }
+
+    pub(crate) fn outcome(&self) -> &Outcome {
+        match &self.executed().outcome {
+            Outcome::Batch(outcomes) => &outcomes[self.item as usize],
+            outcome => outcome,
+        }
+    }
+
+    fn executed(&self) -> &Executed {
         &self.batch.executed[self.index]
     }
 
     /// The order key of the first attempt, if this is a retry of it: its entry says what was done.
     pub(crate) fn first_attempt(&self) -> Option<OrderKey> {
-        let fact = self.executed().facts.first()?;
+        let fact = self.fact()?;
         fact.detail.original.filter(|_| fact.outcome == FactOutcome::Replayed)
     }
 
@@ -93,7 +118,7 @@ impl Answer {
     pub(crate) fn receipt(&self, ledger: &Ledger) -> Option<(Vec<u8>, bool)> {
         let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let provers = self.batch.provers(ledger)?;
-        let first = provers.first[self.index];
+        let first = provers.first[self.index] + self.item;
         let commit = CommitReceipt {
             entry: *provers.entries.get(first as usize)?,
             vouchers: self.vouchers(ledger, &provers.batch, needed)?,
@@ -105,8 +130,7 @@ impl Answer {
 
     /// The own voucher, and those of others until they make up the quorum, as far as they are there.
     fn vouchers(&self, ledger: &Ledger, own: &BatchProver, needed: usize) -> Option<Vec<Voucher>> {
-        let executed = self.executed();
-        let order = OrderKey { timestamp: executed.timestamp, id: executed.id, item: 0 };
+        let order = self.order();
         let (mut vouchers, mut by) = (vec![own.voucher(&order)?], BTreeSet::from([ledger.identity.replica]));
         let group = (ledger.identity.genesis.cluster, ledger.identity.group);
         for batch in self.batch.vouchers.get(self.index).into_iter().flatten() {

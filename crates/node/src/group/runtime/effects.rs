@@ -141,7 +141,7 @@ impl Loop {
 
     fn respond(&mut self, responses: &mut Responses<'_>) {
         let executed = core::mem::take(&mut responses.executed);
-        let count = executed.len();
+        let count = executed.iter().map(|executed| executed.commands()).sum();
         self.group.host.metrics.executed(count);
         self.waiting.executed(executed, responses.flushed, responses.is_alone);
         if count > 0 {

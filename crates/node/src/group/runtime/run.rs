@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use driver::{Read, ReconfigRefused};
+use catalog::LOGIC_WITH_BATCHES;
+use driver::{Read, ReconfigRefused, batching};
 use store::journal::Flushed;
 use store::state::FjallState;
 use tokio::sync::oneshot;
@@ -91,6 +92,7 @@ impl Loop {
                 }
                 self.handle_event(event)?;
             }
+            self.batch_writes(&mut requests);
             for request in requests.drain(..) {
                 self.handle_request(request);
                 // A single node proposes the whole batch first, so that it shares one append.
@@ -98,6 +100,29 @@ impl Loop {
                     self.drain(None)?;
                 }
             }
+        }
+    }
+
+    /// Merges the writes that have queued up during the last turn, where they may share a proposal.
+    fn batch_writes(&self, requests: &mut Vec<Submitted>) {
+        if requests.len() < 2 || self.driver.is_alone() || self.group.members.current().logic < LOGIC_WITH_BATCHES {
+            return;
+        }
+        let mut writes = Vec::with_capacity(requests.len());
+        for request in core::mem::take(requests) {
+            match request {
+                Submitted::Write(write) => writes.push(write),
+                other => requests.push(other),
+            }
+        }
+        let leases = &self.group.writes.leased;
+        for mut puts in batching::proposals(writes, leases, |write| (&write.command, write.submission.body.len())) {
+            let proposal = if puts.len() == 1 {
+                puts.pop()
+            } else {
+                Proposal::batch(puts.into_iter().map(|put| *put)).map(Box::new)
+            };
+            requests.extend(proposal.map(Submitted::Write));
         }
     }
 

@@ -25,8 +25,7 @@ pub struct Written {
 
 impl Writes {
     pub(super) async fn ack(&self, answer: Answer, wait: Wait) -> Result<Written, WriteError> {
-        let executed = answer.executed();
-        let order = OrderKey { timestamp: executed.timestamp, id: executed.id, item: 0 };
+        let order = answer.order();
         let first_attempt = answer.first_attempt();
         let has_commit = self.host.config.receipts && first_attempt.is_none();
         let (commit, has_quorum) = has_commit.then(|| answer.receipt(&self.ledger)).flatten().unzip();
@@ -43,7 +42,7 @@ impl Writes {
             None
         };
         let receipt = inclusion.or(commit);
-        Ok(Written { outcome: answer.executed().outcome.clone(), order, receipt, refused: None })
+        Ok(Written { outcome: answer.outcome().clone(), order, receipt, refused: None })
     }
 
     /// Waits for what the client wants to wait for.

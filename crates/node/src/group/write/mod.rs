@@ -102,7 +102,7 @@ impl Writes {
         let answer = self.commit(answered).await?;
         let course = answer.course;
         if course.is_some_and(|course| course.is_slow || course.stable.is_some())
-            && let Some(fact) = answer.executed().facts.first().filter(|fact| !fact.bucket.is_empty())
+            && let Some(fact) = answer.fact().filter(|fact| !fact.bucket.is_empty())
         {
             self.observer.count(Access::Conflict, &fact.bucket, &fact.key);
         }

@@ -119,6 +119,8 @@ fn search(
         let Some(places) = by_name.get(bucket).and_then(|keys| keys.get(key)) else { return Ok(()) };
         let entry = entry_at(log, index)?;
         let has_outcome_elsewhere = match u64::from(entry.order.item) {
+            // A put in a batch keeps its outcome under its own key, and `transactions` finds those of transactions.
+            _ if entry.kind == FactKind::Put => false,
             0 => index + 1 < size && entry_at(log, index + 1)?.order.id == entry.order.id,
             item => entry_at(log, index.saturating_sub(item))?.kind != FactKind::Erase,
         };

@@ -169,6 +169,7 @@ fn put_etags(command: &Command) -> BTreeMap<usize, String> {
     let etag = |put: &PutObject| put.md5.iter().map(|byte| format!("{byte:02x}")).collect();
     match &command.op {
         Op::PutObject(put) => BTreeMap::from([(0, etag(put))]),
+        Op::Batch(batch) => batch.puts().map(etag).enumerate().collect(),
         Op::Transact(transact) => {
             let operations = transact.operations.iter().enumerate();
             let puts = operations.filter_map(|(index, operation)| match operation {

@@ -5,7 +5,7 @@ mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::command::{Command, Condition, EtagMatch, Op};
+use types::command::{Command, Condition, EtagMatch, Op, PutObject};
 use types::transaction::Operation as Change;
 use types::{Outcome, Refusal};
 
@@ -59,6 +59,7 @@ pub(crate) fn written(command: &Command) -> Vec<(&str, &str)> {
         Op::DeleteObjects(op) => op.items.iter().map(|item| (op.bucket.as_str(), item.key.as_str())).collect(),
         Op::CopyObject(op) => vec![(&op.bucket, &op.key)],
         Op::CompleteUpload(op) => vec![(&op.bucket, &op.key)],
+        Op::Batch(batch) => batch.commands().iter().flat_map(written).collect(),
         Op::Transact(op) => op.operations.iter().map(Change::key).collect(),
         _ => Vec::new(),
     }
@@ -135,6 +136,11 @@ fn events(operation: &Operation) -> Vec<(&str, Option<Event<'_>>)> {
                 let event = |effect: Option<_>| effect.map(|effect| span(answered, effect));
                 return effects.into_iter().map(|(key, effect)| (key, event(effect))).collect();
             }
+            if let Op::Batch(batch) = &command.op {
+                let stable = batch.puts().enumerate().filter(|(_, put)| put.bucket == STABLE_BUCKET);
+                let event = |item, put| put_effect(operation, item, put, outcome).map(|effect| span(answered, effect));
+                return stable.map(|(item, put)| (put.key.as_str(), event(item, put))).collect();
+            }
             let stable = written(command).into_iter().filter(|(bucket, _)| *bucket == STABLE_BUCKET);
             let event = |key| effect(operation, command, key, outcome).map(|effect| span(answered, effect));
             stable.map(|(_, key)| (key, event(key))).collect()
@@ -159,12 +165,7 @@ fn effect<'a>(
     match (&command.op, outcome) {
         // A lost answer may hide any number of tries.
         (_, None) if operation.ids.len() > 1 => None,
-        (Op::PutObject(op), outcome) => match outcome {
-            None => Some(Effect::Unknown(&op.condition, Some(&operation.etags[&0]))),
-            Some(Outcome::Written(written)) => Some(Effect::Wrote(&op.condition, Some(&written.etag))),
-            Some(Outcome::Refused(refusal)) => refused(&op.condition, refusal),
-            Some(_) => None,
-        },
+        (Op::PutObject(op), outcome) => put_effect(operation, 0, op, outcome),
         (Op::DeleteObjects(op), outcome) => {
             let mut items = op.items.iter().enumerate().filter(|(_, item)| item.key == key);
             let (index, item) = items.next()?;
@@ -184,6 +185,22 @@ fn effect<'a>(
             Some(Effect::Wrote(&NO_CONDITION, Some(&written.etag)))
         }
         _ => None,
+    }
+}
+
+/// The effect of a put that stands alone, or at the place `item` of a batch.
+fn put_effect<'a>(
+    operation: &'a Operation,
+    item: usize,
+    put: &'a PutObject,
+    outcome: Option<&'a Outcome>,
+) -> Option<Effect<'a>> {
+    match outcome {
+        None => Some(Effect::Unknown(&put.condition, Some(&operation.etags[&item]))),
+        Some(Outcome::Written(written)) => Some(Effect::Wrote(&put.condition, Some(&written.etag))),
+        Some(Outcome::Refused(refusal)) => refused(&put.condition, refusal),
+        Some(Outcome::Batch(outcomes)) => put_effect(operation, item, put, Some(outcomes.get(item)?)),
+        Some(_) => None,
     }
 }
 

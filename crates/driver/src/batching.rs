@@ -1,0 +1,89 @@
+//! Chooses which of the writes that have queued up share a proposal (`docs/consensus.md`, "Batches").
+
+use std::collections::BTreeMap;
+
+use types::command::Batch;
+use types::{Command, Op};
+
+use crate::leases::Leases;
+
+/// Shorter queues are proposed one by one: the coordinator keeps up, and a batch waits for conflicts in all its slots.
+const QUEUE_MIN: usize = 4;
+/// The largest encoded command that joins a batch, in bytes. For larger ones the body costs more than the records.
+const COMMAND_LEN_MAX: usize = 16 * 1024;
+
+/// Splits queued writes into proposals. `describe` gives the command of a write and its encoded length.
+///
+/// Puts share a proposal only within one key range, so that none waits for the lease holders of another range.
+pub fn proposals<W>(writes: Vec<W>, leases: &Leases, describe: impl Fn(&W) -> (&Command, usize)) -> Vec<Vec<W>> {
+    let is_queue = writes.len() >= QUEUE_MIN;
+    let mut proposals: Vec<Vec<W>> = Vec::new();
+    // By key range: the index of the proposal that takes its next put.
+    let mut open = BTreeMap::new();
+    for write in writes {
+        let (command, len) = describe(&write);
+        let mut index = proposals.len();
+        if let Op::PutObject(put) = &command.op
+            && is_queue
+            && len <= COMMAND_LEN_MAX
+        {
+            let open = open.entry(leases.innermost_zone(&put.bucket, &put.key)).or_insert(index);
+            if proposals.get(*open).is_some_and(|batch| batch.len() == Batch::LEN_MAX) {
+                *open = index;
+            }
+            index = *open;
+        }
+        match proposals.get_mut(index) {
+            Some(batch) => batch.push(write),
+            None => proposals.push(vec![write]),
+        }
+    }
+    proposals
+}
+
+#[cfg(test)]
+mod tests {
+    use types::ReplicaId;
+    use types::command::{Holders, PutObject, PutZone};
+
+    use super::*;
+
+    /// The keys of each proposal. `-` stands for a barrier, and keys that begin with `big` have large bodies.
+    fn split(keys: &[&str]) -> Vec<String> {
+        let leases = Leases::default();
+        let zone = PutZone { zone: "bucket/leased/".to_owned(), holders: Holders::Everyone, home: None };
+        leases.set_zones(vec![zone], Some(ReplicaId(1)));
+        let write = |key: &&str| {
+            let put = PutObject { bucket: "bucket".to_owned(), key: (*key).to_owned(), ..PutObject::default() };
+            let op = if *key == "-" { Op::Barrier } else { Op::PutObject(put) };
+            let command =
+                Command { salt: [0; 32], principal: String::new(), request: None, op, logic: 5, judged: vec![] };
+            ((*key).to_owned(), command)
+        };
+        let proposals = proposals(keys.iter().map(write).collect(), &leases, |(key, command)| {
+            (command, COMMAND_LEN_MAX + usize::from(key.starts_with("big")))
+        });
+        proposals
+            .iter()
+            .map(|writes| writes.iter().map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(" "))
+            .collect()
+    }
+
+    #[test]
+    fn a_short_queue_is_not_batched() {
+        assert_eq!(split(&["a", "b", "c"]), ["a", "b", "c"]);
+        assert_eq!(split(&["a", "b", "c", "a"]), ["a b c a"]);
+    }
+
+    #[test]
+    fn only_small_puts_of_one_key_range_share_a_proposal() {
+        let keys = ["a", "leased/a", "-", "big", "b", "leased/b"];
+        assert_eq!(split(&keys), ["a b", "leased/a leased/b", "-", "big"]);
+    }
+
+    #[test]
+    fn a_full_batch_is_followed_by_another() {
+        let lens: Vec<usize> = split(&["a"; 130]).iter().map(|keys| keys.split(' ').count()).collect();
+        assert_eq!(lens, [64, 64, 2]);
+    }
+}

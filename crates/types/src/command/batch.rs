@@ -1,0 +1,95 @@
+//! Batches: writes of several clients that share one proposal.
+
+use minicbor::decode::Error;
+use minicbor::{Decode, Decoder, Encode};
+
+use super::{Command, Op, PutObject};
+
+/// The number of [`Op::PutObject`] in the encoding.
+const PUT_OBJECT: u32 = 4;
+
+/// From 1 to [`Batch::LEN_MAX`] `PutObject` commands. They are executed in order, and each succeeds or fails by itself.
+/// The command at index `i` has the order key item `i`.
+#[derive(Clone, PartialEq, Eq, Debug, Encode)]
+#[cbor(transparent)]
+pub struct Batch(#[n(0)] Vec<Command>);
+
+impl Batch {
+    /// The most commands in a batch.
+    pub const LEN_MAX: usize = 64;
+
+    /// The command that proposes `commands` together.
+    ///
+    /// # Panics
+    ///
+    /// If there are none or too many, or one is not a `PutObject`.
+    #[must_use]
+    pub fn command(commands: Vec<Command>) -> Command {
+        assert!((1..=Self::LEN_MAX).contains(&commands.len()), "a batch has 1 to 64 commands");
+        assert!(commands.iter().all(|command| matches!(command.op, Op::PutObject(_))), "a batch has only puts");
+        let op = Op::Batch(Self(commands));
+        Command { salt: [0; 32], principal: String::new(), request: None, op, logic: 0, judged: Vec::new() }
+    }
+
+    /// The commands, in order of execution.
+    #[must_use]
+    pub fn commands(&self) -> &[Command] {
+        &self.0
+    }
+
+    /// The operations of the commands.
+    pub fn puts(&self) -> impl Iterator<Item = &PutObject> {
+        self.0.iter().filter_map(|command| match &command.op {
+            Op::PutObject(put) => Some(put),
+            _ => None,
+        })
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Batch {
+    fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, Error> {
+        let len = decoder.array()?.and_then(|len| usize::try_from(len).ok());
+        let len = len.filter(|len| (1..=Self::LEN_MAX).contains(len));
+        let len = len.ok_or_else(|| Error::message("a batch has 1 to 64 commands"))?;
+        let mut commands = Vec::with_capacity(len);
+        for _ in 0..len {
+            // Checked before decoding, because nested batches would recurse until the stack overflows.
+            if operation(decoder.clone())? != PUT_OBJECT {
+                return Err(Error::message("a batch has only puts"));
+            }
+            commands.push(Command::decode(decoder, context)?);
+        }
+        Ok(Self(commands))
+    }
+}
+
+/// The number of the operation of the command that comes next.
+fn operation(mut decoder: Decoder<'_>) -> Result<u32, Error> {
+    decoder.array()?;
+    for _salt_principal_token in 0..3 {
+        decoder.skip()?;
+    }
+    decoder.array()?;
+    decoder.u32()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn with(op: Op) -> Command {
+        Command { salt: [7; 32], principal: "key".to_owned(), request: None, op, logic: 5, judged: Vec::new() }
+    }
+
+    #[test]
+    fn only_a_bounded_list_of_puts_decodes() {
+        let put = with(Op::PutObject(PutObject::default()));
+        let full = Batch::command(vec![put.clone(); Batch::LEN_MAX]);
+        assert_eq!(Command::from_bytes(&full.to_bytes().unwrap()).unwrap(), full);
+        for commands in [vec![], vec![put.clone(); Batch::LEN_MAX + 1], vec![put, with(Op::Barrier)], vec![full]] {
+            let bytes = with(Op::Batch(Batch(commands))).to_bytes().unwrap();
+            assert!(Command::from_bytes(&bytes).is_err());
+        }
+    }
+}
