@@ -95,8 +95,8 @@ impl Connection {
             None => Stream::Plain(stream),
             Some(config) => {
                 let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-                let name =
-                    ServerName::try_from(host.to_owned()).map_err(|_| invalid("a host that no certificate names"))?;
+                let name = ServerName::try_from(host.to_owned())
+                    .map_err(|_| invalid("a host name that is invalid for TLS"))?;
                 Stream::Secure(Box::new(TlsConnector::from(Arc::clone(config)).connect(name, stream).await?))
             }
         };
@@ -149,7 +149,7 @@ impl Connection {
                 continue;
             }
             if self.buffer.len() - self.start > HEAD_LEN_MAX {
-                return Err(invalid("a response head without end"));
+                return Err(invalid("response headers that are too long"));
             }
             self.read_more().await?;
         }

@@ -110,7 +110,7 @@ impl Client {
             return Ok(());
         }
         let said = String::from_utf8_lossy(&answer.body).into_owned();
-        Err(io::Error::other(format!("the bucket was not made: {} {said}", answer.status)))
+        Err(io::Error::other(format!("the bucket was not created: {} {said}", answer.status)))
     }
 }
 

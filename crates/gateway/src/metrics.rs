@@ -87,7 +87,7 @@ impl Metrics {
         registry.register("s3_requests_in_flight", "Requests in progress", metrics.in_flight.clone());
         registry.register("s3_connections", "Open connections on the S3 port", metrics.connections.clone());
         registry.register_with_unit("s3_received", "Bytes of request bodies", Unit::Bytes, metrics.received.clone());
-        registry.register_with_unit("s3_sent", "Bytes of answer bodies", Unit::Bytes, metrics.sent.clone());
+        registry.register_with_unit("s3_sent", "Bytes of response bodies", Unit::Bytes, metrics.sent.clone());
         registry.register_collector(collector);
         metrics.process.register_collector(Box::new(ProcessCollector::new()));
         metrics

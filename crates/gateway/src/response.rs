@@ -158,7 +158,7 @@ impl http_body::Body for CountedBody {
             Poll::Ready(Some(Err(error))) => {
                 // The client has seen a successful status, but the metrics and the access log record the failure.
                 self.status = StatusCode::INTERNAL_SERVER_ERROR.as_u16();
-                tracing::error!(%error, request = self.context.id.as_str(), "an answer broke off");
+                tracing::error!(%error, request = self.context.id.as_str(), "a response was interrupted");
             }
             Poll::Ready(None) | Poll::Pending => {}
         }

@@ -63,7 +63,8 @@ impl Asked {
     fn parse(text: &str) -> Result<Self, String> {
         let mut asked = Self::default();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            let (name, value) = line.split_once('=').ok_or_else(|| format!("{line:?} is no `name = value`"))?;
+            let (name, value) =
+                line.split_once('=').ok_or_else(|| format!("{line:?} is not of the form `name = value`"))?;
             let (name, value) = (name.trim(), value.trim());
             let wrong = |error: &dyn std::fmt::Display| format!("{name}: {value:?}: {error}");
             match name {

@@ -106,5 +106,5 @@ async fn those_of_members_are_verified_with_what_others_hold() {
     std::fs::write(&chunk, bytes).unwrap();
     assert_eq!(report(&group, 3).findings.len(), 1, "one that is here and damaged is not taken for one elsewhere");
     let refused = backup(&data, &keys, &group.folder().join("backup"), &mut |_| {}).unwrap_err().to_string();
-    assert!(refused.contains("member of a group") && refused.contains("entangle cluster replace"), "{refused}");
+    assert!(refused.contains("of a cluster member") && refused.contains("entangle cluster replace"), "{refused}");
 }

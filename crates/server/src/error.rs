@@ -23,7 +23,7 @@ pub enum ServerError {
     Credentials(#[from] CredentialsError),
     /// A single node's keys have been used, but its data directory is empty.
     #[error(
-        "{data} is empty, and this node has had its data there: mount or put back that directory, or restore a backup \
+        "{data} is empty, but this node stored its data there before: mount that directory, or restore a backup \
          (`entangle restore --data {data} --keys {keys}`). A new store needs its own keys: name a new directory with --keys"
     )]
     DataMissing {

@@ -101,13 +101,13 @@ pub enum CommitError {
     #[error("the policy does not know replica {0}")]
     Replica(u32),
     /// A batch head whose signature does not hold.
-    #[error("the journal signature of replica {0} does not hold")]
+    #[error("the journal signature of replica {0} is invalid")]
     Signature(u32),
     /// A record that is not in the batch under the signed head.
     #[error("a record is not in the signed batch of replica {0}")]
     Inclusion(u32),
     /// A record of another command, of a kind that vouches for nothing, or with a timestamp that contradicts the entry.
-    #[error("a record of replica {0} does not vouch for this command at this order key")]
+    #[error("a record of replica {0} does not attest this command at this order key")]
     Record(u32),
     /// Batches of different clusters, or of another group or epoch than the entry.
     #[error("the journals belong to different clusters, groups or epochs")]
@@ -116,10 +116,10 @@ pub enum CommitError {
     #[error("no record says that the command is committed")]
     Undecided,
     /// The serving node shows nothing of its own journal.
-    #[error("the serving node, replica {0}, does not itself vouch")]
+    #[error("the serving node, replica {0}, does not attest the command")]
     Server(u32),
     /// The serving node's word for the outcome does not hold.
-    #[error("the statement of the outcome by replica {0} does not hold")]
+    #[error("the statement of the outcome by replica {0} is invalid")]
     Statement(u32),
 }
 

@@ -193,7 +193,7 @@ pub enum KeyError {
 
 /// A signature of a known key does not hold: the whole note must be refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the signature of {0} does not hold")]
+#[error("the signature of {0} is invalid")]
 pub struct SignatureError(pub String);
 
 impl VerifierKey {

@@ -82,10 +82,10 @@ pub enum ReceiptError {
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// The commit receipt does not hold.
-    #[error("the commit receipt does not hold: {0}")]
+    #[error("the commit receipt is invalid: {0}")]
     Commit(#[from] CommitError),
     /// The proof of inclusion does not hold.
-    #[error("the proof of inclusion does not hold: {0}")]
+    #[error("the proof of inclusion is invalid: {0}")]
     Included(#[from] ProofCheckError),
     /// The proof carries no entry, or a malformed one.
     #[error("the entry is missing or malformed: {0}")]

@@ -273,7 +273,7 @@ pub fn decode_all<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
             (0..=3, 0..=27) | (7, 20..=22) => decoder.skip()?,
             (4, 0..=27) => _ = decoder.array()?,
             (5, 0..=27) => _ = decoder.map()?,
-            _ => return Err(Error::message("an item of a kind that has no place here").at(decoder.position())),
+            _ => return Err(Error::message("an item of an unexpected kind").at(decoder.position())),
         }
     }
     decoder.set_position(0);

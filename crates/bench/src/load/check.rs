@@ -89,7 +89,7 @@ fn violation(mut groups: Vec<Group>) -> Option<String> {
     if let Some(strange) = groups.iter().find(|group| group.written.is_none()) {
         return Some(match strange.mark {
             NOTHING => "a read shows nothing".to_owned(),
-            mark => format!("a read shows {mark:x}, which nobody wrote"),
+            mark => format!("a read shows {mark:x}, which no client wrote"),
         });
     }
     if let Some(early) = groups.iter().find(|group| group.written.is_some_and(|written| group.first_end < written)) {

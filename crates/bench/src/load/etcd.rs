@@ -130,7 +130,7 @@ impl Session {
 
     async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Fault> {
         let answer = self.call("/etcdserverpb.KV/Range", request).await?;
-        RangeResponse::decode(answer).map_err(|_| Fault::wrong("a message that cannot be read"))
+        RangeResponse::decode(answer).map_err(|_| Fault::wrong("a malformed message"))
     }
 
     /// Sends a message and gives the one that it is answered with.
@@ -141,7 +141,7 @@ impl Session {
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(())
-            .map_err(|_| Fault::silence("an address that is none"))?;
+            .map_err(|_| Fault::silence("an invalid address"))?;
         let (answer, mut body) = sender.send_request(request, false)?;
         body.send_data(framed(message), true)?;
         let answer = answer.await?;

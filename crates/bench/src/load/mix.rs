@@ -121,7 +121,7 @@ fn share(text: &str) -> Result<(Op, u32), String> {
     })?;
     match share.parse() {
         Ok(share @ 1..=SHARE_MAX) => Ok((op, share)),
-        _ => Err(format!("{share} is no share of {name}: write a whole number, such as 10")),
+        _ => Err(format!("{share} is not a valid share of {name}: write a whole number, such as 10")),
     }
 }
 
@@ -162,8 +162,12 @@ mod tests {
 
     #[test]
     fn what_is_no_mix_is_refused_with_what_is() {
-        for (text, said) in [("read", "get, update"), ("get=0", "no share"), ("get=x", "no share"), ("", "there is no")]
-        {
+        for (text, said) in [
+            ("read", "get, update"),
+            ("get=0", "not a valid share"),
+            ("get=x", "not a valid share"),
+            ("", "there is no"),
+        ] {
             let refused = text.parse::<Mix>().expect_err("no mix");
             assert!(refused.contains(said), "{refused}");
         }

@@ -131,7 +131,7 @@ pub enum LoadError {
     #[error("no request was due within the time that was measured")]
     Short,
     /// Nothing succeeded.
-    #[error("not one request succeeded; what came instead: {}", named(.0))]
+    #[error("no request succeeded; the errors were: {}", named(.0))]
     Nothing(BTreeMap<String, u64>),
 }
 
@@ -172,7 +172,7 @@ pub fn run(options: Options, tell: &mut dyn FnMut(&Moment)) -> Result<Report, Lo
     collector.collect();
     let mut accounts = Vec::new();
     for crew in crews {
-        let account = crew.join().unwrap_or_else(|_| Err(io::Error::other("a thread of it has failed")));
+        let account = crew.join().unwrap_or_else(|_| Err(io::Error::other("one of its threads failed")));
         accounts.push(account.map_err(LoadError::Start)?);
     }
     collector.report(accounts)

@@ -43,7 +43,7 @@ impl FromStr for Pick {
             None if text == "latest" => Ok(Self::Latest),
             Some(("zipf", exponent)) => match exponent.parse() {
                 Ok(exponent) if exponent > 0.0 && exponent <= Self::EXPONENT_MAX => Ok(Self::Zipf(exponent)),
-                _ => Err(format!("{exponent} is no exponent: write a number above 0, such as zipf=0.99")),
+                _ => Err(format!("{exponent} is not a valid exponent: write a number above 0, such as zipf=0.99")),
             },
             _ => Err("write uniform, zipf, zipf=EXPONENT or latest".to_owned()),
         }

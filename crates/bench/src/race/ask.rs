@@ -133,7 +133,7 @@ pub(super) async fn read(client: &Client, place: Place<'_>) -> Result<State, Err
             let body = answer.bytes(ANSWER_LEN_MAX).await?;
             match text_of(&body, "Code")?.as_str() {
                 "NoSuchKey" => Ok(None),
-                code => Err(Error::Unexpected(format!("a read is answered with {code}"))),
+                code => Err(Error::Unexpected(format!("a read returned {code}"))),
             }
         }
         StatusCode::OK => {
@@ -196,7 +196,7 @@ fn value(text: &str) -> Result<HeaderValue, Error> {
 fn text_of(body: &[u8], tag: &str) -> Result<String, Error> {
     let text = String::from_utf8_lossy(body);
     let found = text.split_once(&format!("<{tag}>")).and_then(|(_, rest)| rest.split_once('<'));
-    found.map(|(text, _)| text.to_owned()).ok_or_else(|| Error::Unexpected(format!("no {tag} in the answer")))
+    found.map(|(text, _)| text.to_owned()).ok_or_else(|| Error::Unexpected(format!("no {tag} in the response")))
 }
 
 async fn refused(answer: Response) -> Error {

@@ -48,13 +48,13 @@ pub enum Violation {
     #[error("{0} contenders were told that they won")]
     Winners(usize),
     /// One was told that it won with something that it did not send.
-    #[error("the winner is told that {0} stands there, which is not what it leaves")]
+    #[error("the response to the winner names {0}, which is not the result of its write")]
     Named(String),
     /// Some lost, and nobody can have won.
     #[error("{0} contenders lost, and nobody won: a false 412")]
     Losers(usize),
     /// A read behind the race shows something else than what it left.
-    #[error("a read behind it shows {read}, where {wanted} stands")]
+    #[error("a read after the race returned {read} instead of {wanted}")]
     Read {
         /// What was read.
         read: String,
@@ -62,10 +62,10 @@ pub enum Violation {
         wanted: String,
     },
     /// Some lost, and a read behind them shows what stood there before.
-    #[error("{0} contenders lost, and a read behind them shows what stood there before: stale, or a false 412")]
+    #[error("{0} contenders lost, and a later read returned the previous value: a stale read, or a false 412")]
     Stale(usize),
     /// Some were told that nothing stands there, and at no time was that so.
-    #[error("{0} contenders were told that nothing stands there, where something always did")]
+    #[error("{0} contenders were told that the object does not exist, although it always existed")]
     Missing(usize),
 }
 

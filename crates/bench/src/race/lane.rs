@@ -251,12 +251,7 @@ pub(super) async fn look_again(shared: &Shared, open: &Open) -> anyhow::Result<(
     let read = retried(shared, 0, |client| Box::pin(ask::read(client, place))).await?;
     let has_come = read != open.seen;
     if has_come && !open.may_come.contains(&read) {
-        shared.violated(format!(
-            "{}: {} became {}, which nobody left there",
-            open.key,
-            words(&open.seen),
-            words(&read)
-        ));
+        shared.violated(format!("{}: {} became {}, which no client wrote", open.key, words(&open.seen), words(&read)));
         return Ok(());
     }
     if shared.options.versioned {

@@ -199,7 +199,7 @@ pub async fn run(options: Options, clients: Vec<Client>) -> anyhow::Result<Repor
     });
     let Options { bucket, versioned, .. } = &shared.options;
     let made = lane::retried(&shared, 0, |client| Box::pin(ask::make_bucket(client, bucket, *versioned))).await;
-    made.with_context(|| format!("the bucket {bucket} cannot be made"))?;
+    made.with_context(|| format!("the bucket {bucket} cannot be created"))?;
     let began = Instant::now();
     let mut running: JoinSet<_> = (0..lanes).map(|number| lane::Lane::new(shared.clone(), number).run()).collect();
     let mut open = Vec::new();

@@ -42,11 +42,11 @@ async fn a_store_that_errs_is_found_out() {
     for (fault, versioned, said) in [
         (Fault::LooksThenWrites, false, "were told that they won"),
         (Fault::RefusesWhatItDid, false, "and nobody won"),
-        (Fault::DoesWhatItRefused, false, "a read behind it shows"),
+        (Fault::DoesWhatItRefused, false, "a read after the race returned"),
         (Fault::WritesTwice, true, "versions and delete markers of"),
-        (Fault::ReadsTheLastButOne, false, "a read behind it shows"),
-        (Fault::MissesWhatIsThere, false, "where something always did"),
-        (Fault::NamesAnother, false, "which is not what it leaves"),
+        (Fault::ReadsTheLastButOne, false, "a read after the race returned"),
+        (Fault::MissesWhatIsThere, false, "although it always existed"),
+        (Fault::NamesAnother, false, "which is not the result of its write"),
     ] {
         for lose in [0, 20] {
             running.spawn(async move {

@@ -155,7 +155,7 @@ pub(super) fn run_evidence(
     let evidence = match (Evidence { parts }).reduced(&policy) {
         Ok(evidence) => evidence,
         Err(reason) => {
-            let text = format!("{} {reason}.", console.style.bad("Nobody is convicted:"));
+            let text = format!("{} {reason}.", console.style.bad("No node is proved faulty:"));
             let json = json!({ "convicted": [], "reason": reason.to_string() });
             return Ok(Report { exit: Exit::Unverified, json, text });
         }

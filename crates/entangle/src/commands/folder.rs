@@ -52,8 +52,7 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
     }
     if !verified {
         text.push_str(
-            "\nStop using this folder, keep it as evidence, and restore a backup into a new one; the member of a cluster is \
-             replaced (`entangle cluster replace`).\n",
+            "\nStop using this directory, keep it as evidence, and restore a backup into a new one. In a cluster, replace the member instead (`entangle cluster replace`).\n",
         );
     }
     let exit = if verified { Exit::Done } else { Exit::Unverified };
@@ -83,9 +82,9 @@ pub(super) async fn run_backup(
         "{} {from} is in {target}.\n\n{}\n{}",
         console.style.good("The backup is complete."),
         figures(&console, &made),
-        console
-            .style
-            .dim("The keys folder is not in it: keep a copy of that apart, without it the backup is of no use."),
+        console.style.dim(
+            "The backup does not contain the keys directory and cannot be restored without it: keep a separate copy."
+        ),
     );
     Ok(Report::done(json!({ "data": from, "backup": target, "report": made }), text))
 }
@@ -102,8 +101,7 @@ pub(super) async fn run_restore(
     }
     if !keys.exists() {
         return Err(Failure::failed(format!(
-            "{} does not exist; a backup is restored with the keys of its node, put a copy of its keys folder there or \
-             name it with --keys",
+            "{} does not exist; a restore needs the keys of the node that was backed up: copy its keys directory there, or name it with --keys",
             keys.display()
         ))
         .into());
@@ -132,7 +130,7 @@ fn figures(console: &Console, made: &BackupReport) -> String {
 /// panic, and `node` turns that into a finding: nothing of it is for the user's eyes.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
     std::panic::set_hook(Box::new(|_| {}));
-    tokio::task::spawn_blocking(work).await.context("a thread panicked, which is a fault in Entangle; please report it")
+    tokio::task::spawn_blocking(work).await.context("a thread panicked, which is a bug in Entangle; please report it")
 }
 
 pub(super) fn show(progress: &mut Progress, step: &Step) {

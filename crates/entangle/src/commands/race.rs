@@ -72,8 +72,8 @@ fn describe_race(report: &race::Report, bucket: &str, console: Console) -> Strin
         rows.push(("VIOLATED", violation.clone()));
     }
     let verdict = match (report.violations.len(), report.versioned) {
-        (0, false) => "Nobody won who should not have, and nobody lost without a winner.".to_owned(),
-        (0, true) => "Nobody won who should not have, and every version has its winner.".to_owned(),
+        (0, false) => "No client won a race wrongly, and no client lost a race that had no winner.".to_owned(),
+        (0, true) => "No client won a race wrongly, and every version belongs to a winner.".to_owned(),
         (violations, _) => format!("{violations} races are not linearizable."),
     };
     format!(

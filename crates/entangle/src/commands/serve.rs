@@ -61,11 +61,11 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
         }
         tracing::error!("the node stopped working: {reason}");
         let advice = if matches!(reason, Stopped::Node(node::StopReason::Refused { .. })) {
-            "let a new node join, with folders of its own, and have it take the place of this one (`entangle cluster replace`); \
-             what was acknowledged is safe with the others"
+            "join a new node with empty directories, and replace this one with it (`entangle cluster replace`); \
+             acknowledged writes are safe on the other members"
         } else if is_of_cluster {
-            "its log says more; start it again once the cause is gone, or have a new node take its place (`entangle cluster replace`); \
-             what was acknowledged is safe"
+            "see its log; restart it once the cause is fixed, or replace it with a new node (`entangle cluster replace`); \
+             acknowledged writes are safe"
         } else {
             "see its log; restart it once the cause is fixed; acknowledged writes are safe"
         };
@@ -102,8 +102,8 @@ pub(super) fn raise_open_files() {
 fn warn_of_measurements(settings: &Settings) {
     if settings.bench.without_ledger {
         tracing::warn!(
-            "ENTANGLE_BENCH_LEDGER=off: THE LEDGER IS OFF. This is for measurements only: no write has evidence, no \
-             receipt can be had, and the data folder never becomes one that has them"
+            "ENTANGLE_BENCH_LEDGER=off: THE LEDGER IS OFF. Use this only for benchmarks: writes get no ledger entries \
+             or receipts, and the ledger can never be turned on for this data directory"
         );
     }
     if !settings.bench.flush_delay.is_zero() {
@@ -117,9 +117,7 @@ fn warn_of_measurements(settings: &Settings) {
 /// Does what tests ask for.
 #[cfg(feature = "faults")]
 fn faults(environment: &Environment) -> anyhow::Result<()> {
-    tracing::warn!(
-        "THIS BUILD HAS FAULTS FOR TESTS. It loses data when it is told to: keep nothing in it that matters"
-    );
+    tracing::warn!("THIS BUILD HAS FAULTS FOR TESTS. It loses data on request: do not store real data in it");
     match environment.get("ENTANGLE_FAULTS") {
         Some(path) => node::faults::follow(path.into())
             .map_err(|error| Failure::usage(format!("ENTANGLE_FAULTS: {error}")).into()),
@@ -176,7 +174,7 @@ fn waits(console: Console, settings: &Settings, server: &Server, endpoint: &str)
         ("keys", absolute(&settings.keys).display().to_string()),
     ];
     format!(
-        "{} It is replica {replica}, and no member of the group yet.\n\n{}\nMake it one, at a node that is:\n\n  \
+        "{} It is replica {replica}, and not a member yet.\n\n{}\nTo add it, run this at a member:\n\n  \
          entangle cluster add {replica}\n\nLater starts need no token.",
         style.bold("This node has joined its cluster."),
         columns(style, &rows)

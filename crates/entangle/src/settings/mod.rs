@@ -270,8 +270,8 @@ pub(crate) fn keys_folder(named: Option<PathBuf>, data: &Path) -> Result<PathBuf
     match named {
         Some(keys) if absolute(&keys).starts_with(absolute(data)) && absolute(&keys) != absolute(&beside) => {
             Err(Failure::usage(format!(
-                "the keys folder {} lies in the data folder, and whoever has a copy of that could open its secrets; name one outside with --keys, \
-             such as {}",
+                "the keys directory {} is inside the data directory, so a copy of the data could decrypt secrets; \
+                 name one outside with --keys, such as {}",
                 keys.display(),
                 beside.display()
             )))

@@ -65,7 +65,7 @@ fn a_lone_node_whose_disk_is_not_mounted_does_not_begin_anew() {
     std::fs::create_dir(place.path("data")).unwrap();
     let ended = place.run(&["serve", "--data", "data", "--s3", "127.0.0.1:0", "--admin", "off", "--log", "off"]);
     assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(ended.sentence().contains("data is empty, and this node has had its data there"), "{ended:?}");
+    assert!(ended.sentence().contains("data is empty, but this node stored its data there before"), "{ended:?}");
     std::fs::remove_dir(place.path("data")).unwrap();
     std::fs::rename(place.path("away"), place.path("data")).unwrap();
     place.serve(&[]).stop();

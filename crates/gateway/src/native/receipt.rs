@@ -81,7 +81,7 @@ impl NativeRoutes {
         let policy = Policy::from_bytes(node.policy().as_bytes()).ok();
         let file = ReceiptFile { receipt, untrusted_policy: policy };
         let file = file.to_text().map_err(|error| {
-            tracing::error!(%error, "a receipt could not be made");
+            tracing::error!(%error, "a receipt could not be created");
             s3_error!(InternalError)
         })?;
         let mut answer = text(file.into_bytes());

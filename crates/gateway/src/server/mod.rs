@@ -112,7 +112,7 @@ impl Gateway {
         if tls.is_none() && !s3_address.ip().is_loopback() {
             tracing::warn!(
                 address = %s3_address,
-                "the S3 port is served without TLS to other machines: anyone on the way can read what is stored; give --s3-tls-cert and --s3-tls-key"
+                "the S3 port is served without TLS to other machines: anyone on the network path can read the objects; give --s3-tls-cert and --s3-tls-key"
             );
         }
         let forwarded = ForwardedRequests::new(node.clone());

@@ -147,7 +147,7 @@ impl Endpoint {
     pub fn bind(config: Config, identity: Identity) -> Result<(Self, Events), BindError> {
         let unusable = |error: &dyn fmt::Display| BindError::Identity(error.to_string());
         if config.authority.as_ref().is_some_and(|authority| authority.cluster() != identity.cluster()) {
-            return Err(unusable(&"the authority kept here is another cluster's"));
+            return Err(unusable(&"the CA in the keys directory belongs to another cluster"));
         }
         let authority = config.authority.clone();
         let (server, client) = tls(&config, &identity, authority.is_some()).map_err(|error| unusable(&error))?;

@@ -114,7 +114,7 @@ impl Blobs {
             Ok(true) => tracing::warn!("{found}: it was replaced by the copy of another member; check the disk"),
             Err(error) => {
                 self.health.suspect(chunk);
-                tracing::error!(%error, "{found}, and a good copy cannot be put in its place");
+                tracing::error!(%error, "{found}, and it cannot be replaced with a good copy");
             }
         }
     }

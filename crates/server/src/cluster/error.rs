@@ -111,7 +111,7 @@ pub enum ClusterError {
     /// The node has run before, but its data directory is empty. It would have forgotten its votes, and members that
     /// have restarted since could not detect that.
     #[error(
-        "{0} is empty, and this node has had its data there: mount or put back that directory. If it is lost, join a new \
+        "{0} is empty, but this node stored its data there before: mount or restore that directory. If it is lost, join a new \
          node and let it replace this one (`entangle cluster replace`)"
     )]
     DataMissing(PathBuf),

@@ -210,8 +210,8 @@ fn warn_of_expiry(identity: &Identity, keeps_authority: bool) {
     } else if now_s > identity.expires_s() && !keeps_authority {
         tracing::warn!(
             "this node's certificate has expired, and no other node will talk to it: if the clock of this machine is \
-             right, copy authority.key and authority.crt from the keys folder of another node into that of this one, and \
-             start it again; it then renews its certificate by itself"
+             right, copy authority.key and authority.crt from the keys directory of another node, and restart \
+             this node, which then renews its certificate"
         );
     }
 }

@@ -104,8 +104,7 @@ impl World {
                 let reason = node.ready().err().map(|error| error.to_string()).unwrap_or_default();
                 let seconds = PATIENCE.as_secs();
                 return Err(Failure::failed(format!(
-                    "the node of {name} is not ready after {seconds} s: {reason}; try again when this machine has less to \
-                     do, or with regions that are nearer to each other"
+                    "the node of {name} is not ready after {seconds} s: {reason}; try again when this machine is less busy, or with regions that are nearer to each other"
                 ))
                 .into());
             }

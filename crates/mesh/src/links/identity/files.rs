@@ -51,7 +51,9 @@ fn sync_folder(path: &Path) -> std::io::Result<()> {
 /// Reads a text file of ours; `None` if it is not there.
 pub(super) fn read(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError> {
     match fs::metadata(path) {
-        Ok(found) if found.len() > FILE_LEN_MAX => return Err(wrong(path, "is far too long for what it should be")),
+        Ok(found) if found.len() > FILE_LEN_MAX => {
+            return Err(wrong(path, "is too large for a key or certificate file"));
+        }
         Ok(_) => {}
         Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(io(path, source)),

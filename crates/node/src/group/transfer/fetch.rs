@@ -258,7 +258,7 @@ impl Peer {
     async fn ask<T: for<'b> Decode<'b, ()>>(self, request: Request) -> Result<T, FetchError> {
         self.host.running().map_err(not_stored)?;
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.link.request(request.to_bytes(), ANSWER_LEN_MAX)).await;
-        let answer = answer.map_err(|_| RequestFailed("no answer in time".to_owned()))??;
+        let answer = answer.map_err(|_| RequestFailed("no response in time".to_owned()))??;
         decode(&answer).map_err(unsound)
     }
 
@@ -408,13 +408,13 @@ impl Source {
         let mut writes = Vec::with_capacity(piece.entries.len());
         for (entry, side) in piece.entries {
             self.peer.host.metrics.fetched_state(row_len(&entry, &side));
-            let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has another length"))?;
+            let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has the wrong length"))?;
             // The root covers the entry, and nothing else the side record.
             check_side(&entry, &side).map_err(|error| unsound(format!("entry {next}: {error}")))?;
             // Whoever signs a log vouches for this, too, and whoever sends it may lie.
             let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
             if last.replace(order).is_some_and(|last| order <= last) {
-                return Err(unsound(format!("entry {next} does not stand above the one before it")));
+                return Err(unsound(format!("entry {next} is not ordered after the previous entry")));
             }
             let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
             writes.push(Write { table: Table::Ledger, key: row_key(next), value: Some(row_value(&row)) });

@@ -80,14 +80,14 @@ pub(super) enum Unfinished {
     NotBegun,
     #[error("{0}")]
     Waiting(String),
-    #[error("a body that nothing refers to may be of the object; it goes two hours after it came")]
+    #[error("an unreferenced body may belong to the object; it is removed two hours after its upload")]
     UnreferencedBody,
     #[error(
         "the inherited vault {0} may still hold the object, and this cluster never deletes there; run `entangle vault \
          remove {0}`, and delete its directory or erase the object in the source cluster"
     )]
     Inherited(String),
-    #[error("it is not reached; it goes on when it is back")]
+    #[error("it is unreachable; the erasure resumes when it returns")]
     Unreachable,
     #[error(transparent)]
     Request(#[from] AskError),

@@ -79,7 +79,9 @@ pub enum BackupError {
     Unsound(String),
     /// Its group has, or had, several members.
     #[error(
-        "{0} is the folder of a member of a group, and no backup is made of one: restored, it would be a second life of its replica number, which the others refuse. The other members are its copies: replace a lost one (`entangle cluster replace`). Back up the running cluster with --key-file, or make a new cluster of this folder with `entangle cluster rescue`"
+        "{0} is the data directory of a cluster member, and cannot be backed up offline: the other members would \
+         refuse a restored copy. Back up the running cluster with --key-file, replace a lost member with \
+         `entangle cluster replace`, or build a new cluster from this directory with `entangle cluster rescue`"
     )]
     Changed(PathBuf),
     /// The file is no whole backup.
