@@ -152,7 +152,8 @@ pub(crate) fn find_credentials(
         let path = credentials::path_in(keys);
         let read = credentials::read(&path)?.ok_or_else(|| {
             Failure::usage(format!(
-                "{} does not exist; name the keys directory of the node with --keys",
+                "{} does not exist; name the keys directory of the node with --keys (a joined node has this file \
+                 once it is a member), or leave --keys out and set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY",
                 path.display()
             ))
         })?;

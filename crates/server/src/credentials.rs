@@ -95,18 +95,26 @@ pub fn path_in(keys: &Path) -> PathBuf {
     keys.join(FILE)
 }
 
-/// Writes the file durably, readable by its owner only; refuses to overwrite one.
+/// Writes the file atomically and durably, readable by its owner only; refuses to overwrite one.
 pub fn write(path: &Path, credentials: &Credentials) -> Result<(), CredentialsError> {
     let text = Zeroizing::new(format!(
-        "# The first access key of this node, made on its first start. Keep it to yourself.\n\
+        "# The first access key of this store. Keep it secret.\n\
          # AWS tools read it with AWS_SHARED_CREDENTIALS_FILE.\n\
          [default]\naws_access_key_id = {}\naws_secret_access_key = {}\n",
         credentials.access_key(),
         credentials.secret_key()
     ));
     let failed = |error| CredentialsError::Write(path.to_owned(), error);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
+    if path.symlink_metadata().is_ok() {
+        return Err(failed(ErrorKind::AlreadyExists.into()));
+    }
+    // A truncated file would fail the next start, and commands may read the file at any time.
+    let partial = path.with_extension("partial");
+    // Only a crash leaves this file. If it cannot be removed, creating it reports the error.
+    let _ = fs::remove_file(&partial);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial).map_err(failed)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
+    fs::rename(&partial, path).map_err(failed)?;
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)
 }
@@ -156,7 +164,10 @@ mod tests {
         let path = path_in(folder.path());
         assert_eq!(read(&path).unwrap(), None);
         let made = generate().unwrap();
+        let partial = path.with_extension("partial");
+        fs::write(&partial, "left by a crash").unwrap();
         write(&path, &made).unwrap();
+        assert!(!partial.exists());
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(read(&path).unwrap(), Some(made.clone()));
         assert!(write(&path, &made).is_err(), "never overwritten");

@@ -11,6 +11,9 @@ use types::Outcome;
 use crate::credentials;
 use crate::error::ServerError;
 
+/// The description of the key that a store generated. Stored data has this text, and new members find the key by it.
+const GENERATED: &str = "made on the first start";
+
 /// The first access key, and how it came about.
 #[derive(Clone, Debug)]
 pub enum RootKey {
@@ -48,10 +51,43 @@ pub(crate) async fn provide(
             tasks.spawn(give_root_key(node.clone(), given.clone()));
             Ok(RootKey::Given(given))
         }
-        given if is_member => ensure_root_key(node, keys, given).await,
-        // A node receives the cluster's access keys when it becomes a member.
-        _ => Ok(RootKey::Unknown),
+        None if !is_member || (node.membership().members.len() > 1 && node.access_keys()?.is_empty()) => {
+            // A new member receives the cluster's access keys with its first snapshot.
+            tasks.spawn(save_when_ready(node.clone(), credentials::path_in(keys)));
+            Ok(RootKey::Unknown)
+        }
+        given => ensure_root_key(node, keys, given).await,
     }
+}
+
+/// Writes the credentials file of a joined node once it is a member. Later starts do not, so that an operator can delete
+/// the file.
+async fn save_when_ready(node: Node, path: PathBuf) {
+    while node.ready().is_err() {
+        tokio::time::sleep(GIVE_EVERY).await;
+    }
+    if let Err(error) = save_generated(&node, &path) {
+        tracing::warn!("the first access key was not saved at this node: {error}");
+    }
+}
+
+/// Saves the generated key while it is an administrator. This discloses nothing new: `cluster.key` in the same
+/// directory decrypts every secret. A key that an operator supplied is never written to a file.
+fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
+    if path.exists() {
+        return Ok(());
+    }
+    let generated = node
+        .access_keys()?
+        .into_iter()
+        .find(|(_, row)| row.description == GENERATED && row.is_permanent_administrator());
+    if let Some((access_key, _)) = generated
+        && let Some(secret) = node.secret(&access_key)?
+    {
+        credentials::write(path, &Credentials::new(access_key.as_str(), secret.expose()))?;
+        tracing::info!(path = %path.display(), "saved the cluster's first access key");
+    }
+    Ok(())
 }
 
 /// Sees to it that the access key of the environment is known to the group, once this node is a member that has caught up.
@@ -123,7 +159,7 @@ async fn ensure_root_key(node: &Node, keys: &Path, given: Option<Credentials>) -
             (RootKey::Made(made.clone(), path), made)
         }
     };
-    put_root_key(node, &credentials, "made on the first start").await?;
+    put_root_key(node, &credentials, GENERATED).await?;
     Ok(root_key)
 }
 
@@ -139,5 +175,5 @@ async fn put_root_key(node: &Node, credentials: &Credentials, description: &str)
     }
 }
 
-/// Between two attempts to store the access key of the environment.
+/// Between two checks whether the node is ready to store or save an access key.
 const GIVE_EVERY: Duration = Duration::from_millis(500);

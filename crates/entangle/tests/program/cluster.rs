@@ -175,6 +175,59 @@ async fn nodes_become_members_and_one_is_replaced() {
     assert_eq!(read_at(&place, &fourth, "dog").await, b"a dog");
 }
 
+/// Starts a node that becomes a member by itself, and waits until `entangle status` with `flags` succeeds there.
+fn join_as_member(place: &Place, data: &str, flags: &[&str]) -> Serving {
+    let token = place.run(&["cluster", "token", "--member", "--data", "data"]);
+    assert_eq!(token.code, 0, "{token:?}");
+    let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let arguments = ["--data", data, "--name", data, "--mesh", &mesh];
+    let node = Serving::start(place, &arguments, &[("ENTANGLE_JOIN", token.out.trim_end())]);
+    let began = Instant::now();
+    loop {
+        let status = place.run(&[&["status", "--endpoint", node.endpoint()][..], flags].concat());
+        if status.code == 0 {
+            return node;
+        }
+        assert!(began.elapsed() < Duration::from_secs(120), "{status:?}\n{}", node.log());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn commands_find_their_credentials_at_a_joined_node() {
+    let place = Place::new();
+    let first = founded(&place);
+    let _second = join_as_member(&place, "second", &["--keys", "second-keys"]);
+    // With the default directories, commands need no flag.
+    let third = join_as_member(&place, "entangle-data", &[]);
+    let listed = place.run(&["keys", "list", "--endpoint", third.endpoint()]);
+    assert_eq!(listed.code, 0, "{listed:?}");
+    let root = first.credentials();
+    for keys in ["second-keys", "entangle-data-keys"].map(|name| place.path(name)) {
+        assert!(std::fs::read_to_string(keys.join("credentials")).unwrap().contains(root.secret_key()));
+        keys_are_private(&keys);
+    }
+    assert!(!third.log().contains(root.secret_key()));
+
+    let mesh = third.text("mesh").to_owned();
+    third.stop();
+    let again = place.serve(&["--data", "entangle-data", "--mesh", &mesh]);
+    assert_eq!(again.credentials(), root);
+}
+
+#[test]
+fn a_joined_node_does_not_save_a_key_from_the_environment() {
+    let place = Place::new();
+    let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let given = [("ENTANGLE_ACCESS_KEY", "operator"), ("ENTANGLE_SECRET_KEY", "long-enough")];
+    let _first = Serving::start(&place, &["--bootstrap", "--name", "first", "--mesh", &mesh], &given);
+    let flags = ["--access-key", "operator", "--secret-key", "long-enough"];
+    let _second = join_as_member(&place, "second", &flags);
+    // The third node can join only when the second is a working member.
+    let _third = join_as_member(&place, "third", &flags);
+    assert!(!place.path("second-keys/credentials").exists());
+}
+
 #[test]
 fn a_token_is_for_one_node_one_cluster_and_its_time() {
     let (place, other) = (Place::new(), Place::new());
