@@ -1,15 +1,20 @@
 #!/usr/bin/env bash
 # Installs Entangle outside the checkout, starts the installed binary, and runs the README's upload commands against it:
-# a put, a get and a receipt check.
+# a put, a get and a receipt check. Also checks the systemd unit with systemd-analyze, and the workflows with actionlint.
 #
-#   run.sh [archive] [deb] [cargo]    the ways to install; all three without arguments
+#   run.sh [workflows] [archive] [deb] [cargo]   the checks; all four without arguments
 #   PACKAGES=DIR run.sh archive deb   tests what `cargo xtask dist --out DIR` has built, instead of building it
+#   PROFILE=release run.sh            builds everything in one profile, so that dependencies are compiled once
 #
+# By default the packages use the profile `dist` and `cargo install` uses `release`. All builds share CARGO_TARGET_DIR.
+# `workflows` needs actionlint, or Go to build it.
 # Needs Debian or Ubuntu with dpkg-dev and systemd, but not root: the package is installed into a temporary root.
 # `cargo` installs the last commit, not the working tree.
 set -euo pipefail
 
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$repository/target}")
+export CARGO_TARGET_DIR
 work=$(mktemp -d)
 node=
 cleanup() {
@@ -42,7 +47,12 @@ install_aws() {
 need_packages() {
     if [[ -z ${PACKAGES:-} ]]; then
         PACKAGES=$work/packages
-        (cd "$repository" && cargo xtask dist --out "$PACKAGES")
+        local flags=(--out "$PACKAGES")
+        if [[ ${PROFILE:-dist} != dist ]]; then
+            (cd "$repository" && cargo build --locked --profile "$PROFILE" --package entangle)
+            flags+=(--binary "$CARGO_TARGET_DIR/${PROFILE/#dev/debug}/entangle")
+        fi
+        (cd "$repository" && cargo xtask dist "${flags[@]}")
     fi
     (cd "$PACKAGES" && sha256sum --check --quiet SHA256SUMS)
 }
@@ -53,6 +63,8 @@ check_files() {
     zcat "$prefix/share/man/man1/entangle-cluster-init.1.gz" | grep 'mesh' >/dev/null || fail "no man page"
     bash -n "$prefix/share/bash-completion/completions/entangle"
     [[ -s $prefix/share/doc/entangle-store/docs/cluster.md ]] || fail "no manual"
+    grep -q '^tokio [0-9.]*: LICENSE$' "$prefix/share/doc/entangle-store/THIRD-PARTY-LICENSES" ||
+        fail "no third-party licences"
     grep -q '^entangle:' "$root/etc/passwd" || fail "the user entangle was not created"
     # The unit's default dependencies, which this root lacks. An unknown setting gives only a warning, so any output fails.
     mkdir -p "$root/etc/systemd/system"
@@ -63,6 +75,7 @@ check_files() {
 
 # check_serves BIN_DIRECTORY [FLAG...]
 check_serves() {
+    install_aws
     local PATH=$1:$PATH endpoint
     shift
     cd "$(mktemp -d -p "$work")"
@@ -115,15 +128,23 @@ test_deb() {
 }
 
 test_cargo() {
-    cargo install --locked --root "$work/cargo" --git "file://$repository" \
+    cargo install --locked --profile "${PROFILE:-release}" --root "$work/cargo" --git "file://$repository" \
         --rev "$(git -C "$repository" rev-parse HEAD)" entangle
     check_serves "$work/cargo/bin"
 }
 
-(($#)) || set -- archive deb cargo
-install_aws
+test_workflows() {
+    local actionlint=(actionlint)
+    if ! command -v actionlint >/dev/null; then
+        command -v go >/dev/null || fail "install actionlint or Go"
+        actionlint=(go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12)
+    fi
+    (cd "$repository" && "${actionlint[@]}" .github/workflows/*.yml)
+}
+
+(($#)) || set -- workflows archive deb cargo
 for way in "$@"; do
-    [[ $(type -t "test_$way") == function ]] || fail "unknown way to install: $way; use archive, deb or cargo"
+    [[ $(type -t "test_$way") == function ]] || fail "unknown check: $way; use workflows, archive, deb or cargo"
     echo "== $way"
     "test_$way"
 done

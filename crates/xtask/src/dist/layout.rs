@@ -26,7 +26,7 @@ const DOCUMENTS: [&str; 5] = ["README.md", "CHANGELOG.md", "SECURITY.md", "LICEN
 /// The directory of the manual.
 pub(super) const MANUAL: &str = "share/doc/entangle-store";
 
-/// Puts the binary, service files, completions, man pages and manual below `prefix`.
+/// Puts the binary, service files, completions, man pages, manual and licences below `prefix`.
 pub(super) fn install(release: &Release, prefix: &Path) -> Result<(), Error> {
     copy(&release.binary, &prefix.join("bin/entangle"))?;
     for (from, to) in COPIED {
@@ -44,5 +44,5 @@ pub(super) fn install(release: &Release, prefix: &Path) -> Result<(), Error> {
     for document in pages.chain(DOCUMENTS.map(Into::into)) {
         copy(&release.workspace.join(&document), &prefix.join(MANUAL).join(&document))?;
     }
-    Ok(())
+    write(&prefix.join(MANUAL).join("THIRD-PARTY-LICENSES"), &release.licences)
 }

@@ -3,6 +3,7 @@
 mod archive;
 mod debian;
 mod layout;
+mod licences;
 mod system;
 
 use std::ffi::OsString;
@@ -59,6 +60,12 @@ pub enum Error {
     /// The binary is another program, or a build with fault injection.
     #[error("the binary calls itself {0:?}; package a build of entangle without the feature `faults`")]
     Binary(String),
+    /// The output of `cargo metadata` is not JSON.
+    #[error("cannot parse the output of `cargo metadata`: {0}")]
+    Metadata(serde_json::Error),
+    /// The licence of a linked crate is unknown.
+    #[error("`cargo metadata` names no licence or source directory for the crate {0}")]
+    Licence(String),
 }
 
 impl Options {
@@ -84,6 +91,8 @@ struct Release {
     workspace: PathBuf,
     binary: PathBuf,
     version: String,
+    /// The licences of the third-party crates.
+    licences: String,
     /// The modification time of every packaged file, in Unix seconds, so that one binary always gives the same packages.
     timestamp: String,
 }
@@ -97,7 +106,9 @@ pub fn run(workspace: &Path, options: &Options) -> Result<Vec<PathBuf>, Error> {
         None => build(workspace, &target)?,
     };
     let version = version(&output(Command::new(&binary).arg("--version"))?)?;
-    let release = Release { workspace: workspace.to_owned(), binary, version, timestamp: timestamp(workspace) };
+    let licences = licences::collect(workspace)?;
+    let release =
+        Release { workspace: workspace.to_owned(), binary, version, licences, timestamp: timestamp(workspace) };
 
     let out = system::absolute(&options.out.clone().unwrap_or_else(|| target.join("packages")))?;
     std::fs::create_dir_all(&out).map_err(system::at(&out))?;
@@ -113,10 +124,15 @@ pub fn run(workspace: &Path, options: &Options) -> Result<Vec<PathBuf>, Error> {
 }
 
 fn build(workspace: &Path, target: &Path) -> Result<PathBuf, Error> {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--locked", "--profile", "dist", "--package", "entangle", "--target-dir"]).arg(target);
-    output(cargo.current_dir(workspace))?;
+    let arguments = ["build", "--locked", "--profile", "dist", "--package", "entangle", "--target-dir"];
+    output(cargo(workspace).args(arguments).arg(target))?;
     Ok(target.join("dist/entangle"))
+}
+
+fn cargo(workspace: &Path) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.current_dir(workspace);
+    command
 }
 
 /// The version in the output of `--version`. A build with fault injection appends a warning, and is refused.
