@@ -87,7 +87,7 @@ def measure(system: Any, options: argparse.Namespace) -> dict[str, Outcome]:
     return {name: under_cut(system, cut, options) for name, cut in cuts.items()}
 
 
-def report(results: dict[str, dict[str, Outcome]], path: pathlib.Path) -> bool:
+def report(results: dict[str, dict[str, Outcome]], machine: dict[str, Any], path: pathlib.Path) -> bool:
     """Writes the table. Returns whether every region met the target in every run with relaying."""
 
     def shown(ms: float) -> str:
@@ -104,7 +104,8 @@ def report(results: dict[str, dict[str, Outcome]], path: pathlib.Path) -> bool:
         met &= not slow
         rows.append([*row, "; ".join(slow) or ("pass" if judged else "")])
     with path.open("w") as out:
-        print(wan.heading(wan.machine() | {"command": " ".join(["bench/mesh.sh", *sys.argv[6:]])}), file=out)
+        command = " ".join(["bench/mesh.sh", *sys.argv[6:]])
+        print(wan.heading(machine | {"command": command, "peers": [wan.file_system(wan.FOLDER)]}), file=out)
         print(f"Write latency in ms from {SETTLE_S} s after the cut: the mean of the regions' medians, and the slowest region.", file=out)
         print("The limit is what the best remaining paths allow. The target for each region is its limit + 10 % + 5 ms.\n", file=out)
         wan.table(out, ["cut link", "limit", *results, "target with relaying"], rows)
@@ -124,9 +125,12 @@ def main() -> None:
     parser.add_argument("--rest", type=float, default=8, help="seconds between cuts")
     parser.add_argument("--rate", type=float, default=5, help="writes a second in each region")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table goes")
+    parser.add_argument("--folder", type=pathlib.Path, default=wan.FOLDER, help="where the nodes keep their data")
     parser.set_defaults(flush_ms=0)
     options = parser.parse_args()
+    wan.FOLDER = options.folder
     options.out.mkdir(parents=True, exist_ok=True)
+    machine = wan.machine()
     missing: list[str] = []
     # One after the other: fifteen nodes would queue for two cores.
     results: dict[str, dict[str, Outcome]] = {}
@@ -134,7 +138,7 @@ def main() -> None:
         results |= side_by_side.run({name: SYSTEMS[name]}, measure, options, missing)
     if not results:
         sys.exit("\n".join(missing))
-    met = report(results, options.out / "mesh.md")
+    met = report(results, machine, options.out / "mesh.md")
     print((options.out / "mesh.md").read_text(), end="")
     sys.exit("\n".join(missing) or (0 if met else 3))
 
