@@ -1,6 +1,8 @@
 //! Compares the policies on held-out traces, and the fast model with the driver.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use autopilot::{Choice, Member, Model, Network, Parameters, Policy};
 use rand::{Rng as _, SeedableRng as _};
@@ -77,24 +79,39 @@ fn head(title: &str) {
 
 /// Prints the tables of the held-out evaluation, and the default mode that follows from them.
 pub fn held_out(model: &Arc<Model>) {
-    let mut passes = true;
     head("Fast model: 3, 5 or 7 members, 300 s");
-    let mut bursty = Vec::new();
+    let mut passes = families(model, &[3, 5, 7], 300, false);
+    head("Real driver: 3 or 5 members, 90 s");
+    passes &= families(model, &[3, 5], 90, true);
+    println!("\nThe default mode is `{}`.", if passes { "learned" } else { "shadow" });
+}
+
+/// Prints a row for each held-out family, and one for all bursty traces. Returns whether both thresholds are met.
+fn families(model: &Arc<Model>, sizes: &[usize], rounds: usize, on_driver: bool) -> bool {
+    let (mut passes, mut bursty) = (true, Vec::new());
     for family in SLOW.into_iter().chain(BURSTY) {
-        let run = |seed| outcomes(&Trace::new(family, FIRST_SEED + seed, &[3, 5, 7], 300), model, false);
-        let runs: Vec<Outcomes> = (0..SEEDS).map(run).collect();
-        passes &= row(&format!("{family:?}"), &runs, 300)[0] <= LOSS_MAX;
+        let runs = by_seed(|seed| outcomes(&Trace::new(family, FIRST_SEED + seed, sizes, rounds), model, on_driver));
+        passes &= row(&format!("{family:?}"), &runs, rounds)[0] <= LOSS_MAX;
         bursty.extend(runs.into_iter().filter(|_| BURSTY.contains(&family)));
     }
-    passes &= row("All bursty", &bursty, 300)[2] < 0.0;
-    head("Real driver: 3 members, 90 s");
-    for (name, families) in [("Slow", SLOW), ("Bursty", BURSTY)] {
-        let run =
-            |seed: u64| outcomes(&Trace::new(families[seed as usize % 3], FIRST_SEED + seed, &[3], 90), model, true);
-        let [mean, _, high] = row(name, &(0..SEEDS).map(run).collect::<Vec<_>>(), 90);
-        passes &= if families == BURSTY { high < 0.0 } else { mean <= LOSS_MAX };
-    }
-    println!("\nThe default mode is `{}`.", if passes { "learned" } else { "shadow" });
+    passes &= row("All bursty", &bursty, rounds)[2] < 0.0;
+    passes
+}
+
+/// Runs every seed, on all available threads. The results are in the order of the seeds.
+fn by_seed(run: impl Fn(u64) -> Outcomes + Sync) -> Vec<Outcomes> {
+    let (next, results) = (AtomicU64::new(0), Mutex::new(BTreeMap::new()));
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let seed @ 0..SEEDS = next.fetch_add(1, Ordering::Relaxed) {
+                    let outcomes = run(seed);
+                    results.lock().expect("no thread panics with the lock").insert(seed, outcomes);
+                }
+            });
+        }
+    });
+    results.into_inner().expect("no thread panics with the lock").into_values().collect()
 }
 
 /// The same table for fresh traces of the training families, by which training may be steered.

@@ -104,7 +104,7 @@ pub fn tune() {
         |trace: &Trace, parameters| outcome(trace, &follow(trace, Policy::Optimizer, parameters)).objective(trace);
     let bounds: Vec<f64> = traces.iter().map(|trace| outcome(trace, &oracle(trace)).objective(trace)).collect();
     let mut results = Vec::new();
-    for smoothing_rounds in [1.0, 1.5, 2.0, 3.0, 5.0] {
+    for smoothing_rounds in [1.0, 1.5, 2.0, 3.0, 5.0, 8.0, 12.0, 20.0] {
         for (margin, noise_margin) in
             [0.0, 0.03, 0.1].into_iter().flat_map(|margin| [0.0, 0.5, 1.0, 2.0].map(|z| (margin, z)))
         {

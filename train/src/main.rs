@@ -5,6 +5,7 @@ mod evaluate;
 mod fluid;
 mod ppo;
 mod scenario;
+mod time;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ enum Command {
     Calibrate,
     /// Search for the optimizer's best settings on the training traces
     Tune,
+    /// Measure how long the pilot takes to decide one range, with nine members and the built-in model
+    Time,
     /// Train a model, write it to a file, and show how it does on fresh traces of the training families
     Train {
         file: PathBuf,
@@ -36,6 +39,7 @@ fn main() -> Result<()> {
     match Command::parse() {
         Command::Calibrate => evaluate::calibrate(),
         Command::Tune => fluid::tune(),
+        Command::Time => time::decisions(&Arc::new(Model::builtin().context("cannot use the built-in model")?)),
         Command::Train { file, seed, iterations } => {
             let bytes = ppo::train(seed, iterations)?;
             std::fs::write(&file, bytes).with_context(|| format!("cannot write {}", file.display()))?;
