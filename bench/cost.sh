@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Counts the instructions and allocations of a write at three replicas, step by step (crates/sim/src/bin/cost.rs), and fails where a step
 # takes 5 % more than bench/results/cost.txt says. Counts do not depend on what else the machine does. Needs valgrind; instructions are
-# compared only on the architecture and with the compiler that the file names.
+# compared only on the architecture and with the compiler that the file names. Also fails if the autopilot's request
+# counters (the step `observe`) take 2 % of a write's instructions.
 #
 #   bench/cost.sh            compare
 #   bench/cost.sh --bless    write the file anew: its diff shows what a change costs or saves
@@ -18,7 +19,7 @@ trap 'rm -rf "$work"' EXIT
 value() { awk -v name="$1" '$1 == name { print $2 }' "$2"; }
 {
     echo "# step, instructions, allocations: $(uname -m), $(rustc --version | cut -d' ' -f1,2)"
-    for step in accept order apply seal; do
+    for step in observe accept order apply seal; do
         valgrind -q --tool=callgrind --toggle-collect="cost::step_$step*" --callgrind-out-file="$work/counted" "$program" >"$work/said"
         writes=$(value writes "$work/said")
         echo "$step $(($(value totals: "$work/counted") / writes)) $((($(value "$step" "$work/said") + writes / 2) / writes))"
@@ -29,12 +30,19 @@ if [[ ${1:-} == --bless ]]; then cp "$work/found" "$known"; fi
 
 awk '
     function judge(what, now, before) {
-        if (now > 0 && now <= before * 1.05) return
+        # A count of zero means that nothing was measured, except that the observer allocates nothing.
+        if ((now > 0 || ($1 == "observe" && what == "allocations")) && now <= before * 1.05) return
         print "FAIL: " $1 " takes " now " " what ", and took " before "; if that is meant: bench/cost.sh --bless"
         failed = 1
     }
     NR == FNR { line[$1] = $0; instructions[$1] = $2; allocations[$1] = $3; next }
     $1 == "#" { alike = line[$1] == $0; if (!alike) print "SKIPPED: instructions, which are known for another compiler or processor"; next }
     { if (alike) judge("instructions", $2, instructions[$1]); judge("allocations", $3, allocations[$1]) }
-    END { exit failed }
+    { total += $2; if ($1 == "observe") observer = $2 }
+    END {
+        share = 100 * observer / total
+        printf "the observer takes %.2f %% of the instructions of a write\n", share
+        if (observer == 0 || share >= 2) { print "FAIL: that share must be above 0 and below 2 %"; failed = 1 }
+        exit failed
+    }
 ' "$known" "$work/found"

@@ -46,6 +46,12 @@ class DaceLeases(Dace):
     leases = "everyone"
 
 
+class DaceLeasesTuned(DaceLeases):
+    """... with the autopilot in its default mode, which tunes the lease term."""
+
+    autopilot = None
+
+
 class Raft(Dace):
     """Entangle with openraft in place of its own consensus."""
 
@@ -120,4 +126,4 @@ class Etcd:
         regions.end(self.processes)
 
 
-SYSTEMS = {"dace": Dace, "dace-f2": DaceTwoFaults, "dace-leases": DaceLeases, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}
+SYSTEMS = {"dace": Dace, "dace-f2": DaceTwoFaults, "dace-leases": DaceLeases, "dace-leases-tuned": DaceLeasesTuned, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}

@@ -170,7 +170,7 @@ def measure_system(kind, wan, binaries, folder, options, missing):
             place = pathlib.Path(place)
             return regions.measured(SYSTEMS[kind](wan, binaries, place, options), place, act)
 
-    loads = [name for name in options.loads or USUAL[kind] if options.wan or name in ("writes", "reads", KILL)]
+    loads = [name for name in options.loads or USUAL.get(kind, [KILL]) if options.wan or name in ("writes", "reads", KILL)]
     found = at_new(lambda system: measure(system, loads, options))
     if KILL in loads:
         hub = found["leader"] or best_leader(wan)
@@ -260,7 +260,7 @@ def show(out, result):
 def arguments():
     parser = argparse.ArgumentParser(prog="bench/versus.sh", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sets", nargs="*", default=list(regions.SETS), help=f"which networks: {', '.join(regions.SETS)}")
-    parser.add_argument("--systems", type=lambda text: text.split(","), default=list(SYSTEMS), help=f"some of {','.join(SYSTEMS)}")
+    parser.add_argument("--systems", type=lambda text: text.split(","), default=list(USUAL), help=f"some of {','.join(SYSTEMS)}")
     parser.add_argument("--loads", type=lambda text: text.split(","), help="some of " + ",".join(EVERYTHING))
     parser.add_argument("--wan", metavar="PROGRAM", required=True, help="the emulator")
     parser.add_argument("--etcd", type=pathlib.Path, metavar="DIR", required=True, help="where etcd and etcdctl are")

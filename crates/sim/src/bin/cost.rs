@@ -50,8 +50,12 @@ fn main() {
 }
 
 #[inline(never)]
-fn step_accept(command: &Command, observer: &Observer) -> Submission {
+fn step_observe(command: &Command, observer: &Observer) {
     command.op.first_key().into_iter().for_each(|(bucket, key)| observer.count(Access::Write, bucket, key));
+}
+
+#[inline(never)]
+fn step_accept(command: &Command) -> Submission {
     let (slots, salt) = (command.slots(), [2; 32]);
     let body = Bytes::from(encode_proposal(&slots, &command.to_bytes().expect("a short command")));
     Submission { slots, salt, body_hash: body_hash(&salt, &body), body }
@@ -136,7 +140,8 @@ impl Group {
     fn submit(&mut self, at: usize, op: Op) {
         let command =
             Command { salt: [1; 32], principal: "cost".to_owned(), request: None, op, judged: Vec::new(), logic: 0 };
-        let submission = self.allocations.of("accept", || step_accept(&command, &self.observer));
+        self.allocations.of("observe", || step_observe(&command, &self.observer));
+        let submission = self.allocations.of("accept", || step_accept(&command));
         self.call(at, |it, now| it.handle_submit(now, command, submission)).expect("there is room");
     }
 
