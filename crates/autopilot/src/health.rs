@@ -49,10 +49,10 @@ impl Health {
         self.by_id.values().enumerate().filter_map(|(member, record)| Some((member, record.report.as_ref()?)))
     }
 
-    /// Drops the counts under prefixes that must be forgotten.
+    /// See [`Report::forget`].
     pub(crate) fn forget(&mut self, is_erased: impl Fn(&str) -> bool) {
         let reports = self.by_id.values_mut().filter_map(|record| record.report.as_mut());
-        reports.for_each(|report| report.prefixes.retain(|counts| !is_erased(&counts.prefix)));
+        reports.for_each(|report| report.forget(&is_erased));
     }
 
     pub(crate) fn network(&self, faults: usize) -> Network {

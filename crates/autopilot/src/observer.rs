@@ -26,7 +26,7 @@ const PROBES_MAX: usize = 16;
 /// What a request did with a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// A linearizable read. An empty key stands for a listing.
+    /// A linearizable read or listing.
     Read,
     /// A write.
     Write,
@@ -52,6 +52,16 @@ pub struct Report {
     /// The plan that it follows, if the pilot has none yet.
     #[n(4)]
     pub plan: Option<Plan>,
+}
+
+impl Report {
+    /// Moves the counts of erased directories to their buckets. Dropping them would hide their writes from the bucket.
+    pub fn forget(&mut self, is_erased: impl Fn(&str) -> bool) {
+        for counts in self.prefixes.iter_mut().filter(|counts| is_erased(&counts.prefix)) {
+            let len = counts.prefix.find('/').map_or(0, |at| at + 1);
+            counts.prefix.truncate(len);
+        }
+    }
 }
 
 /// The requests under one prefix.
@@ -124,13 +134,18 @@ impl Observer {
         }
     }
 
+    /// Counts a listing as a read, for the deepest directory that contains all keys with `prefix`.
+    pub fn count_listing(&self, bucket: &str, prefix: &str) {
+        self.count(Access::Read, bucket, &key_under(prefix));
+    }
+
     /// Returns a report with the counts so far, and starts again. The ranges of `plan` get their entries first, so that
     /// their writes are never counted for a parent.
     pub fn take(&self, now_ns: u64, plan: &Plan) -> Report {
         let entries = (0..(DEPTH_MAX + 1) * ENTRIES_PER_DEPTH).map(|_| Entry::default()).collect();
         let next = Window { since_ns: now_ns, entries };
         for (bucket, directory) in plan.placements.iter().filter_map(|placed| placed.prefix.split_once('/')) {
-            next.entry(bucket, &format!("{directory}."));
+            next.entry(bucket, &key_under(directory));
         }
         let Some(window) = self.window.swap(Some(Arc::new(next))) else { return Report::default() };
         Report {
@@ -198,6 +213,11 @@ impl Entry {
             write_keys: load(&self.write_keys),
         })
     }
+}
+
+/// A key that begins with `prefix`. The prefix itself would count for its parent, because a prefix is never a whole key.
+fn key_under(prefix: &str) -> String {
+    format!("{prefix}.")
 }
 
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;

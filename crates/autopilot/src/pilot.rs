@@ -1,12 +1,13 @@
 //! One round of the pilot: from the members' reports to decisions.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use types::ReplicaId;
 use types::command::{Autopilot, AutopilotMode, Decision, DecisionReason, PutZone};
 
-use crate::forecast::{LAST, TUNED};
+use crate::forecast::{LAST, SLOW, TUNED};
 use crate::guard::{Fallback, Guard, Tally};
 use crate::health::Health;
 use crate::latency::{Choice, Network, Position, members_of, ratio};
@@ -14,11 +15,15 @@ use crate::model::Model;
 use crate::observer::Report;
 use crate::optimizer::Scores;
 use crate::plan::{PLACEMENTS_MAX, Placement, Plan, is_prefix};
-use crate::ranges::{Range, Ranges};
+use crate::ranges::{Range, Ranges, lineage};
 use crate::trace::Frame;
 
 /// Rounds that are kept for a trace recorder to fetch.
 const FRAMES_MAX: usize = 30;
+/// New directories that are looked up in one round.
+const LOOKUPS_MAX: usize = 32;
+/// How many times a placement's saving a new range must save to displace it, so that two ranges do not take turns.
+const DISPLACEMENT_FACTOR: f64 = 2.0;
 
 /// The inputs of a round.
 pub struct Round<'a> {
@@ -100,6 +105,44 @@ impl Pilot {
         };
         let placed = self.ranges.by_prefix.iter().filter(|(_, range)| range.is_placed());
         (!self.members.is_empty()).then(|| Plan { placements: placed.map(placement).collect() })
+    }
+
+    /// Moves the counts of directories without objects to their deepest ancestor that has some, or to the bucket.
+    /// Otherwise a client that polls an erased key would bring its directory back, as the name of a lease.
+    ///
+    /// `has_objects` gets a bucket and a directory. It is called only for the busiest directories that are not tracked
+    /// yet; the other new ones count as empty in this round. [`Pilot::forget`] ends the tracking, so an erasure causes
+    /// a new lookup.
+    pub fn fold_empty_directories<E>(
+        &self,
+        reports: &mut [(ReplicaId, Report)],
+        mut has_objects: impl FnMut(&str, &str) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        // A new pilot tracks the members' plan only after its first round.
+        let followed = reports.iter().filter_map(|(_, report)| report.plan.as_ref()).flat_map(|plan| &plan.placements);
+        let mut known: BTreeSet<String> = followed.map(|placed| placed.prefix.clone()).collect();
+        known.extend(self.ranges.by_prefix.keys().cloned());
+        let mut requests: BTreeMap<&str, u64> = BTreeMap::new();
+        for counts in reports.iter().flat_map(|(_, report)| &report.prefixes) {
+            for prefix in lineage(&counts.prefix).skip(1).filter(|prefix| !known.contains(*prefix)) {
+                *requests.entry(prefix).or_default() += u64::from(counts.reads) + u64::from(counts.writes);
+            }
+        }
+        let mut ranked: Vec<(&str, u64)> = requests.into_iter().collect();
+        ranked.sort_by_key(|(_, requests)| Reverse(*requests));
+        for (prefix, _) in ranked.into_iter().take(LOOKUPS_MAX) {
+            if let Some((bucket, directory)) = prefix.split_once('/')
+                && has_objects(bucket, directory)?
+            {
+                known.insert(prefix.to_owned());
+            }
+        }
+        for counts in reports.iter_mut().flat_map(|(_, report)| &mut report.prefixes) {
+            let deepest = lineage(&counts.prefix).filter(|prefix| known.contains(*prefix)).last();
+            let len = deepest.or_else(|| lineage(&counts.prefix).next()).map_or(0, str::len);
+            counts.prefix.truncate(len);
+        }
+        Ok(())
     }
 
     /// Runs a round, and returns the changes for one command. They take effect through [`Pilot::apply`]; otherwise the
@@ -235,19 +278,46 @@ impl Pilot {
         Change { decision, urgency: if reason == DecisionReason::Load { before - after } else { f64::INFINITY } }
     }
 
-    /// The first changes that fit into one command, and into a plan.
-    fn limit(&self, mut changes: Vec<Change>) -> Vec<Change> {
+    /// The first changes that fit into one command, and into a plan. In a full plan, a range that saves clearly more
+    /// displaces the placement that saves least.
+    fn limit(&self, changes: Vec<Change>) -> Vec<Change> {
         let placed = self.ranges.by_prefix.values().filter(|range| range.is_placed());
         let placed: Vec<u64> = placed.map(|range| range.id).collect();
         let mut free = PLACEMENTS_MAX.saturating_sub(placed.len());
-        changes.retain(|Change { decision, .. }| {
-            let is_new = decision.reason == DecisionReason::Load && !placed.contains(&decision.range);
-            let fits = !is_new || free > 0;
-            free = free.saturating_sub(usize::from(is_new));
-            fits
-        });
-        changes.truncate(Autopilot::DECISIONS_MAX);
-        changes
+        let mut displaceable = self.displaceable(&changes).into_iter().peekable();
+        let mut admitted = Vec::new();
+        for change in changes {
+            let is_new = change.decision.reason == DecisionReason::Load && !placed.contains(&change.decision.range);
+            if is_new && free > 0 {
+                free -= 1;
+            } else if is_new {
+                let least = displaceable.next_if(|(saving, ..)| change.urgency > DISPLACEMENT_FACTOR * saving);
+                let Some((_, prefix, range)) = least else { continue };
+                admitted.push(self.change((prefix, range), Choice::default(), DecisionReason::Load, None));
+            }
+            admitted.push(change);
+        }
+        admitted.truncate(Autopilot::DECISIONS_MAX);
+        admitted
+    }
+
+    /// The placements that `changes` leave alone, in rising order of their saving. None if a change ends a placement,
+    /// because the next round then has a free one.
+    fn displaceable(&self, changes: &[Change]) -> Vec<(f64, &str, &Range)> {
+        if changes.iter().any(|change| change.decision.holders.is_empty() && change.decision.home.is_none()) {
+            return Vec::new();
+        }
+        let mut found = Vec::new();
+        for (prefix, range) in &self.ranges.by_prefix {
+            if range.is_placed() && changes.iter().all(|change| change.decision.range != range.id) {
+                let cost = |view: usize, choice| self.network.cost(&range.forecast.views[view], choice).total();
+                let saving = |view| cost(view, Choice::default()) - cost(view, range.position.choice);
+                // The slow average protects a range during a short pause in its requests.
+                found.push((saving(TUNED).max(saving(SLOW)), prefix.as_str(), range));
+            }
+        }
+        found.sort_by(|a, b| a.0.total_cmp(&b.0));
+        found
     }
 }
 

@@ -1,6 +1,7 @@
 //! Memory and time stay bounded, whatever the keys and however large the group.
 
-use autopilot::{Access, Observer, Plan};
+use autopilot::{Access, Counts, Observer, Plan, Report};
+use types::ReplicaId;
 use types::command::AutopilotMode;
 
 use crate::cluster::Cluster;
@@ -24,6 +25,49 @@ fn every_request_is_counted_once_under_a_proper_prefix_of_its_key() {
     let mut counted: Vec<_> = report.prefixes.iter().map(|counts| (counts.prefix.as_str(), counts.reads)).collect();
     counted.sort_unstable();
     assert_eq!((report.window_ms, counted), (2000, vec![("app/", 3), ("app//", 1), ("app/a/", 2), ("app/a/b/c/", 1)]));
+}
+
+#[test]
+fn a_listing_counts_for_the_directory_that_contains_its_keys_and_an_erased_directory_for_its_bucket() {
+    let observer = Observer::default();
+    observer.take(0, &Plan::default());
+    for prefix in ["", "a", "a/", "a/b", "c/"] {
+        observer.count_listing("app", prefix);
+    }
+    let mut report = observer.take(1, &Plan::default());
+    assert_eq!(reads(&report), [("app/", 2), ("app/a/", 2), ("app/c/", 1)]);
+    report.forget(|prefix| prefix == "app/a/");
+    assert_eq!(reads(&report), [("app/", 2), ("app/", 2), ("app/c/", 1)]);
+}
+
+fn reads(report: &Report) -> Vec<(&str, u32)> {
+    let mut reads: Vec<_> = report.prefixes.iter().map(|counts| (counts.prefix.as_str(), counts.reads)).collect();
+    reads.sort_unstable();
+    reads
+}
+
+#[test]
+fn only_the_busiest_new_directories_are_looked_up_and_empty_ones_count_for_an_ancestor() {
+    let mut cluster = Cluster::three(AutopilotMode::Optimizer, None);
+    cluster.run(1, |cluster| cluster.read(3, "app/ada/", 1));
+    let counts = |prefix: &str, reads| Counts { prefix: prefix.to_owned(), reads, ..Counts::default() };
+    let mut prefixes = vec![counts("app/ada/", 5), counts("app/new/", 6), counts("app/new/empty/", 7)];
+    prefixes.extend((0..100).map(|number| counts(&format!("app/{number}/"), 1)));
+    let report = Report { prefixes, ..Report::default() };
+    let fold = |cluster: &Cluster| {
+        let (mut reports, mut lookups) = ([(ReplicaId(3), report.clone())], 0);
+        let has_objects = |bucket: &str, directory: &str| {
+            lookups += 1;
+            Ok::<_, ()>((bucket, directory) == ("app", "new/"))
+        };
+        cluster.pilot.fold_empty_directories(&mut reports, has_objects).unwrap();
+        assert_eq!(lookups, 32);
+        let [(_, folded)] = reports;
+        folded
+    };
+    assert_eq!(reads(&fold(&cluster))[100..], [("app/ada/", 5), ("app/new/", 6), ("app/new/", 7)]);
+    cluster.pilot.forget(|prefix| prefix == "app/ada/");
+    assert_eq!(reads(&fold(&cluster))[100..], [("app/", 5), ("app/new/", 6), ("app/new/", 7)]);
 }
 
 #[test]
@@ -63,6 +107,31 @@ fn a_plan_has_at_most_64_ranges() {
     let mut cluster = Cluster::three(AutopilotMode::Optimizer, None);
     cluster.run(12, |cluster| (0..80).for_each(|bucket| cluster.read(3, &format!("bucket{bucket}/"), 10)));
     assert_eq!((cluster.plan().len(), cluster.ledger.len()), (64, 64));
+}
+
+#[test]
+fn a_far_busier_range_displaces_the_placement_that_saves_least() {
+    let mut cluster = Cluster::three(AutopilotMode::Optimizer, None);
+    let load = |cluster: &Cluster| {
+        cluster.read(3, "quiet/", 10);
+        (0..63).for_each(|bucket| cluster.read(3, &format!("bucket{bucket}/"), 15));
+    };
+    let mut run_until = |is_done: &dyn Fn(&Cluster) -> bool, hot_reads: u64| {
+        let is_reached = (0..100).any(|_| {
+            cluster.read(3, "hot/", hot_reads);
+            cluster.run(1, load);
+            is_done(&cluster)
+        });
+        assert!(is_reached, "{:?}", cluster.plan());
+    };
+    run_until(&|cluster| cluster.plan().len() == 64, 0);
+    run_until(&|cluster| cluster.plan().contains(&"hot/ [3]".to_owned()), 200);
+    cluster.run(20, |cluster| {
+        cluster.read(3, "hot/", 200);
+        load(cluster);
+    });
+    assert!(!cluster.plan().contains(&"quiet/ [3]".to_owned()));
+    assert_eq!((cluster.plan().len(), cluster.ledger.len()), (64, 66));
 }
 
 #[test]

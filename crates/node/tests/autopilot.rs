@@ -90,6 +90,34 @@ async fn an_erasure_leaves_no_leased_directory_of_the_key_on_any_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn polling_a_directory_without_objects_leases_its_bucket() {
+    let group = group().await;
+    within(PATIENCE, async || {
+        let _ = group.node(3).catch_up("people", "grace-hopper/passport").await;
+        (group.node(3).autopilot().leases_held > 0).then_some(())
+    })
+    .await;
+    let overview = within(PATIENCE, async || group.node(1).autopilot_overview().await.ok()).await.to_string();
+    assert!(overview.contains("people/") && !overview.contains("grace-hopper"), "{overview}");
+    group.stop().await;
+}
+
+/// The group's round trips of 30 ms are within the built-in model's range. Outside it, the optimizer would decide.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_learned_policy_grants_a_lease_and_the_history_names_its_model() {
+    let group = group().await;
+    within(PATIENCE, async || group.node(2).set_autopilot_mode("", AutopilotMode::Learned).await.ok()).await;
+    for node in group.nodes.iter().flatten() {
+        within(PATIENCE, async || (node.autopilot().mode == "learned").then_some(())).await;
+    }
+    read_until_leased(group.node(3)).await;
+    let first = within(PATIENCE, async || group.node(2).autopilot_history().await.unwrap().into_iter().next()).await;
+    let model = group.node(1).autopilot().model.expect("the built-in model");
+    assert_eq!((first.reason, first.leases, first.model), ("load", vec![3], Some(model)));
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_holder_that_stops_keeps_voting_until_its_grants_have_expired() {
     let mut group = group().await;
     read_until_leased(group.node(3)).await;

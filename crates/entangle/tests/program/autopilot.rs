@@ -50,6 +50,8 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     let client = second.client_with(&place, "data-keys");
     let reader = tokio::spawn(async move {
         while client.create_bucket("app").await.is_err_and(|error| error.is_retryable()) {}
+        // A directory without objects would not be tracked.
+        while client.put_object("app", "private-name/flags", "on").await.is_err_and(|error| error.is_retryable()) {}
         loop {
             let _ = client.read_object("app", "private-name/flags", 100).await;
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use autopilot::{Change, Fallback, Pilot, Plan, ROUND_MS, Report, Round};
+use catalog::query::{ListVersions, list_versions};
 use futures::future::join_all;
 use types::command::{Autopilot as Command, PutZone};
 use types::state::ReadError;
@@ -16,6 +17,7 @@ use super::background::Background;
 use crate::error::WriteError;
 use crate::group::autopilot::{Autopilot, Piloting};
 use crate::group::handle::Group;
+use crate::group::state::StateStore;
 use crate::host::clock;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
@@ -27,6 +29,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(ROUND_MS * 9 / 10);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes of a report: 512 prefixes with their sketches, and a plan.
 const REPORT_LEN_MAX: usize = 512 << 10;
+/// Rounds for which a pilot that is not ready keeps the members' plan alive. Nobody adapts the plan meanwhile.
+const UNREADY_ROUNDS_MAX: u32 = 120;
 
 /// Why a round changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -48,11 +52,14 @@ pub(super) fn spawn(group: &Arc<Group>) {
 async fn run(background: Background) {
     let mut rounds = tokio::time::interval(Duration::from_millis(ROUND_MS));
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut unready_rounds = 0;
     loop {
         rounds.tick().await;
         let Some(group) = background.begin() else { return };
         let autopilot = &group.autopilot;
-        if autopilot.pilot_id() == Some(group.identity.replica) && group.readiness.check().is_ok() {
+        let (is_pilot, is_ready) =
+            (autopilot.pilot_id() == Some(group.identity.replica), group.readiness.check().is_ok());
+        if is_pilot && is_ready {
             if let Err(error) = Box::pin(round(&group)).await {
                 tracing::debug!(%error, "an autopilot round failed; the next one decides again");
             }
@@ -60,8 +67,22 @@ async fn run(background: Background) {
             let autopilot = autopilot.clone();
             let _ = blocking(move || *autopilot.pilot.lock() = None).await;
         }
+        if is_ready {
+            unready_rounds = 0;
+        } else if is_pilot && unready_rounds < UNREADY_ROUNDS_MAX {
+            unready_rounds += 1;
+            keep_plan_alive(&group).await;
+        }
         autopilot.tick();
     }
+}
+
+/// The members take this one for the pilot while it catches up, and would drop their plan if they heard nothing from it.
+async fn keep_plan_alive(group: &Group) {
+    let (membership, poll) = (group.members.current(), Request::Observe(None));
+    let others = membership.members.iter().copied().filter(|member| *member != group.identity.replica);
+    let polls: Vec<_> = others.map(|member| ask(group, member, &poll)).collect();
+    join_all(polls).await;
 }
 
 async fn round(group: &Group) -> Result<(), RoundError> {
@@ -77,9 +98,12 @@ async fn round(group: &Group) -> Result<(), RoundError> {
     drop_missing_buckets(group, &mut reports)?;
     let manual: Vec<PutZone> =
         group.state.read(|rows| catalog::query::zones(rows))?.into_iter().map(|row| row.zone).collect();
-    let members = membership.clone();
-    let decided = with_pilot(autopilot, move |pilot, autopilot| decide(pilot, autopilot, &members, reports, &manual));
-    let changes = decided.await?;
+    let (members, state) = (membership.clone(), group.state.clone());
+    let decided = with_pilot(autopilot, move |pilot, autopilot| {
+        let folded = pilot.fold_empty_directories(&mut reports, |bucket, prefix| has_objects(&state, bucket, prefix));
+        folded.map(|()| decide(pilot, autopilot, &members, reports, &manual))
+    });
+    let changes = decided.await??;
     if changes.is_empty() {
         return Ok(());
     }
@@ -129,7 +153,7 @@ fn decide(
 ) -> Vec<Change> {
     for (_, report) in &mut reports {
         let follower = autopilot.follower.lock();
-        report.prefixes.retain(|counts| !follower.is_erased(&counts.prefix));
+        report.forget(|prefix| follower.is_erased(prefix));
     }
     let began = clock::now();
     let round = Round {
@@ -170,6 +194,12 @@ fn drop_missing_buckets(group: &Group, reports: &mut [(ReplicaId, Report)]) -> R
         report.prefixes.retain(|counts| exists.get(&bucket_of(&counts.prefix)) == Some(&true));
     }
     Ok(())
+}
+
+/// Whether a directory has a version or a delete marker. A listing of objects would scan past every delete marker.
+fn has_objects(state: &StateStore, bucket: &str, prefix: &str) -> Result<bool, ReadError> {
+    let list = ListVersions { bucket, prefix, max: 1, ..ListVersions::default() };
+    Ok(!state.read(|rows| list_versions(rows, &list))?.versions.is_empty())
 }
 
 /// The response of a member, if it comes in time. The request does not queue behind transfers of bodies if it can.

@@ -93,7 +93,7 @@ impl Reads {
             return Ok(self.state.view());
         }
         let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_key(zone, bucket, keys));
-        range.into_iter().for_each(|(bucket, _)| self.observer.count(Access::Read, bucket, ""));
+        range.into_iter().for_each(|(bucket, keys)| self.observer.count_listing(bucket, keys));
         let lease = (self.leased.held(holds, clock::now().mono_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));
         let view = self.ask(SlotSet::All, lease, true).await?;
         view.ok_or_else(|| WriteError::Failed("a read got no view".to_owned()))
