@@ -50,7 +50,7 @@ pub struct ClusterSpec {
     #[serde(default)]
     #[schemars(length(max = 16), inner(length(max = 20), pattern(r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?$")))]
     pub invitations: Vec<String>,
-    /// Whether to raise the cluster version once all members run a newer image. Raising it cannot be undone.
+    /// Whether to raise the cluster version after an upgrade. That is final, and any membership change does it too.
     #[serde(default = "yes")]
     pub finalize_upgrades: bool,
     /// Seconds after which a member that is not ready is replaced, and its volume deleted. The default is never.

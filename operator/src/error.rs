@@ -26,6 +26,13 @@ pub enum Error {
     Io(#[from] std::io::Error),
 }
 
+impl Error {
+    /// Whether the store refused a request with this error code.
+    pub fn is_refusal(&self, code: &str) -> bool {
+        matches!(self, Self::Store(client::Error::Refused(refused)) if refused.code == code)
+    }
+}
+
 impl From<kube::Error> for Error {
     fn from(error: kube::Error) -> Self {
         Self::Kubernetes(Box::new(error))

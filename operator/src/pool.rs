@@ -12,7 +12,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use crate::cluster::site::{SHORT, Site};
+use crate::cluster::site::{SHORT, Site, data_owners};
 use crate::crd::{Autoscaling, EntangleCluster, EntangleGatewayPool, PoolStatus};
 use crate::error::Error;
 use crate::kubernetes::{Context, condition, secret_text};
@@ -26,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const SUFFIX: &str = "-gateway";
 /// The component label of the Secrets with tokens.
 const TOKEN: &str = "gateway-token";
+/// The annotation of the gateways' pods with the ID of their token.
+const TOKEN_ID: &str = "entangle.io/token";
 
 pub async fn reconcile(pool: Arc<EntangleGatewayPool>, context: Arc<Context>) -> Result<Action, Error> {
     if pool.metadata.deletion_timestamp.is_some() {
@@ -43,8 +45,13 @@ pub async fn reconcile(pool: Arc<EntangleGatewayPool>, context: Arc<Context>) ->
         context.event(&*pool, EventType::Warning, "StepFailed", &message).await;
     }
     let is_available = status.ready_replicas > 0;
-    let available =
-        if is_available { ("GatewayReady", "") } else { ("NoGatewayReady", "Check the pods and their logs") };
+    let advice = format!(
+        "Check the pods and their logs. After entangle cluster rotate-keys, delete the Secret {}{SUFFIX} to get a new \
+         token; with --access-keys, first put the operator's new secret key into the Secret {}-operator",
+        pool.name_any(),
+        pool.spec.cluster
+    );
+    let available = if is_available { ("GatewayReady", "") } else { ("NoGatewayReady", advice.as_str()) };
     let stalled = (if outcome.is_err() { "StepFailed" } else { "NoFailure" }, message.as_str());
     status.conditions = vec![
         condition(&*pool, &before.conditions, "Available", is_available, available),
@@ -69,8 +76,8 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
             let request = json!({ "role": "gateway", "address": site.mesh_service() });
             let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
             let data = json!({ "token": token["token"], "id": token["id"] });
-            // The Secret outlives the pool, so that the cluster's controller can revoke the token.
-            let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), [cluster.controller_owner_ref(&())]);
+            // The Secret lasts as long as the store, so that the cluster's controller can revoke the token.
+            let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), data_owners(&cluster));
             let metadata = json!({ "name": name, "labels": labels, "ownerReferences": owners });
             namespace.create(json!({ "metadata": metadata, "stringData": data })).await?
         }
@@ -87,8 +94,14 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     if spec.direct_vaults {
         template.add_vault_access(&cluster.spec);
     }
-    // A new token, after its Secret was deleted, restarts the gateways.
-    let pod = json!({ "labels": labels, "annotations": { "entangle.io/token": secret_text(&token, "id")? } });
+    // A new token, after its Secret was deleted, restarts the gateways. The Deployment has the only record of the old
+    // token, so that token is revoked first.
+    let id = secret_text(&token, "id")?;
+    let deployed = namespace.get::<Deployment>(&name).await?;
+    if let Some(old) = deployed.and_then(token_id).filter(|old| *old != id) {
+        site.connect_any(None, SHORT).await?.revoke_token(&old).await?;
+    }
+    let pod = json!({ "labels": labels, "annotations": { TOKEN_ID: id } });
     let deployment = json!({
         "replicas": spec.replicas,
         "selector": { "matchLabels": labels },
@@ -99,7 +112,12 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let deployment = namespace.apply(object(deployment)).await?;
     let (kind, mut ports) =
         (if spec.load_balancer { "LoadBalancer" } else { "ClusterIP" }, vec![json!({ "name": "s3", "port": S3_PORT })]);
-    namespace.apply::<Service>(object(json!({ "type": kind, "selector": labels, "ports": ports }))).await?;
+    let mut service = json!({ "type": kind, "selector": labels, "ports": ports });
+    if spec.load_balancer {
+        // Otherwise `aws:SourceIp` in a policy is the address of a Kubernetes node.
+        service["externalTrafficPolicy"] = json!("Local");
+    }
+    namespace.apply::<Service>(object(service)).await?;
     // The admin port has no authentication, so it stays off the load balancer.
     ports = vec![json!({ "name": "admin", "port": ADMIN_PORT })];
     let mut admin = object(json!({ "clusterIP": "None", "selector": labels, "ports": ports }));
@@ -115,6 +133,10 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
         None => namespace.withdraw::<HorizontalPodAutoscaler>(&name).await?,
     }
     Ok(deployment)
+}
+
+fn token_id(deployment: Deployment) -> Option<String> {
+    deployment.spec?.template.metadata?.annotations?.remove(TOKEN_ID)
 }
 
 /// Revokes the tokens of a cluster's deleted pools, once their gateways have drained.

@@ -8,6 +8,8 @@ use crate::crd::Expose;
 use crate::kubernetes::with_hash;
 use crate::pods::{self, ADMIN_PORT, MESH_PORT, Mount, S3_PORT, Template, variable};
 
+/// The annotation on the claim of a member for which the operator takes the maintenance permit.
+pub const PERMIT_MARK: &str = "entangle.io/permit";
 const MEMBER_LABEL: &str = "entangle.io/member";
 /// The variables that a ticket may set. The ticket is deleted once it is used, so a member whose volume is wiped can
 /// neither create a second store nor serve as a single node.

@@ -50,7 +50,7 @@ pub async fn reconcile(cluster: Arc<EntangleCluster>, context: Arc<Context>) -> 
     }
     Ok(Action::requeue(match outcome? {
         Step::Settled => SETTLED_INTERVAL,
-        Step::WaitForStore | Step::WaitFor(_) => WAIT_INTERVAL,
+        Step::WaitForStore | Step::WaitFor(_) | Step::WaitForPermit(_) => WAIT_INTERVAL,
         _ => Duration::from_millis(100),
     }))
 }
@@ -59,28 +59,31 @@ async fn advance(context: &Context, cluster: &EntangleCluster, status: &mut Clus
     Site::prepare(context, cluster).await?;
     let site = Site::open(context, cluster).await?;
     let found = observe::observe(&site).await?;
-    let step = plan::next(&found.seen);
+    let planned = plan::next(&found.seen);
+    let outcome = perform::run(&site, &found, planned).await;
+    let step = outcome.as_ref().map_or(planned, |step| *step);
     report(&site, &found, step, status);
     if let Some((is_healthy, reason, message)) = backup::health(&site).await? {
         let before = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
         status.conditions.push(condition(cluster, before, "BackupSucceeded", is_healthy, (reason, &message)));
     }
-    perform::apply_services(&site, &found).await?;
-    perform::perform(&site, &found, step).await?;
-    match step {
-        Step::Settled => {
-            perform::create_access(&site).await?;
-            pool::revoke_unused_tokens(&site).await?;
-            backup::apply(&site).await?;
-            settings::apply(&site).await?;
-        }
-        Step::WaitForStore | Step::WaitFor(_) => {}
-        _ => {
-            let (reason, note) = perform::describe(&site, step);
-            context.event(cluster, EventType::Normal, reason, &note).await;
-        }
+    let is_idle = matches!(step, Step::Settled | Step::WaitForStore | Step::WaitFor(_) | Step::WaitForPermit(_));
+    if outcome.is_ok() && !is_idle {
+        let (reason, note) = perform::describe(&site, step);
+        context.event(cluster, EventType::Normal, reason, &note).await;
+        // The next step follows at once, and should not wait for the configuration.
+        return outcome;
     }
-    Ok(step)
+    let configured = if found.members.is_ok() { configure(&site).await } else { Ok(()) };
+    outcome.and_then(|step| configured.map(|()| step))
+}
+
+/// Applies what needs only a store that responds. Writes nothing where nothing differs.
+async fn configure(site: &Site<'_>) -> Result<(), Error> {
+    perform::create_access(site).await?;
+    pool::revoke_unused_tokens(site).await?;
+    backup::apply(site).await?;
+    settings::apply(site).await
 }
 
 fn report(site: &Site<'_>, found: &Observation, step: Step, status: &mut ClusterStatus) {

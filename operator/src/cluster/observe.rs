@@ -58,12 +58,13 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
         ..Observed::default()
     };
     for (serial, claim) in claims.iter().filter_map(|claim| Some((site.serial(&claim.name_any())?, claim))) {
-        seen.members.entry(serial).or_default().claim =
-            match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
-                _ if claim.metadata.deletion_timestamp.is_some() => Claim::Deleting,
-                Some("Lost") => Claim::Failed,
-                _ => Claim::Present,
-            };
+        let found = seen.members.entry(serial).or_default();
+        found.is_marked = claim.annotations().contains_key(manifests::PERMIT_MARK);
+        found.claim = match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
+            _ if claim.metadata.deletion_timestamp.is_some() => Claim::Deleting,
+            Some("Lost") => Claim::Failed,
+            _ => Claim::Present,
+        };
     }
     for serial in tickets.iter().filter_map(|ticket| site.serial(&ticket.name_any())) {
         seen.members.entry(serial).or_default().has_ticket = true;
@@ -73,9 +74,12 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
         let is_changed =
             pod.annotations().get(HASH).is_none_or(|hash| *hash != wanted["metadata"]["annotations"][HASH]);
         let is_outdated = is_changed || is_cordoned(site, pod).await?;
+        // Nothing can be replaced without a quorum, and a newcomer is not ready for as long as its snapshot takes.
+        let is_member = seen.store.as_ref().is_some_and(|store| store.members.contains(&serial));
+        let limit_s = site.cluster.spec.replace_after_seconds.filter(|_| is_member);
         let found = seen.members.entry(serial).or_default();
         found.pod = Some(Pod { state: state(pod), is_outdated });
-        if found.claim == Claim::Present && has_failed(site, pod) {
+        if found.claim == Claim::Present && has_failed(pod, limit_s, Timestamp::now().as_second()) {
             found.claim = Claim::Failed;
         }
     }
@@ -128,16 +132,21 @@ fn state(pod: &core::Pod) -> PodState {
     }
 }
 
-fn has_failed(site: &Site<'_>, pod: &core::Pod) -> bool {
+fn has_failed(pod: &core::Pod, limit_s: Option<u32>, now_s: i64) -> bool {
     let last_exit = container(pod).and_then(|found| Some(found.last_state.as_ref()?.terminated.as_ref()?.exit_code));
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let changed = conditions.find(|found| found.type_ == "Ready").and_then(|found| found.last_transition_time.as_ref());
-    let down_s = changed
-        .or(pod.metadata.creation_timestamp.as_ref())
-        .map_or(0, |since| Timestamp::now().as_second() - since.0.as_second());
-    let is_overdue = site.cluster.spec.replace_after_seconds.is_some_and(|limit| down_s > i64::from(limit));
+    let down_since = match conditions.find(|found| found.type_ == "Ready") {
+        // A pod that was just deleted still has this condition, with the time at which it became ready.
+        Some(ready) if ready.status == "True" => pod.metadata.deletion_timestamp.as_ref(),
+        Some(ready) => ready.last_transition_time.as_ref().or(pod.metadata.creation_timestamp.as_ref()),
+        None => pod.metadata.creation_timestamp.as_ref(),
+    };
+    let down_s = down_since.map_or(0, |since| now_s - since.0.as_second());
+    let is_overdue = limit_s.is_some_and(|limit| down_s > i64::from(limit));
     match state(pod) {
-        PodState::Ready | PodState::Deleting => false,
+        PodState::Ready => false,
+        // A pod that is evicted from a dead machine stays in this state.
+        PodState::Deleting => is_overdue,
         // Also while it runs: a crash loop starts the container again and again, and the verdict must not flap with it.
         _ => is_overdue || last_exit == Some(EXIT_EMPTY),
     }
@@ -147,4 +156,25 @@ async fn is_cordoned(site: &Site<'_>, pod: &core::Pod) -> Result<bool, Error> {
     let Some(name) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) else { return Ok(false) };
     let node = Api::<Node>::all(site.context.client.clone()).get_opt(name).await?;
     Ok(node.and_then(|node| node.spec?.unschedulable).unwrap_or(false))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_terminating_pod_fails_once_it_has_been_down_for_the_limit() {
+        let pod = |ready: &str| -> k8s_openapi::api::core::v1::Pod {
+            let condition = json!({ "type": "Ready", "status": ready, "lastTransitionTime": "1970-01-01T00:00:00Z" });
+            let metadata = json!({ "deletionTimestamp": "1970-01-01T00:06:00Z" });
+            serde_json::from_value(json!({ "metadata": metadata, "status": { "conditions": [condition] } })).unwrap()
+        };
+        assert!(!has_failed(&pod("False"), Some(600), 600));
+        assert!(has_failed(&pod("False"), Some(600), 601));
+        assert!(!has_failed(&pod("False"), None, 601));
+        assert!(!has_failed(&pod("True"), Some(600), 601), "the time for which it was ready does not count");
+    }
 }

@@ -8,7 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use super::manifests;
+use super::manifests::{self, PERMIT_MARK};
 use super::observe::Observation;
 use super::site::{ACCESS_KEY, SECRET_KEY, SHORT, Site, data_owners};
 use crate::error::Error;
@@ -21,7 +21,17 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Long enough for a pod to wait for a Kubernetes node or a volume.
 const TICKET_DAYS: u32 = 30;
 
-pub async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(), Error> {
+/// Keeps the Services and performs a step. Returns the step to report.
+pub async fn run(site: &Site<'_>, found: &Observation, step: Step) -> Result<Step, Error> {
+    apply_services(site, found).await?;
+    match perform(site, found, step).await {
+        // A member in another region runs an older image or is down. Nothing is left to do here until that changes.
+        Err(error) if step == Step::Upgrade && error.is_refusal("MembersNotChanged") => Ok(Step::Settled),
+        outcome => outcome.map(|()| step),
+    }
+}
+
+async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(), Error> {
     let name = |serial| site.member(serial);
     match step {
         Step::CreateClaim(serial) => {
@@ -37,7 +47,22 @@ pub async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result
         Step::MarkInitialised => site.mark_initialised().await,
         Step::Add(new) => change(site, None, json!({ "add": name(new) })).await,
         Step::Replace { old, new } => change(site, Some(old), json!({ "replace": [name(old), name(new)] })).await,
-        Step::Remove(old) => change(site, Some(old), json!({ "remove": name(old) })).await,
+        // The permit may be old. Asking for it again makes the store check the other members, in all regions.
+        Step::Remove(old) => {
+            maintain(site, json!({ "begin": name(old) })).await?;
+            change(site, Some(old), json!({ "remove": name(old) })).await
+        }
+        Step::Restart(serial) => {
+            let confirmed = maintain(site, json!({ "begin": name(serial) })).await;
+            if confirmed.as_ref().is_err_and(|error| error.is_refusal("OperationRefused")) {
+                // The operator of the failed member may need the permit to repair it.
+                maintain(site, json!({ "end": name(serial) })).await?;
+            }
+            confirmed?;
+            delete(site, &found.pods, serial).await
+        }
+        Step::Mark(serial) => set_mark(site, serial, Some("true")).await,
+        Step::Unmark(serial) => set_mark(site, serial, None).await,
         Step::Upgrade => change(site, None, json!({ "upgrade": true })).await,
         Step::TakePermit(serial) => maintain(site, json!({ "begin": name(serial) })).await,
         Step::ReturnPermit(serial) => maintain(site, json!({ "end": name(serial) })).await,
@@ -47,7 +72,7 @@ pub async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result
             site.namespace.withdraw::<Service>(&name(serial)).await?;
             delete(site, &found.claims, serial).await
         }
-        Step::WaitForStore | Step::WaitFor(_) | Step::Settled => Ok(()),
+        Step::WaitForStore | Step::WaitFor(_) | Step::WaitForPermit(_) | Step::Settled => Ok(()),
     }
 }
 
@@ -64,10 +89,12 @@ pub fn describe(site: &Site<'_>, step: Step) -> (&'static str, String) {
         Step::Add(serial) => ("Growing", format!("Add {} as a member", name(serial))),
         Step::Replace { old, new } => ("Replacing", format!("Replace {} with {}", name(old), name(new))),
         Step::Remove(serial) => ("Shrinking", format!("Remove the member {}", name(serial))),
+        Step::Mark(serial) => ("Maintenance", format!("Mark the volume claim {} for maintenance", name(serial))),
+        Step::Unmark(serial) => ("Maintenance", format!("Remove the maintenance mark of {}", name(serial))),
         Step::TakePermit(serial) => ("Maintenance", format!("Take the maintenance permit for {}", name(serial))),
         Step::ReturnPermit(serial) => ("Maintenance", format!("Return the maintenance permit of {}", name(serial))),
         Step::DeleteTicket(serial) => ("CleaningUp", format!("Delete the used ticket of {}", name(serial))),
-        Step::DeletePod(serial) => ("Stopping", format!("Delete the pod {}", name(serial))),
+        Step::DeletePod(serial) | Step::Restart(serial) => ("Stopping", format!("Delete the pod {}", name(serial))),
         Step::DeleteClaim(serial) => {
             ("CleaningUp", format!("Delete the volume claim of the former node {}", name(serial)))
         }
@@ -76,11 +103,14 @@ pub fn describe(site: &Site<'_>, step: Step) -> (&'static str, String) {
         Step::WaitFor(serial) => {
             ("Waiting", format!("Wait for the pod {0}; if this lasts, run kubectl describe pod {0}", name(serial)))
         }
+        Step::WaitForPermit(serial) => {
+            ("Waiting", format!("Wait for an administrator to run entangle cluster maintenance end {}", name(serial)))
+        }
         Step::Settled => ("Settled", "The members match the specification".to_owned()),
     }
 }
 
-pub async fn apply_services(site: &Site<'_>, found: &Observation) -> Result<(), Error> {
+async fn apply_services(site: &Site<'_>, found: &Observation) -> Result<(), Error> {
     site.namespace.apply::<Service>(manifests::headless_service(site)).await?;
     site.namespace.apply::<Service>(manifests::s3_service(site)).await?;
     let wanted: Vec<Serial> = found
@@ -154,6 +184,11 @@ async fn change(site: &Site<'_>, leaving: Option<Serial>, change: Value) -> Resu
 async fn maintain(site: &Site<'_>, request: Value) -> Result<(), Error> {
     site.connect_any(None, SHORT).await?.maintain(&request).await?;
     Ok(())
+}
+
+async fn set_mark(site: &Site<'_>, serial: Serial, mark: Option<&str>) -> Result<(), Error> {
+    let patch = json!({ "metadata": { "annotations": { PERMIT_MARK: mark } } });
+    site.namespace.merge::<PersistentVolumeClaim>(&site.member(serial), patch).await
 }
 
 async fn delete<K: Kind>(site: &Site<'_>, objects: &[K], serial: Serial) -> Result<(), Error> {

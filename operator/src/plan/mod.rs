@@ -31,6 +31,8 @@ pub struct Resources {
     pub claim: Claim,
     /// The Secret with which it creates or joins the store.
     pub has_ticket: bool,
+    /// The claim records that the operator asked for this member's permit. An unmarked permit is an administrator's.
+    pub is_marked: bool,
     pub pod: Option<Pod>,
 }
 
@@ -90,15 +92,22 @@ pub enum Step {
         old: Serial,
         new: Serial,
     },
+    /// Removes the holder of the permit, if the store would still grant the permit.
     Remove(Serial),
+    /// Deletes the pod of the holder if the store would still grant the permit, and otherwise returns the permit.
+    Restart(Serial),
+    Mark(Serial),
     TakePermit(Serial),
     ReturnPermit(Serial),
+    Unmark(Serial),
     DeleteTicket(Serial),
     DeletePod(Serial),
     DeleteClaim(Serial),
     Upgrade,
     WaitForStore,
     WaitFor(Serial),
+    /// An administrator has taken the permit for this member.
+    WaitForPermit(Serial),
     Settled,
 }
 
@@ -115,7 +124,8 @@ pub fn next(seen: &Observed) -> Step {
             .or_else(|| restart(seen, store))
             .or_else(|| finish(seen, store)),
     };
-    step.unwrap_or(Step::Settled)
+    let step = step.unwrap_or(Step::Settled);
+    seen.store.as_ref().and_then(|store| update_marks(seen, store, step)).unwrap_or(step)
 }
 
 /// The local members to have: as desired, unless the store would then fall below [`FLOOR`].
@@ -172,11 +182,25 @@ fn restore_pods(seen: &Observed) -> Option<Step> {
     })
 }
 
+/// Marks a claim before `step` takes its member's permit, and unmarks it once the permit is neither held nor wanted.
+fn update_marks(seen: &Observed, store: &Store, step: Step) -> Option<Step> {
+    seen.members.iter().find_map(|(&serial, found)| {
+        let is_wanted = step == Step::TakePermit(serial);
+        if found.is_marked {
+            (!is_wanted && store.permit != Some(serial)).then_some(Step::Unmark(serial))
+        } else {
+            is_wanted.then_some(Step::Mark(serial))
+        }
+    })
+}
+
 fn return_permit(seen: &Observed, store: &Store) -> Option<Step> {
-    let holder = store.permit?;
-    let is_back = pod(seen, holder) == Some(Pod { state: PodState::Ready, is_outdated: false });
+    let holder = own_permit(seen, store)?;
+    let found = pod(seen, holder).filter(|pod| pod.state == PodState::Ready)?;
+    // A member that has failed since the permit was taken postpones the restart, and may need the permit itself.
+    let is_over = !found.is_outdated || other_down(seen, store, holder).is_some();
     let is_leaving = store.members.len() > target(seen, store);
-    (is_back && !is_leaving).then_some(Step::ReturnPermit(holder))
+    (is_over && !is_leaving).then_some(Step::ReturnPermit(holder))
 }
 
 /// Adds members, and replaces those whose volume is gone.
@@ -205,24 +229,24 @@ fn shrink(seen: &Observed, store: &Store) -> Option<Step> {
     if store.members.len() <= target(seen, store) {
         return None;
     }
-    if let Some(holder) = store.permit {
+    if let Some(holder) = own_permit(seen, store) {
         return Some(Step::Remove(holder));
     }
     let victim = store.members.iter().copied().max_by_key(|serial| (!is_ready(seen, *serial), *serial))?;
-    Some(Step::TakePermit(victim))
+    Some(store.permit.map_or(Step::TakePermit(victim), Step::WaitForPermit))
 }
 
 /// Restarts outdated pods, one at a time.
 fn restart(seen: &Observed, store: &Store) -> Option<Step> {
     let is_due =
         |serial: Serial| pod(seen, serial).is_some_and(|pod| pod.is_outdated && pod.state != PodState::Deleting);
-    if let Some(holder) = store.permit {
-        return Some(if is_due(holder) { Step::DeletePod(holder) } else { Step::WaitFor(holder) });
+    if let Some(holder) = own_permit(seen, store) {
+        return Some(if is_due(holder) { Step::Restart(holder) } else { Step::WaitFor(holder) });
     }
     let due = store.members.iter().copied().filter(|serial| is_due(*serial));
     let first = due.max_by_key(|serial| (!is_ready(seen, *serial), *serial))?;
-    let other_down = store.members.iter().copied().find(|other| *other != first && !is_ready(seen, *other));
-    Some(other_down.map_or(Step::TakePermit(first), Step::WaitFor))
+    let wait = store.permit.map(Step::WaitForPermit).or(other_down(seen, store, first).map(Step::WaitFor));
+    Some(wait.unwrap_or(Step::TakePermit(first)))
 }
 
 fn finish(seen: &Observed, store: &Store) -> Option<Step> {
@@ -236,6 +260,15 @@ fn lost(seen: &Observed, store: &Store) -> Option<Serial> {
         .iter()
         .copied()
         .find(|serial| seen.members.get(serial).is_none_or(|found| found.claim != Claim::Present))
+}
+
+/// The holder of the permit, if the operator took it.
+fn own_permit(seen: &Observed, store: &Store) -> Option<Serial> {
+    store.permit.filter(|holder| seen.members.get(holder).is_some_and(|found| found.is_marked))
+}
+
+fn other_down(seen: &Observed, store: &Store, serial: Serial) -> Option<Serial> {
+    store.members.iter().copied().find(|other| *other != serial && !is_ready(seen, *other))
 }
 
 fn pod(seen: &Observed, serial: Serial) -> Option<Pod> {

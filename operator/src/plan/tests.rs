@@ -24,6 +24,8 @@ struct World {
     /// Members that have not restarted since they were added. They vote before a probe finds them ready.
     added: BTreeSet<Node>,
     permit: Option<Node>,
+    /// The member for which an administrator has taken the permit.
+    by_hand: Option<Node>,
     stores_created: usize,
 }
 
@@ -36,6 +38,8 @@ enum Event {
     Scale(usize, usize),
     NewImage(usize),
     LoseVolume(usize, usize),
+    TakeByHand(usize, usize),
+    ReturnByHand,
 }
 
 impl World {
@@ -81,8 +85,25 @@ impl World {
         self.departed.insert(node);
     }
 
+    /// Whether the store grants the permit, or confirms it to its holder.
+    fn grants(&self, node: Node) -> bool {
+        let others_down = self.down() - usize::from(!self.is_up(node));
+        self.permit.is_none_or(|holder| holder == node || !self.members.contains(&holder))
+            && others_down < self.faults().max(1)
+    }
+
+    fn delete_pod(&mut self, node: Node) {
+        let stops_member = self.members.contains(&node) && self.is_up(node);
+        assert!(!stops_member || self.permit == Some(node), "a member was stopped without the permit");
+        self.resources(node).pod.iter_mut().for_each(|pod| pod.state = PodState::Deleting);
+        assert!(!stops_member || self.down() <= self.faults().max(1), "more members are down than may fail");
+    }
+
     fn perform(&mut self, site: usize, step: Step) {
         let has_quorum = self.down() <= self.faults();
+        if let Step::Restart(serial) | Step::Remove(serial) | Step::ReturnPermit(serial) = step {
+            assert_ne!(self.by_hand, Some((site, serial)), "{step:?} used an administrator's permit");
+        }
         match step {
             Step::CreateClaim(serial) => self.resources((site, serial)).claim = Claim::Present,
             Step::CreateFirstTicket(serial) | Step::CreateTicket(serial) => {
@@ -101,29 +122,23 @@ impl World {
             }
             Step::Remove(serial) if has_quorum => {
                 assert_eq!(self.permit, Some((site, serial)), "a removal needs the permit");
-                self.leave((site, serial));
-                assert!(self.members.len() >= FLOOR, "the store shrank below the floor");
-            }
-            Step::TakePermit(serial) if has_quorum => {
-                let others_down = self.down() - usize::from(!self.is_up((site, serial)));
-                if self.permit.is_none_or(|holder| !self.members.contains(&holder))
-                    && others_down < self.faults().max(1)
-                {
-                    self.permit = Some((site, serial));
+                if self.grants((site, serial)) {
+                    self.leave((site, serial));
+                    assert!(self.members.len() >= FLOOR, "the store shrank below the floor");
+                    assert!(self.down() <= self.faults(), "more members are down than may fail");
                 }
             }
+            Step::Restart(serial) if has_quorum && self.grants((site, serial)) => self.delete_pod((site, serial)),
+            Step::Restart(serial) if has_quorum && self.permit == Some((site, serial)) => self.permit = None,
+            Step::Mark(serial) => self.resources((site, serial)).is_marked = true,
+            Step::Unmark(serial) => self.resources((site, serial)).is_marked = false,
+            Step::TakePermit(serial) if has_quorum && self.grants((site, serial)) => self.permit = Some((site, serial)),
             Step::ReturnPermit(serial) if has_quorum && self.permit == Some((site, serial)) => self.permit = None,
             Step::DeleteClaim(serial) => {
                 assert!(!self.members.contains(&(site, serial)), "a member's volume was deleted");
                 self.resources((site, serial)).claim = Claim::Deleting;
             }
-            Step::DeletePod(serial) => {
-                let node = (site, serial);
-                let stops_member = self.members.contains(&node) && self.is_up(node);
-                assert!(!stops_member || self.permit == Some(node), "a member was stopped without the permit");
-                self.resources(node).pod.iter_mut().for_each(|pod| pod.state = PodState::Deleting);
-                assert!(!stops_member || self.down() <= self.faults().max(1), "more members are down than may fail");
-            }
+            Step::DeletePod(serial) => self.delete_pod((site, serial)),
             _ => {}
         }
     }
@@ -181,6 +196,11 @@ impl World {
                 pods.for_each(|pod| pod.is_outdated = true);
             }
             Event::LoseVolume(site, index) => self.lose_volume(site, index),
+            Event::TakeByHand(site, index) => self.take_by_hand(site, index),
+            Event::ReturnByHand => {
+                let taken = self.by_hand.take();
+                self.permit = self.permit.filter(|holder| Some(*holder) != taken);
+            }
         }
         assert!(self.stores_created <= 1, "a second store was created");
     }
@@ -188,15 +208,25 @@ impl World {
     /// Only where the store tolerates it, and where the operator keeps a member to talk to.
     fn lose_volume(&mut self, site: usize, index: usize) {
         let local: Vec<Node> = self.members.iter().copied().filter(|node| node.0 == site).collect();
-        let is_calm = self.down() == 0 && self.permit.is_none_or(|holder| !self.members.contains(&holder));
-        if is_calm && self.faults() > 0 && local.len() > 1 {
+        let leaving = usize::from(matches!(self.sites[site].planned, Some(Step::Remove(_))));
+        if self.down() == 0 && self.faults() > 0 && local.len() > 1 + leaving {
             let found = self.resources(local[index % local.len()]);
             found.claim = Claim::Failed;
             found.pod.iter_mut().for_each(|pod| pod.state = PodState::Waiting);
         }
     }
 
+    /// Not while the operator asks for the same member's permit: the store does not record who asked.
+    fn take_by_hand(&mut self, site: usize, index: usize) {
+        let Some(node) = self.members.iter().copied().filter(|node| node.0 == site).nth(index) else { return };
+        let is_contested = self.resources(node).is_marked || self.sites[site].planned == Some(Step::Mark(node.1));
+        if !is_contested && self.grants(node) {
+            (self.permit, self.by_hand) = (Some(node), Some(node));
+        }
+    }
+
     fn settle(&mut self) {
+        self.apply(Event::ReturnByHand);
         for _ in 0..500 {
             for site in 0..2 {
                 [Event::Observe(site), Event::Perform(site), Event::Kubelet(site)]
@@ -220,6 +250,8 @@ fn event() -> impl Strategy<Value = Event> {
         2 => site.clone().prop_map(Event::KillOperator),
         1 => (site.clone(), 1..5_usize).prop_map(|(site, members)| Event::Scale(site, members)),
         1 => site.clone().prop_map(Event::NewImage),
+        1 => (site.clone(), 0..4_usize).prop_map(|(site, index)| Event::TakeByHand(site, index)),
+        2 => Just(Event::ReturnByHand),
         1 => (site, 0..4_usize).prop_map(|(site, index)| Event::LoseVolume(site, index)),
     ]
 }
@@ -243,11 +275,42 @@ proptest! {
         world.settle();
         let desired: usize = world.sites.iter().map(|site| site.seen.desired).sum();
         prop_assert!((desired..=desired.max(FLOOR)).contains(&world.members.len()));
+        prop_assert!(world.permit.is_none_or(|holder| !world.members.contains(&holder)));
         for site in &world.sites {
+            prop_assert!(site.seen.members.values().all(|found| !found.is_marked));
             let is_current = |found: &Resources| found.pod.is_none_or(|pod| !pod.is_outdated);
             prop_assert!(site.seen.members.values().all(is_current));
         }
     }
+}
+
+/// Three ready, outdated members, of which the third holds the permit.
+fn with_permit(is_marked: bool) -> Observed {
+    let pod = Some(Pod { state: PodState::Ready, is_outdated: true });
+    let member = Resources { claim: Claim::Present, pod, ..Resources::default() };
+    Observed {
+        desired: 3,
+        is_initialised: true,
+        members: BTreeMap::from([(1, member), (2, member), (3, Resources { is_marked, ..member })]),
+        store: Some(Store { size: 3, members: BTreeSet::from([1, 2, 3]), permit: Some(3), ..Store::default() }),
+        ..Observed::default()
+    }
+}
+
+#[test]
+fn the_holder_is_not_restarted_after_another_member_has_failed() {
+    let mut seen = with_permit(true);
+    assert_eq!(next(&seen), Step::Restart(3));
+    seen.members.entry(1).or_default().pod = Some(Pod { state: PodState::Waiting, is_outdated: false });
+    assert_eq!(next(&seen), Step::ReturnPermit(3));
+}
+
+#[test]
+fn an_administrators_permit_is_neither_used_nor_returned() {
+    let mut seen = with_permit(false);
+    assert_eq!(next(&seen), Step::WaitForPermit(3));
+    seen.members.values_mut().filter_map(|found| found.pod.as_mut()).for_each(|pod| pod.is_outdated = false);
+    assert_eq!(next(&seen), Step::Settled);
 }
 
 #[test]

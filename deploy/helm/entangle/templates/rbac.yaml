@@ -11,7 +11,7 @@ rules:
   - { apiGroups: [entangle.io], resources: [entangleclusters, entanglegatewaypools], verbs: [get, list, watch] }
   - { apiGroups: [entangle.io], resources: [entangleclusters/status, entanglegatewaypools/status], verbs: [patch] }
   - { apiGroups: [""], resources: [pods], verbs: [list, watch, create, delete] }
-  - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, create, delete] }
+  - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, create, patch, delete] }
   - { apiGroups: [""], resources: [secrets], verbs: [get, list, create, patch, delete] }
   - { apiGroups: [""], resources: [services], verbs: [get, create, patch, delete] }
   # To see whether a member's node is cordoned.
