@@ -36,8 +36,8 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// Set by hand. `train/README.md` compares them with a grid search.
-    pub const DEFAULT: Self = Self { smoothing_rounds: 2.0, margin: 0.05, noise_margin: 1.0 };
+    /// The best settings in the grid search of `train tune`. Changing them requires training the model again.
+    pub const DEFAULT: Self = Self { smoothing_rounds: 5.0, margin: 0.03, noise_margin: 0.0 };
 }
 
 /// The predicted costs of all choices for one key range.

@@ -370,7 +370,8 @@ impl Policies<'_> {
             let choice = corrected.learned(model);
             self.inference_ns += (self.clock_ns)().saturating_sub(began_ns);
             self.inferences += 1;
-            self.is_out_of_range |= choice.is_none();
+            // Right after a change the choice stays anyway.
+            self.is_out_of_range |= choice.is_none() && !corrected.is_dwelling;
             Some((choice?, model.hash()))
         });
         range.optimizer.step(plain.optimizer());
