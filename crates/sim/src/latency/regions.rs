@@ -77,8 +77,8 @@ const AWS: (&[&str], &[&[u64]]) = (
     ],
 );
 
-/// The regions for which the design's figures were estimated.
-const DESIGN: (&[&str], &[&[u64]]) = (
+/// Five made-up regions with typical round trips.
+const SYNTHETIC: (&[&str], &[&[u64]]) = (
     &["a", "c", "d", "b", "e"],
     &[
         &[0, 750, 1500, 620, 2150],
@@ -90,10 +90,10 @@ const DESIGN: (&[&str], &[&[u64]]) = (
 );
 
 impl Regions {
-    /// Three or five regions with the round trips for which the design's figures were estimated.
+    /// Three or five made-up regions with typical round trips.
     #[must_use]
-    pub fn design(count: usize) -> Self {
-        Self::built_in("Design", DESIGN, count)
+    pub fn synthetic(count: usize) -> Self {
+        Self::built_in("Synthetic", SYNTHETIC, count)
     }
 
     /// The first `count` of seven Google Cloud regions.

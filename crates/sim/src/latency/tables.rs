@@ -9,8 +9,8 @@ use super::{Change, Changing, FLUSH_NS, Gaps, Leases, Load, Regions, RegionsErro
 
 const MS: u64 = 1_000_000;
 
-/// What the design says of one slot written from everywhere (section 11): gap in ms, mean of latency by limit. At 2 ms
-/// it says "10 ms and below".
+/// One slot written from all regions: the gap between writes in ms, and an estimate of the mean latency as a multiple
+/// of the quorum's round trip.
 const ONE_SLOT: [(u64, f64); 5] = [(400, 1.05), (200, 1.1), (50, 1.4), (10, 1.9), (2, 1.9)];
 
 /// Commands of a run.
@@ -165,10 +165,10 @@ fn clocks(out: &mut String, three: &Regions, five: &Regions) {
 
 fn one_slot(out: &mut String, sets: &[&(Regions, usize)]) {
     line!(out, "\nOne slot from all regions, latency by limit:\n");
-    line!(out, "| set | gap ms | mean | p99 | max | fast path | design: mean |");
+    line!(out, "| set | gap ms | mean | p99 | max | fast path | estimated mean |");
     line!(out, "| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     for (regions, faults) in sets {
-        for (gap_ms, design) in ONE_SLOT {
+        for (gap_ms, estimate) in ONE_SLOT {
             let load = Load::OneSlot { gap_ns: gap_ms * MS };
             let scenario = Scenario::new(regions.clone(), *faults, load, COMMANDS);
             let samples = scenario.run();
@@ -176,10 +176,10 @@ fn one_slot(out: &mut String, sets: &[&(Regions, usize)]) {
             let costs = samples.costs;
             let fast = costs.fast as f64 * 100.0 / (costs.fast + costs.slow).max(1) as f64;
             let (mean, at) = (mean(&ratios), |percent| percentile(&ratios, percent));
-            let design = if *faults == 1 { design.to_string() } else { String::from("-") };
+            let estimate = if *faults == 1 { estimate.to_string() } else { String::from("-") };
             line!(
                 out,
-                "| {} | {gap_ms} | {mean:.2} | {:.2} | {:.2} | {fast:.0}% | {design} |",
+                "| {} | {gap_ms} | {mean:.2} | {:.2} | {:.2} | {fast:.0}% | {estimate} |",
                 title(&scenario),
                 at(99),
                 at(100)
@@ -188,14 +188,14 @@ fn one_slot(out: &mut String, sets: &[&(Regions, usize)]) {
     }
 }
 
-/// The workload of the design's estimate: runs of 29 commands from rest, even gaps.
+/// The workload of the estimate: runs of 29 commands from rest, even gaps.
 fn bursts(out: &mut String) {
     line!(out, "\nOne slot from all regions, 29 commands from rest, even gaps, latency by limit:\n");
-    line!(out, "| set | gap ms | mean | p99 | max | mean, promise 110 ms behind | design: mean |");
+    line!(out, "| set | gap ms | mean | p99 | max | mean, promise 110 ms behind | estimated mean |");
     line!(out, "| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     for count in [3, 5] {
-        for (gap_ms, design) in ONE_SLOT {
-            let mut scenario = Scenario::new(Regions::design(count), 1, Load::OneSlot { gap_ns: gap_ms * MS }, 29);
+        for (gap_ms, estimate) in ONE_SLOT {
+            let mut scenario = Scenario::new(Regions::synthetic(count), 1, Load::OneSlot { gap_ns: gap_ms * MS }, 29);
             scenario.gaps = Gaps::Uniform;
             scenario.clock_error_ns = MS;
             let ratios = |scenario: &mut Scenario| {
@@ -211,7 +211,12 @@ fn bursts(out: &mut String) {
             let behind = mean(&ratios(&mut scenario));
             let (mean, at) = (mean(&now), |percent| percentile(&now, percent));
             let title = title(&scenario);
-            line!(out, "| {title} | {gap_ms} | {mean:.2} | {:.2} | {:.2} | {behind:.2} | {design} |", at(99), at(100));
+            line!(
+                out,
+                "| {title} | {gap_ms} | {mean:.2} | {:.2} | {:.2} | {behind:.2} | {estimate} |",
+                at(99),
+                at(100)
+            );
         }
     }
 }
