@@ -128,6 +128,8 @@ test_deb() {
 }
 
 test_cargo() {
+    # Cargo takes git sources for unchanged, and would link whatever version of our crates the build directory holds.
+    (cd "$repository" && cargo clean --workspace --profile "${PROFILE:-release}")
     cargo install --locked --profile "${PROFILE:-release}" --root "$work/cargo" --git "file://$repository" \
         --rev "$(git -C "$repository" rev-parse HEAD)" entangle
     check_serves "$work/cargo/bin"

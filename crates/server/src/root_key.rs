@@ -71,8 +71,8 @@ async fn save_when_ready(node: Node, path: PathBuf) {
     }
 }
 
-/// Saves the generated key while it is an administrator. This discloses nothing new: `cluster.key` in the same
-/// directory decrypts every secret. A key that an operator supplied is never written to a file.
+/// Saves the generated key, with its current secret, while it is an administrator. This discloses nothing new:
+/// `cluster.key` in the same directory decrypts every secret. A first key from the environment is never saved.
 fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
     if path.exists() {
         return Ok(());

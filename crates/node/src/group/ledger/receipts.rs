@@ -104,7 +104,7 @@ impl Answer {
         }
     }
 
-    fn executed(&self) -> &Executed {
+    pub(crate) fn executed(&self) -> &Executed {
         &self.batch.executed[self.index]
     }
 

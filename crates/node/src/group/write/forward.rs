@@ -15,7 +15,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::journal::decode_proposal;
 use types::limits::MESH_REQUEST_LEN_MAX;
-use types::{Command, OrderKey, Outcome, ReplicaId};
+use types::{Command, Op, OrderKey, Outcome, ReplicaId};
 
 use super::Writes;
 use super::accept::{Accepted, Wait};
@@ -111,6 +111,9 @@ impl Writes {
         // What is about no key has no home. Above all an epoch begins by a Reconfig only: members stop at anything else.
         if command.op.first_key().is_none() {
             return Err(Forwarded::Declined("it writes no key".to_owned()));
+        }
+        if matches!(command.op, Op::Batch(_)) {
+            return Err(Forwarded::Declined("only its coordinator forms a batch".to_owned()));
         }
         // Who hands it over may know of an epoch that is not known here yet.
         let judged = if command.judged.is_empty() { 0 } else { catalog::LOGIC_WITH_ACCESS };

@@ -102,6 +102,8 @@ impl Writes {
         let answer = self.commit(answered).await?;
         let course = answer.course;
         if course.is_some_and(|course| course.is_slow || course.stable.is_some())
+            // In a batch, the conflict may have been about any of its keys.
+            && answer.executed().commands() == 1
             && let Some(fact) = answer.fact().filter(|fact| !fact.bucket.is_empty())
         {
             self.observer.count(Access::Conflict, &fact.bucket, &fact.key);
