@@ -121,7 +121,11 @@ impl Remote {
             (403, _) if message.contains("object lock") => {
                 Failure::failed(format!("{message}; try again once its retention has ended and it has no legal hold"))
             }
-            (403, _) => Failure::failed(format!("the node refuses {asked_by} ({message}); {advice}")),
+            (403, _) => Failure::failed(format!(
+                "the node refuses {asked_by} ({message}); the key may lack the right for this request; to use another \
+                 key, {advice}"
+            )),
+            (404, "NoSuchNode") => Failure::new(Exit::NotFound, format!("{message} (NoSuchNode)")),
             (404, code) => Failure::new(Exit::NotFound, format!("{message} ({code}); check the name and the version")),
             (429 | 503, code) => Failure::new(Exit::Unavailable, format!("{message} ({code}); try again in a moment")),
             (_, code) => Failure::failed(format!("the node refuses: {message} ({code})")),

@@ -249,8 +249,8 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
     let unverified = |at, reason: &dyn std::fmt::Display| {
         let said = format!(
             "no chain of handovers leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; try again \
-             in a moment, or at another member. If no member has one, as after a rescue, fetch the policy without \
-             --from and compare it with one from elsewhere",
+             in a moment, or at another member. If no member has one, as after a rescue or a restore, fetch the \
+             policy without --from and compare it with one from elsewhere",
             remote.client.endpoint()
         );
         Failure { exit: Exit::Unverified, ..Failure::failed(said) }
@@ -272,7 +272,11 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
     let accepted = members.check(&checkpoint).map_err(|error| unverified(at, &error))?;
     let seconds = accepted.cosigned.iter().map(|(_, time)| *time).min().unwrap_or_default();
     let when = Utc(types::Timestamp(seconds.saturating_mul(1_000_000_000)));
-    Ok((trusted, format!("the policy that you trust leads to it: epoch {at}, whose members still signed at {when}")))
+    let trust = format!(
+        "it was verified from the policy that you trust. It is for epoch {at}, whose members signed the node's latest \
+         checkpoint at {when}"
+    );
+    Ok((trusted, trust))
 }
 
 #[cfg(test)]

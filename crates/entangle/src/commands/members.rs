@@ -108,10 +108,12 @@ fn describe(members: &Value, console: Console) -> String {
         .collect();
     let rows: Vec<(&str, String)> = lines.iter().map(|(name, rest)| (name.as_str(), rest.clone())).collect();
     let survives = match members["faults"].as_u64() {
+        _ if numbers.len() == 1 => "which must not fail".to_owned(),
         Some(0) | None => "none of them may fail".to_owned(),
         Some(faults) => format!("{faults} of them may fail"),
     };
-    let head = format!("Epoch {}: {} members, {survives}.", members["epoch"], numbers.len());
+    let noun = if numbers.len() == 1 { "member" } else { "members" };
+    let head = format!("Epoch {}: {} {noun}, {survives}.", members["epoch"], numbers.len());
     format!(
         "{}\n\n{}{}",
         style.bold(&head),

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use ledger::history::HISTORY_LEN_MAX;
-use ledger::policy::{WITNESSED, asking};
-use ledger::receipt::{Level, Receipt, Verified};
+use ledger::policy::{CheckError, WITNESSED, asking};
+use ledger::proof::ProofCheckError;
+use ledger::receipt::{Level, Receipt, Verified, VerifyError};
 use ledger::{Handover, Policy, ReceiptFile};
 use serde_json::{Value, json};
 use server::POLICY_FILE;
@@ -81,7 +82,8 @@ pub(super) fn run_verify(
     if let Some(shown) = evidence::shown(&bytes, asked.as_ref().unwrap_or(&policy)) {
         return Ok(evidence::report(shown, (&args.file, &path), console));
     }
-    let checked = check(&bytes, &policy).and_then(|verified| {
+    let checked = receipt_in(&bytes).and_then(|receipt| receipt.verify(&policy).map_err(|error| with_advice(&error)));
+    let checked = checked.and_then(|verified| {
         let is_witnessed = is_witnessed(&bytes, &verified, &policy);
         let lack = match &verified.level {
             _ if must_be_witnessed && !is_witnessed => "too few of the witnesses have cosigned it".to_owned(),
@@ -111,6 +113,17 @@ pub(super) fn run_verify(
         into.extend(from);
     }
     Ok(Report { exit, json: document, text })
+}
+
+/// Why a receipt does not verify. A policy of another epoch looks like a missing quorum.
+fn with_advice(error: &VerifyError) -> String {
+    match error {
+        VerifyError::Included(ProofCheckError::Checkpoint(CheckError::Quorum(_))) => format!(
+            "{error}; if the members have changed, use the policy from the time of the receipt, or run `entangle \
+             receipt upgrade` with the current policy"
+        ),
+        _ => error.to_string(),
+    }
 }
 
 /// Whether enough of the witnesses that the policy names have cosigned, too.

@@ -164,7 +164,7 @@ async fn nodes_become_members_and_one_is_replaced() {
     let twice = place.run(&["cluster", "add", "third", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
     assert!(twice.code == 1 && twice.sentence().contains("is a member already"), "{twice:?}");
     let nobody = place.run(&["cluster", "add", "nobody", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
-    assert!(nobody.sentence().contains("has no such node"), "{nobody:?}");
+    assert!(nobody.sentence().contains("has no such node: nobody"), "{nobody:?}");
     let fourth = join("fourth");
     let replaced = change(&second, &["replace", "first", "fourth"]);
     assert!(replaced.contains("3 members, 1 of them may fail"), "{replaced}");

@@ -117,7 +117,7 @@ impl NativeRoutes {
             (None, _) => Err(error::custom(
                 "NoSuchNode",
                 StatusCode::NOT_FOUND,
-                "The cluster has no such node; `entangle cluster nodes` lists them.",
+                format!("The cluster has no such node: {}; `entangle cluster nodes` lists them.", name.escape_debug()),
             )),
         }
     }

@@ -136,7 +136,8 @@ fn note(event: &Event, told: &mut Told) {
             if told.is_news(refusal, peer.ok_or(address.ip()), Instant::now()) =>
         {
             let advice = advice(refusal.kind);
-            tracing::warn!(?peer, %address, %refusal, "a link between two nodes was refused: {advice}");
+            let peer = peer.map(tracing::field::display);
+            tracing::warn!(peer, %address, %refusal, "a link between two nodes was refused: {advice}");
         }
         Event::Joined { replica, name, address, .. } => tracing::info!(%replica, name, %address, "a node has joined"),
         Event::Renewed { expires_s } => tracing::info!(expires_s, "the certificate of this node was renewed"),

@@ -1,6 +1,6 @@
 //! What describes one backup: its snapshot, its keys, and the references to its blobs.
 
-use ledger::policy::Policy;
+use ledger::policy::{CheckError, Policy};
 use ledger::tree::{hashes_from_bytes, verify_consistency};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -107,7 +107,13 @@ impl Snapshot {
             return Err(RepositoryError::TooNew);
         }
         let own = Policy::from_bytes(self.policy.as_bytes()).map_err(unverified)?;
-        let signed = trusted.unwrap_or(&own).check(self.checkpoint.as_bytes()).map_err(unverified)?.checkpoint;
+        let accepted = trusted.unwrap_or(&own).check(self.checkpoint.as_bytes()).map_err(|error| match error {
+            CheckError::Quorum(_) if trusted.is_some() => {
+                unverified(format!("{error}; if the members have changed, use the policy from the time of the backup"))
+            }
+            _ => unverified(error),
+        })?;
+        let signed = accepted.checkpoint;
         let proof = hashes_from_bytes(&self.consistency).ok_or_else(|| unverified("its proof is malformed"))?;
         verify_consistency(self.size, signed.size, &proof, &self.root, &signed.root).map_err(unverified)
     }

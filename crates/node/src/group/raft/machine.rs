@@ -96,7 +96,8 @@ impl Machine {
         let executed = executed.map_err(StopReason::state)?;
         self.unsealed.push(executed.clone());
         if let Some(membership) = changed {
-            tracing::info!(epoch = membership.epoch.0, members = ?membership.members, "new epoch started");
+            let members: Vec<u32> = membership.members.iter().map(|member| member.0).collect();
+            tracing::info!(epoch = membership.epoch.0, ?members, "new epoch started");
             group.set_membership(membership);
             // The loop publishes the readiness for the new epoch.
             group.inbox.tell(Event::Look);

@@ -119,12 +119,8 @@ impl Loop {
             Effect::ReadReady(reader, path) => self.serve_read(reader, path),
             Effect::ReadRejected(reader, why) => _ = reader.answer.send(Err(error_of(why))),
             Effect::Membership(membership) => {
-                tracing::info!(
-                    epoch = membership.epoch.0,
-                    members = ?membership.members,
-                    f = membership.f,
-                    "new epoch started"
-                );
+                let members: Vec<u32> = membership.members.iter().map(|member| member.0).collect();
+                tracing::info!(epoch = membership.epoch.0, ?members, f = membership.f, "new epoch started");
                 self.group.set_membership(membership);
             }
             Effect::Availability(now) => self.group.readiness.publish(now.readiness, now.quorum_lost_ns),

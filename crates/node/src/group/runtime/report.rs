@@ -26,8 +26,10 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         Observation::Trusted { peer, was_alive } => {
             if *was_alive {
                 metrics.suspected_falsely();
+                tracing::info!(%peer, was_there = true, "a suspected peer is responding again");
+            } else {
+                tracing::info!(%peer, was_there = false, "a peer is connected and responding");
             }
-            tracing::info!(%peer, was_there = was_alive, "a suspected peer is responding again");
         }
         Observation::PeerRefused { peer, reason } => tracing::warn!(%peer, %reason, "a peer is refused"),
         Observation::StreamFailed { peer, error: StreamError::Behind(behind), .. } => {
