@@ -92,7 +92,8 @@ run_at_gateway() {
     add_vaults
     make_certificates
     start_gateway --direct-vaults --s3-tls-cert "$work/tls/node.pem" --s3-tls-key "$work/tls/node.key"
-    export S3_ENDPOINT=$GATEWAY S3_CA=$work/tls/ca.pem
+    # With a host name, the JavaScript SDK would address buckets as subdomains, which do not resolve.
+    export S3_ENDPOINT=${GATEWAY/localhost/127.0.0.1} S3_CA=$work/tls/ca.pem
     for client in "${clients[@]}"; do run_client "$client" gateway; done
     stop_cluster || failed+=("a node or the gateway")
 }
