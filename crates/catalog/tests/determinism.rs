@@ -200,6 +200,7 @@ fn label(execution: &Execution) -> &'static str {
         Outcome::Refused(Refusal::NoSuchUpload) => "no upload",
         Outcome::Refused(_) if execution.facts[0].outcome == FactOutcome::PreconditionFailed => "condition",
         Outcome::Refused(_) => "refused",
+        Outcome::Batch(_) => "batch",
     }
 }
 
