@@ -25,6 +25,7 @@ import time
 ACCESS_KEY, SECRET_KEY = "GK" + "e17a" * 6, "e17a" * 16
 # Settings of the shell that started this are no part of the measurement.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("ENTANGLE_", "GARAGE_"))}
+BINARIES = pathlib.Path()
 CREDENTIALS = {"ENTANGLE_ACCESS_KEY": ACCESS_KEY, "ENTANGLE_SECRET_KEY": SECRET_KEY}
 # Names the objects that were written before the measurement.
 RUN = 7
