@@ -20,7 +20,7 @@ class WithQkd(saturation.Dace):
         self.keys = self.folder / "kme"
         self.kme_port = next(port for port in peers.free_ports(len(self.ports)) if port not in self.ports)
         names = ",".join(f"n{at}" for at in range(self.nodes))
-        command = [peers.BINARIES / "entangle", "kme", "--simulate", "--sae", names, "--dir", self.keys]
+        command: list[Any] = [peers.BINARIES / "entangle", "kme", "--simulate", "--sae", names, "--dir", self.keys]
         self.kme = subprocess.Popen([*command, "--listen", f"127.0.0.1:{self.kme_port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         peers.until("the key server has made its certificates", (self.keys / f"sae-n{self.nodes - 1}.key").exists)
         super().start()
