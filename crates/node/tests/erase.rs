@@ -266,10 +266,31 @@ async fn what_a_transaction_is_remembered_by_is_waited_for() {
     let node = Node::start(config(&folder)).unwrap();
     create_bucket(&node, BUCKET).await;
     let operations = puts(&node, ["first", KEY]).await;
-    write(&node, Op::Transact(Transact { compares: Vec::new(), operations })).await;
+    let request = WriteRequest {
+        principal: "tester".to_owned(),
+        request: Some(RequestToken { id: "call".to_owned(), digest: [1; 32] }),
+        op: Op::Transact(Transact { compares: Vec::new(), operations }),
+        wait: Wait::Commit,
+        judged: Vec::new(),
+    };
+    node.write(request).await.unwrap();
     let erasure = erase(&node).await;
     waits_for_the_window(&node, erasure).await;
     node.shutdown().await;
+}
+
+/// Without a request token no outcome is kept. In the ledger such a transaction looks like a batch of puts.
+#[tokio::test(flavor = "multi_thread")]
+async fn puts_that_only_share_a_command_are_not_waited_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(config(&folder)).unwrap();
+    create_bucket(&node, BUCKET).await;
+    let operations = puts(&node, ["first", KEY]).await;
+    write(&node, Op::Transact(Transact { compares: Vec::new(), operations })).await;
+    let erasure = erase(&node).await;
+    is_final(&node, erasure).await;
+    node.shutdown().await;
+    assert!(leftover::find(folder.path(), &traces()).is_empty());
 }
 
 /// One that came to nothing has an entry of one key, and is remembered there by a hash over what it asked for of all.
