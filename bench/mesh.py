@@ -63,6 +63,11 @@ def median_ms(finish: Any, log: pathlib.Path) -> float:
     return statistics.median((int(row["ended_us"]) - int(row["due_us"])) / 1e3 for row in rows)
 
 
+def is_relayed(network: wan.Wan, region: str) -> bool:
+    metrics = network.get(region, wan.ADMIN_PORT, "/metrics")[1].splitlines()
+    return any(line.startswith("entangle_mesh_link_relayed{") and line.endswith(" 1") for line in metrics)
+
+
 def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outcome:
     network = system.wan
     load = {"clients": 8, "rate": options.rate, "size": "1KiB", "warm_up": SETTLE_S, "seconds": options.seconds}
@@ -74,6 +79,9 @@ def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outc
     network.call("ctl", "heal")
     wan.say(f"{type(system).__name__}, {cut}: {outcome}")
     time.sleep(options.rest)
+    if isinstance(system, Relaying):
+        # A route that has just changed is kept for 30 s, and would distort the next measurement.
+        wan.until("all routes are direct again", 60, lambda: not any(is_relayed(network, region) for region in network.regions))
     return outcome
 
 

@@ -33,7 +33,7 @@ class WithQkd(saturation.Dace):
 
     def has_keys(self) -> bool:
         statuses = [json.loads(self.ask("status", "--json", "--endpoint", f"http://127.0.0.1:{port}")) for port in self.ports[: self.nodes]]
-        states = [peer["qkd"]["state"] for status in statuses for peer in status["status"]["mesh"]["peers"]]
+        states = [(peer["qkd"] or {}).get("state") for status in statuses for peer in status["status"]["mesh"]["peers"]]
         return states == ["simulated"] * (self.nodes * (self.nodes - 1))
 
     def __exit__(self, *error: object) -> None:
