@@ -65,7 +65,7 @@ def median_ms(finish: Any, log: pathlib.Path) -> float:
 
 def is_relayed(network: wan.Wan, region: str) -> bool:
     metrics = network.get(region, wan.ADMIN_PORT, "/metrics")[1].splitlines()
-    return any(line.startswith("entangle_mesh_link_relayed{") and line.endswith(" 1") for line in metrics)
+    return any(line.startswith("entangle_mesh_link_relayed{") and float(line.split()[-1]) > 0 for line in metrics)
 
 
 def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outcome:
@@ -80,7 +80,7 @@ def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outc
     wan.say(f"{type(system).__name__}, {cut}: {outcome}")
     time.sleep(options.rest)
     if isinstance(system, Relaying):
-        # A route that has just changed is kept for 30 s, and would distort the next measurement.
+        # Damping can keep a relay in use for 30 s, which would distort the next measurement.
         wan.until("all routes are direct again", 60, lambda: not any(is_relayed(network, region) for region in network.regions))
     return outcome
 
