@@ -63,11 +63,6 @@ def median_ms(finish: Any, log: pathlib.Path) -> float:
     return statistics.median((int(row["ended_us"]) - int(row["due_us"])) / 1e3 for row in rows)
 
 
-def is_relayed(network: wan.Wan, region: str) -> bool:
-    metrics = network.get(region, wan.ADMIN_PORT, "/metrics")[1].splitlines()
-    return any(line.startswith("entangle_mesh_link_relayed{") and float(line.split()[-1]) > 0 for line in metrics)
-
-
 def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outcome:
     network = system.wan
     load = {"clients": 8, "rate": options.rate, "size": "1KiB", "warm_up": SETTLE_S, "seconds": options.seconds}
@@ -79,9 +74,6 @@ def under_cut(system: Any, cut: list[Link], options: argparse.Namespace) -> Outc
     network.call("ctl", "heal")
     wan.say(f"{type(system).__name__}, {cut}: {outcome}")
     time.sleep(options.rest)
-    if isinstance(system, Relaying):
-        # Damping can keep a relay in use for 30 s, which would distort the next measurement.
-        wan.until("all routes are direct again", 60, lambda: not any(is_relayed(network, region) for region in network.regions))
     return outcome
 
 
@@ -130,7 +122,7 @@ def main() -> None:
     parser.add_argument("--systems", nargs="+", default=list(SYSTEMS), choices=list(SYSTEMS))
     parser.add_argument("--links", type=int, help="cut only so many of the links")
     parser.add_argument("--seconds", type=float, default=3, help="length of each measurement")
-    parser.add_argument("--rest", type=float, default=8, help="seconds between cuts")
+    parser.add_argument("--rest", type=float, default=8, help="seconds between cuts; with fewer, paths count as flapping")
     parser.add_argument("--rate", type=float, default=5, help="writes a second in each region")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table goes")
     parser.add_argument("--folder", type=pathlib.Path, default=wan.FOLDER, help="where the nodes keep their data")
