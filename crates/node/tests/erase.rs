@@ -290,7 +290,8 @@ async fn puts_that_only_share_a_command_are_not_waited_for() {
     let erasure = erase(&node).await;
     is_final(&node, erasure).await;
     node.shutdown().await;
-    assert!(leftover::find(folder.path(), &traces()).is_empty());
+    // The other put has the same body, so only the name must be gone.
+    assert!(leftover::find(folder.path(), &[KEY.into()]).is_empty());
 }
 
 /// One that came to nothing has an entry of one key, and is remembered there by a hash over what it asked for of all.
