@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Restarts every node of a real cluster that is in use, upgrades it from an older build and replaces it, one node after the
-# other, and checks that no client noticed that asks once more at another node. No root, no tools.
+# other, and checks that no client noticed that asks once more at another node. If a revision or a binary is named,
+# it first checks that build's verifier against new receipts (receipts.py). Needs Python 3, but not root.
 #
 #   tests/cluster/rolling.sh                        from the oldest build that speaks the present protocol between nodes
 #   tests/cluster/rolling.sh v0.3.0 --rounds 5      from that revision; options: rolling --help
@@ -15,6 +16,7 @@ OLDEST=59e42b8
 
 revision=""
 if [[ $# -gt 0 && "$1" != -* ]]; then revision="$1"; shift; fi
+named_build=${OLD_BINARY:-$revision}
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 cargo build --release -p entangle -p chaos --bin entangle --bin rolling >&2
 
@@ -36,5 +38,9 @@ elif [[ "$revision" != none ]]; then
   fi
   echo "from $revision ($(git log -1 --format=%cs "$revision")) to $(git describe --always --dirty)"
   old=(--old "$program")
+fi
+# Only releases must accept new receipts, and OLDEST is not a release.
+if [[ -n "$named_build" && ${#old[@]} -gt 0 ]]; then
+  python3 -B tests/cluster/receipts.py "${old[1]}" "$target/release/entangle"
 fi
 "$target/release/rolling" "${old[@]}" "$@"
