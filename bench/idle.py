@@ -1,0 +1,61 @@
+"""Measures the CPU share of idle members in a local cluster of five: Entangle with default settings, and etcd. Called by idle.sh."""
+
+import argparse
+import functools
+import pathlib
+import signal
+import statistics
+import sys
+import time
+from typing import Any
+
+import peers
+import rounds
+import saturation
+import wan
+
+
+class Defaults(peers.Entangle):
+    """Leaves the autopilot in its default mode, which `peers.Entangle` turns off."""
+
+    def ask(self, *command: Any) -> str:
+        return "" if command[0] == "autopilot" else super().ask(*command)
+
+
+SYSTEMS = {"Entangle": Defaults, "etcd": saturation.Etcd}
+
+
+def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
+    with rounds.local_cluster(SYSTEMS[name], options.members, options.folder) as store:
+        time.sleep(options.settle)
+        began, before = time.monotonic(), rounds.cpu_us(store.processes)
+        time.sleep(options.seconds)
+        seconds, used = time.monotonic() - began, rounds.cpu_us_since(before, store.processes)
+    percents = [100 * us / 1e6 / seconds for us in used]
+    return {"mean": statistics.mean(percents), "busiest": max(percents)}
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parser = argparse.ArgumentParser(prog="bench/idle.sh", description=__doc__)
+    for name in ("binaries", "etcd"):
+        parser.add_argument(name, type=pathlib.Path, help=argparse.SUPPRESS)
+    parser.add_argument("--members", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=20, help="of each measurement; CPU time is counted in steps of 10 ms")
+    parser.add_argument("--settle", type=float, default=15, help="seconds between the last write and the measurement")
+    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=wan.FOLDER, help="where the nodes keep their data")
+    options = parser.parse_args()
+    peers.BINARIES, saturation.Etcd.program = options.binaries.resolve(), options.etcd / "etcd"
+    notes = [wan.version(saturation.Etcd.program)]
+    print(wan.heading(wan.machine() | {"command": " ".join(["bench/idle.sh", *sys.argv[3:]]), "peers": notes}))
+    print(f"Percent of one core, medians and ranges of {options.rounds} rounds of {options.seconds:g} s.\n")
+    missing: list[str] = []
+    found = rounds.alternate(SYSTEMS, options.rounds, functools.partial(measure, options=options), missing)
+    rows = [[name, rounds.spread(runs, "mean", ".2f"), rounds.spread(runs, "busiest", ".2f")] for name, runs in found.items()]
+    wan.table(sys.stdout, [f"{options.members} idle members", "mean of the members", "busiest member"], rows)
+    sys.exit("\n".join(missing) or None)
+
+
+if __name__ == "__main__":
+    main()
