@@ -24,10 +24,19 @@ pub fn holds_bucket(zone: &[u8], bucket: &str) -> bool {
     holds_key(zone, bucket, "")
 }
 
-/// Whether a command reads or writes a key of `zone`. What changes that which keys share is in every zone.
+/// Ends each name in a [`summary`]. UTF-8 has no such byte.
+const END: u8 = 0xff;
+/// The [`summary`] of a command that is in every zone.
+pub const EVERY_ZONE: &[u8] = &[0xfe];
+
+/// The names of the keys that a command reads or writes, for [`touches`]. A command that changes what all keys share is in
+/// every zone.
 #[must_use]
-pub fn touches(zone: &[u8], command: &Command) -> bool {
-    let holds = |bucket: &str, key: &str| holds_key(zone, bucket, key);
+pub fn summary(command: &Command) -> Vec<u8> {
+    let mut names = Vec::new();
+    let mut add = |bucket: &str, key: &str| {
+        [bucket.as_bytes(), b"/", key.as_bytes(), &[END]].iter().for_each(|part| names.extend_from_slice(part));
+    };
     match &command.op {
         Op::Genesis(_)
         | Op::CreateBucket(_)
@@ -43,31 +52,42 @@ pub fn touches(zone: &[u8], command: &Command) -> bool {
         | Op::Barrier
         | Op::BeginEpoch(_)
         | Op::PutZone(_)
-        | Op::ConfigureBucket(_) => true,
-        Op::PutObject(put) => holds(&put.bucket, &put.key),
-        Op::DeleteObjects(delete) => delete.items.iter().any(|item| holds(&delete.bucket, &item.key)),
-        Op::CopyObject(copy) => holds(&copy.bucket, &copy.key) || holds(&copy.source.bucket, &copy.source.key),
-        Op::CreateUpload(upload) => holds(&upload.bucket, &upload.key),
-        Op::Autopilot(_) => false,
-        Op::UploadPart(part) => holds(&part.bucket, &part.key),
-        Op::CompleteUpload(complete) => holds(&complete.bucket, &complete.key),
-        Op::AbortUpload(abort) => holds(&abort.bucket, &abort.key),
-        Op::ChangeObject(change) => holds(&change.bucket, &change.key),
-        Op::Erase(erase) => holds(&erase.bucket, &erase.key),
-        Op::Batch(batch) => batch.puts().any(|put| holds(&put.bucket, &put.key)),
-        Op::Transact(transact) => transact.keys().any(|(bucket, key)| holds(bucket, key)),
+        | Op::ConfigureBucket(_) => return EVERY_ZONE.to_vec(),
+        Op::PutObject(put) => add(&put.bucket, &put.key),
+        Op::DeleteObjects(delete) => delete.items.iter().for_each(|item| add(&delete.bucket, &item.key)),
+        Op::CopyObject(copy) => {
+            add(&copy.bucket, &copy.key);
+            add(&copy.source.bucket, &copy.source.key);
+        }
+        Op::CreateUpload(upload) => add(&upload.bucket, &upload.key),
+        Op::Autopilot(_) => {}
+        Op::UploadPart(part) => add(&part.bucket, &part.key),
+        Op::CompleteUpload(complete) => add(&complete.bucket, &complete.key),
+        Op::AbortUpload(abort) => add(&abort.bucket, &abort.key),
+        Op::ChangeObject(change) => add(&change.bucket, &change.key),
+        Op::Erase(erase) => add(&erase.bucket, &erase.key),
+        Op::Batch(batch) => batch.puts().for_each(|put| add(&put.bucket, &put.key)),
+        Op::Transact(transact) => transact.keys().for_each(|(bucket, key)| add(bucket, key)),
     }
+    names
+}
+
+/// Whether the command with this [`summary`] reads or writes a key of `zone`.
+#[must_use]
+pub fn touches(zone: &[u8], summary: &[u8]) -> bool {
+    summary == EVERY_ZONE
+        || summary.split_inclusive(|byte| *byte == END).any(|name| name[..name.len() - 1].starts_with(zone))
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use types::command::{Condition, CopyObject, DeleteBucket, DeleteItem, DeleteObjects, Source};
+    use types::command::{Condition, CopyObject, DeleteBucket, DeleteItem, DeleteObjects, PutObject, Source};
 
     use super::*;
 
-    fn command(op: Op) -> Command {
-        Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 }
+    fn command(op: Op) -> Vec<u8> {
+        summary(&Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 })
     }
 
     #[test]
@@ -126,6 +146,8 @@ mod tests {
         ) {
             let name = format!("{bucket}/{key}");
             prop_assert_eq!(holds_key(zone.as_bytes(), &bucket, &key), name.starts_with(&zone));
+            let put = command(Op::PutObject(PutObject { bucket, key, ..PutObject::default() }));
+            prop_assert_eq!(touches(zone.as_bytes(), &put), name.starts_with(&zone));
         }
     }
 }

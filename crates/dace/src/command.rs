@@ -1,6 +1,6 @@
 //! The commands that a replica knows, and how far each has come.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use types::{CommandId, Incarnation, ReplicaId, SlotSet, Timestamp};
@@ -102,6 +102,8 @@ pub(crate) enum Stage {
 #[derive(Clone)]
 pub(crate) struct Known {
     pub(crate) payload: Option<Payload>,
+    /// Caches [`crate::Zones::summarize`] of the payload.
+    pub(crate) summary: OnceLock<Box<[u8]>>,
     /// The coordinator's timestamp; zero while it is not known.
     pub(crate) t0: Timestamp,
     /// The fast quorum as a mask; zero while it is not known.
@@ -152,6 +154,7 @@ impl Known {
     pub(crate) fn new(n: usize) -> Self {
         Self {
             payload: None,
+            summary: OnceLock::new(),
             t0: Timestamp::ZERO,
             quorum: 0,
             endorsed: false,
@@ -177,6 +180,10 @@ impl Known {
             recovers_at: None,
             settled_at: None,
         }
+    }
+
+    pub(crate) fn set_payload(&mut self, payload: Payload) {
+        (self.payload, self.summary) = (Some(payload), OnceLock::new());
     }
 
     /// The slots, if the command itself is known.

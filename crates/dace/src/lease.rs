@@ -29,8 +29,14 @@ pub struct Zone(pub Bytes);
 
 /// Says which zones a command touches. Equal at all replicas.
 pub trait Zones: Send + Sync {
-    /// Whether the command with this payload (behind its slots) writes in `zone`.
-    fn touches(&self, payload: &[u8], zone: &Zone) -> bool;
+    /// The part of a payload (behind its slots) that [`Zones::touches`] needs. The core asks once per command, however
+    /// many leases and listings it compares the command with.
+    fn summarize(&self, payload: &[u8]) -> Vec<u8> {
+        payload.to_vec()
+    }
+
+    /// Whether the command with this summary writes in `zone`.
+    fn touches(&self, summary: &[u8], zone: &Zone) -> bool;
 
     /// Whether the `*` command with this payload changes nothing, so that no read has to wait for it.
     fn is_barrier(&self, _payload: &[u8]) -> bool {
@@ -193,7 +199,8 @@ impl Core {
         if self.mutates(Mutant::ReconfigInNoZone) && is_reconfig(&payload.body) {
             return false;
         }
-        *payload.slots == SlotSet::All || self.zones.touches(&payload.body[at..], zone)
+        let summary = || known.summary.get_or_init(|| self.zones.summarize(&payload.body[at..]).into());
+        *payload.slots == SlotSet::All || self.zones.touches(summary(), zone)
     }
 
     /// Whether a command may change a key with the prefix `keys`. A barrier does not: if barriers spoiled other

@@ -316,7 +316,7 @@ impl Core {
         known.attached = Some((timestamp, By::Ack));
         known.first_mention = header.position;
         let body_hash = header.body_hash;
-        known.payload = Some(Payload { slots: slots.into(), salt: record.salt, body: body.clone(), body_hash });
+        known.set_payload(Payload { slots: slots.into(), salt: record.salt, body: body.clone(), body_hash });
         self.commands.enters_flight(id);
         Ok(())
     }

@@ -423,7 +423,7 @@ impl Core {
     pub(crate) fn set_payload(&mut self, id: CommandId, payload: Payload) {
         let slots = payload.slots.clone();
         let known = self.commands.entry(id);
-        known.payload = Some(payload);
+        known.set_payload(payload);
         // From where on it held up every slot; `None` when this is the first that is heard of it.
         let mut held_from: Option<Timestamp> = None;
         for (member, attach) in known.attaches.iter().enumerate() {

@@ -22,10 +22,14 @@ use crate::clock_watch::ClockOffset;
 pub struct CatalogZones;
 
 impl dace::Zones for CatalogZones {
-    fn touches(&self, payload: &[u8], zone: &Zone) -> bool {
+    fn summarize(&self, payload: &[u8]) -> Vec<u8> {
         // A command that cannot be decoded may touch any zone.
-        zone.0.is_empty()
-            || Command::from_bytes(payload).map_or(true, |command| catalog::zone::touches(&zone.0, &command))
+        Command::from_bytes(payload)
+            .map_or_else(|_| catalog::zone::EVERY_ZONE.to_vec(), |command| catalog::zone::summary(&command))
+    }
+
+    fn touches(&self, summary: &[u8], zone: &Zone) -> bool {
+        zone.0.is_empty() || catalog::zone::touches(&zone.0, summary)
     }
 
     fn is_barrier(&self, payload: &[u8]) -> bool {

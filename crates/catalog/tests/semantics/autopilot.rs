@@ -16,7 +16,7 @@ fn a_decision_is_in_the_ledger_and_touches_one_slot_and_no_zone() {
     let command = Command::from_bytes(fact.detail.configuration.as_ref().unwrap()).unwrap();
     assert_eq!(command.op, op);
     assert_eq!(command.slots(), SlotSet::of(vec![Autopilot::slot()]));
-    assert!(!catalog::zone::touches(b"photos/", &command));
+    assert!(!catalog::zone::touches(b"photos/", &catalog::zone::summary(&command)));
     assert_eq!(catalog::logic_needed(&op), 5);
 }
 

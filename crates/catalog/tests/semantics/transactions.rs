@@ -232,6 +232,7 @@ fn it_touches_the_slots_of_all_that_it_names() {
     let slots = [(BUCKET, "compared"), (BUCKET, "a"), ("other", "from"), (BUCKET, "to")];
     let slots = SlotSet::of(slots.iter().map(|(bucket, key)| Slot::of(bucket, key)).collect());
     assert_eq!(command.slots(), slots);
-    assert!(catalog::zone::touches(b"other/", &command) && catalog::zone::touches(b"bucket/comp", &command));
-    assert!(!catalog::zone::touches(b"third", &command));
+    let summary = catalog::zone::summary(&command);
+    assert!(catalog::zone::touches(b"other/", &summary) && catalog::zone::touches(b"bucket/comp", &summary));
+    assert!(!catalog::zone::touches(b"third", &summary));
 }
