@@ -8,6 +8,7 @@ use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::draft::Draft;
 use crate::logic::LOGIC_WITH_ERASURE;
+use crate::recent::RecentRows;
 use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::{BucketRow, key};
 use crate::{check, fact, ops, query};
@@ -57,7 +58,8 @@ fn execute_batch(
     batch: &Batch,
 ) -> Result<Execution, ReadError> {
     let len = batch.commands().len();
-    let (mut draft, mut outcomes, mut facts) = (Draft::new(state), Vec::with_capacity(len), Vec::with_capacity(len));
+    let state = RecentRows::new(state);
+    let (mut draft, mut outcomes, mut facts) = (Draft::new(&state), Vec::with_capacity(len), Vec::with_capacity(len));
     for (item, command) in (0..).zip(batch.commands()) {
         let execution = execute_one(&draft, OrderKey { timestamp, id, item }, command)?;
         draft.extend(execution.writes);

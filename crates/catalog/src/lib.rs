@@ -21,6 +21,7 @@ mod lock;
 mod logic;
 mod ops;
 pub mod query;
+mod recent;
 mod retry;
 pub mod rows;
 #[doc(hidden)]

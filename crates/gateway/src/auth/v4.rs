@@ -1,11 +1,13 @@
 //! Signature Version 4, in the `Authorization` header and in presigned URLs.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use aws_lc_rs::{digest, hmac};
 use http::request::Parts;
 use percent_encoding::{percent_decode_str, percent_encode};
-use s3s::auth::Credentials;
+use s3s::auth::{Credentials, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use super::{Location, Signer, Version, expired, signatures_match, signed_at};
@@ -112,7 +114,7 @@ impl<'a> Claimed<'a> {
                 "The date in the credential scope is not that of the request."
             ));
         }
-        let key = signing_key(credentials.secret_key.expose(), self.scope);
+        let key = cached_signing_key(&credentials.secret_key, self.scope);
         let query = canonical_query(query);
         let matches = |path: &str, whitespace| {
             let request = self.canonical_request(head, path, &query, whitespace);
@@ -208,6 +210,18 @@ pub(crate) fn signing_key_bytes(secret: &str, scope: &str) -> [u8; 32] {
 
 fn signing_key(secret: &str, scope: &str) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &signing_key_bytes(secret, scope))
+}
+
+/// Deriving a key costs more than checking a signature with it, and a client uses one scope all day. So each thread keeps
+/// the last key.
+fn cached_signing_key(secret: &SecretKey, scope: &str) -> Rc<hmac::Key> {
+    thread_local! {
+        static LAST: RefCell<Option<(SecretKey, String, Rc<hmac::Key>)>> = const { RefCell::new(None) };
+    }
+    LAST.with_borrow_mut(|last| match last {
+        Some((of, within, key)) if within == scope && signatures_match(of.expose(), secret.expose()) => key.clone(),
+        _ => last.insert((secret.clone(), scope.to_owned(), signing_key(secret.expose(), scope).into())).2.clone(),
+    })
 }
 
 pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {

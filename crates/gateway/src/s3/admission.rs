@@ -132,7 +132,7 @@ impl Frontend {
         {
             return Ok(judged(rules));
         }
-        self.catch_up(&claim.bucket, claim.object.as_deref().unwrap_or_default()).await?;
+        Box::pin(self.catch_up(&claim.bucket, claim.object.as_deref().unwrap_or_default())).await?;
         let (principal, rules) = current()?;
         match self.verdict(claim, &principal, rules.as_deref(), None)? {
             Verdict::Refused if rules.is_none() && claim.is_in_bucket() => Err(s3_error!(NoSuchBucket)),

@@ -258,7 +258,7 @@ impl Frontend {
         if let Some(row) = find()? {
             return Ok(row);
         }
-        self.catch_up(bucket, "").await?;
+        Box::pin(self.catch_up(bucket, "")).await?;
         find()?.ok_or_else(|| s3_error!(NoSuchBucket))
     }
 
