@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use types::command::Batch;
+use types::command::{Batch, PutObject};
 use types::{Command, Op};
 
 use crate::leases::Leases;
@@ -11,6 +11,15 @@ use crate::leases::Leases;
 const QUEUE_MIN: usize = 4;
 /// The largest encoded command that joins a batch, in bytes. For larger ones the body costs more than the records.
 const COMMAND_LEN_MAX: usize = 16 * 1024;
+
+/// The put of a command that may join a batch. `len` is the command's encoded length.
+#[must_use]
+pub fn small_put(command: &Command, len: usize) -> Option<&PutObject> {
+    match &command.op {
+        Op::PutObject(put) if len <= COMMAND_LEN_MAX => Some(put),
+        _ => None,
+    }
+}
 
 /// Splits queued writes into proposals. `describe` gives the command of a write and its encoded length.
 ///
@@ -23,10 +32,7 @@ pub fn proposals<W>(writes: Vec<W>, leases: &Leases, describe: impl Fn(&W) -> (&
     for write in writes {
         let (command, len) = describe(&write);
         let mut index = proposals.len();
-        if let Op::PutObject(put) = &command.op
-            && is_queue
-            && len <= COMMAND_LEN_MAX
-        {
+        if let Some(put) = small_put(command, len).filter(|_| is_queue) {
             let open = open.entry(leases.innermost_zone(&put.bucket, &put.key)).or_insert(index);
             if proposals.get(*open).is_some_and(|batch| batch.len() == Batch::LEN_MAX) {
                 *open = index;
@@ -44,7 +50,7 @@ pub fn proposals<W>(writes: Vec<W>, leases: &Leases, describe: impl Fn(&W) -> (&
 #[cfg(test)]
 mod tests {
     use types::ReplicaId;
-    use types::command::{Holders, PutObject, PutZone};
+    use types::command::{Holders, PutZone};
 
     use super::*;
 

@@ -28,6 +28,7 @@ mod frame;
 mod health;
 mod journals;
 pub mod leases;
+pub mod pacing;
 mod peers;
 mod preference;
 mod readiness;

@@ -44,7 +44,7 @@ const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// Bytes of one stream that may be unread on a link between members. A journal is one stream, so this limits it to 80 MiB/s
 /// at a round trip of 200 ms. Below that, congestion control sizes what is in flight by the path's bandwidth and delay.
-/// Gateways and unknown addresses get [`MESH_STREAM_WINDOW_LEN`].
+/// It applies to every connection from the IP address of a member. Others get [`MESH_STREAM_WINDOW_LEN`].
 pub const MEMBER_STREAM_WINDOW_LEN: u32 = 16 * 1024 * 1024;
 
 /// Silence after which a gateway takes a member for dead.

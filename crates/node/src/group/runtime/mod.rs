@@ -9,6 +9,7 @@
 mod batch;
 mod effects;
 mod following;
+mod gather;
 mod install;
 mod journals;
 pub(crate) mod recover;

@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use catalog::LOGIC_WITH_BATCHES;
-use driver::{Read, ReconfigRefused, batching};
+use driver::{Read, ReconfigRefused};
 use store::journal::Flushed;
 use store::state::FjallState;
 use tokio::sync::oneshot;
@@ -14,6 +13,7 @@ use types::{Epoch, ReplicaId};
 
 use super::batch::Batcher;
 use super::following::Followers;
+use super::gather::Gathered;
 use super::journals::Journals;
 use super::sealing::SealingMessage;
 use super::threads::end_loop;
@@ -49,6 +49,7 @@ pub(super) struct Loop {
     pub(super) transport: Transport,
     pub(super) sealing: Sender<SealingMessage>,
     pub(super) waiting: Waiting,
+    pub(super) gathered: Gathered,
     pub(super) followers: Followers,
 }
 
@@ -62,6 +63,7 @@ impl Loop {
         drop(self.waiting);
         let (writes, reads) = self.driver.into_waiting();
         writes.for_each(|write| Submitted::Write(write).refuse(end.clone()));
+        self.gathered.take().into_iter().for_each(|put| put.refuse(end.clone()));
         reads.for_each(|read| _ = read.answer.send(Err(end.clone())));
         self.followers.refuse(&end);
         let _ = self.sealing.send(SealingMessage::Stop);
@@ -69,6 +71,7 @@ impl Loop {
 
     fn serve(&mut self) -> Result<(), StopReason> {
         let (mut requests, mut events) = (Vec::new(), Vec::new());
+        let mut turn_began = Instant::now();
         let mut stop_at: Option<Instant> = None;
         // Until then other members may wait for this one's votes, because it held a lease.
         let mut grants_end_ns = 0;
@@ -77,13 +80,12 @@ impl Loop {
         }
         loop {
             self.end_turn()?;
-            let is_drained = self.waiting.is_empty() && !self.driver.has_voided_writes();
+            let is_drained = self.waiting.is_empty() && self.gathered.is_empty() && !self.driver.has_voided_writes();
             if stop_at.is_some_and(|at| (is_drained && clock::now().mono_ns >= grants_end_ns) || at <= Instant::now()) {
                 return Ok(());
             }
-            let deadline = self.driver.deadline().min(self.batcher.deadline(&self.journals).unwrap_or(u64::MAX));
-            let timeout = Duration::from_nanos(deadline.saturating_sub(clock::now().mono_ns).max(1));
-            self.group.inbox.take(&mut requests, &mut events, Some(timeout));
+            self.take_inputs(&mut requests, &mut events, turn_began);
+            turn_began = Instant::now();
             for event in events.drain(..) {
                 if matches!(event, Event::Stop) {
                     stop_at.get_or_insert(Instant::now() + SHUTDOWN_TIMEOUT);
@@ -92,7 +94,7 @@ impl Loop {
                 }
                 self.handle_event(event)?;
             }
-            self.batch_writes(&mut requests);
+            self.gather(&mut requests);
             for request in requests.drain(..) {
                 self.handle_request(request);
                 // A single node proposes the whole batch first, so that it shares one append.
@@ -103,27 +105,17 @@ impl Loop {
         }
     }
 
-    /// Merges the writes that have queued up during the last turn, where they may share a proposal.
-    fn batch_writes(&self, requests: &mut Vec<Submitted>) {
-        if requests.len() < 2 || self.driver.is_alone() || self.group.members.current().logic < LOGIC_WITH_BATCHES {
-            return;
+    /// Waits for inputs, at most until something is due.
+    fn take_inputs(&mut self, requests: &mut Vec<Submitted>, events: &mut Vec<Event>, last_turn: Instant) {
+        self.waiting.pacer.tick(clock::now().mono_ns);
+        let others = [self.batcher.deadline(&self.journals), self.gathered_due_ns()];
+        let deadline = others.into_iter().flatten().fold(self.driver.deadline(), u64::min);
+        let timeout = || Duration::from_nanos(deadline.saturating_sub(clock::now().mono_ns));
+        let pause = self.waiting.pacer.pause();
+        if !pause.is_zero() {
+            std::thread::sleep(pause.saturating_sub(last_turn.elapsed()).min(timeout()));
         }
-        let mut writes = Vec::with_capacity(requests.len());
-        for request in core::mem::take(requests) {
-            match request {
-                Submitted::Write(write) => writes.push(write),
-                other => requests.push(other),
-            }
-        }
-        let leases = &self.group.writes.leased;
-        for mut puts in batching::proposals(writes, leases, |write| (&write.command, write.submission.body.len())) {
-            let proposal = if puts.len() == 1 {
-                puts.pop()
-            } else {
-                Proposal::batch(puts.into_iter().map(|put| *put)).map(Box::new)
-            };
-            requests.extend(proposal.map(Submitted::Write));
-        }
+        self.group.inbox.take(requests, events, Some(timeout()));
     }
 
     fn end_turn(&mut self) -> Result<(), StopReason> {

@@ -1,0 +1,118 @@
+//! Paces an overloaded loop (`docs/consensus.md`, "Batches").
+//!
+//! A loop that acts on every input at once makes small batches, small flushes and small packets. That is right until the
+//! CPU is the limit. From then on, letting inputs gather saves more queueing than it adds.
+
+use std::time::Duration;
+
+use types::Epoch;
+use types::command::Batch;
+
+/// The time over which latencies are compared.
+const WINDOW_NS: u64 = 100_000_000;
+/// With fewer writes than this in a window, there is nothing to gather.
+const WRITES_MIN: usize = 32;
+/// The pause is this part of the queueing delay. A write passes through six turns, so the pauses cannot sustain themselves.
+const DELAY_PARTS: u32 = 8;
+/// Less than the interval of heartbeats under load.
+const PAUSE_MAX: Duration = Duration::from_millis(4);
+/// With fewer proposals in flight than this, holding puts would leave the other members idle.
+const IN_FLIGHT_MIN: usize = 2;
+const HOLD_MAX: Duration = Duration::from_millis(20);
+
+/// Detects a standing queue as CoDel does: even the fastest write of a window is much slower than a write can be.
+#[derive(Default)]
+pub struct Pacer {
+    /// The lowest latency in this epoch. The members of the next one may be farther away.
+    base: Option<(Epoch, Duration)>,
+    window_end_ns: u64,
+    /// The lowest latency in the open window, and the number of its writes.
+    window: Option<(Duration, usize)>,
+    /// The queueing delay of the last window; zero without a standing queue.
+    delay: Duration,
+}
+
+impl Pacer {
+    /// A proposal with so many writes was answered `latency` after it was made.
+    pub fn observe(&mut self, epoch: Epoch, writes: usize, latency: Duration) {
+        let base = self.base.filter(|(of, _)| *of == epoch).map_or(latency, |(_, base)| base.min(latency));
+        self.base = Some((epoch, base));
+        let (lowest, count) = self.window.unwrap_or((latency, 0));
+        self.window = Some((lowest.min(latency), count + writes));
+    }
+
+    /// Closes the window if it is over.
+    pub fn tick(&mut self, now_ns: u64) {
+        if now_ns >= self.window_end_ns {
+            self.window_end_ns = now_ns + WINDOW_NS;
+            self.delay = match (self.window.take(), self.base) {
+                (Some((lowest, writes)), Some((_, base))) if writes >= WRITES_MIN && lowest >= 2 * base => {
+                    lowest - base
+                }
+                _ => Duration::ZERO,
+            };
+        }
+    }
+
+    /// The least time from the start of one turn to the start of the next.
+    #[must_use]
+    pub fn pause(&self) -> Duration {
+        (self.delay / DELAY_PARTS).min(PAUSE_MAX)
+    }
+
+    /// How long the oldest of `held` puts may wait for more, while this replica has `in_flight` unanswered proposals.
+    #[must_use]
+    pub fn hold(&self, in_flight: usize, held: usize) -> Duration {
+        if in_flight >= IN_FLIGHT_MIN && held < Batch::LEN_MAX { self.delay.min(HOLD_MAX) } else { Duration::ZERO }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pause in microseconds after each window of `(epoch, writes, latencies in ms)`.
+    fn pauses(windows: &[(u32, usize, &[u64])]) -> Vec<u128> {
+        let mut pacer = Pacer::default();
+        let window = |(number, (epoch, writes, latencies)): (u64, &(u32, usize, &[u64]))| {
+            latencies.iter().for_each(|ms| pacer.observe(Epoch(*epoch), *writes, Duration::from_millis(*ms)));
+            pacer.tick(number * WINDOW_NS);
+            pacer.pause().as_micros()
+        };
+        (1..).zip(windows).map(window).collect()
+    }
+
+    #[test]
+    fn the_pause_follows_the_standing_queue_and_ends_with_it() {
+        let windows: &[(_, _, &[_])] =
+            &[(1, 1, &[2]), (1, 50, &[18, 60]), (1, 50, &[900]), (1, 50, &[]), (1, 50, &[3])];
+        assert_eq!(pauses(windows), [0, 2000, 4000, 0, 0]);
+    }
+
+    #[test]
+    fn distance_few_writes_and_a_slow_tail_cause_no_pause() {
+        assert_eq!(pauses(&[(1, 1, &[100]), (1, 200, &[150, 190])]), [0, 0]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 5, &[50, 60])]), [0, 0]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[3, 500])]), [0, 0]);
+    }
+
+    #[test]
+    fn a_new_epoch_has_its_own_base() {
+        assert_eq!(pauses(&[(1, 1, &[1]), (2, 200, &[100]), (2, 200, &[110])]), [0, 0, 0]);
+    }
+
+    #[test]
+    fn puts_are_held_only_under_overload_and_behind_two_proposals() {
+        let mut pacer = Pacer::default();
+        let mut hold_ms = |number: u64, latency_ms: u64, in_flight: usize, held: usize| {
+            pacer.observe(Epoch(1), 50, Duration::from_millis(latency_ms));
+            pacer.tick(number * WINDOW_NS);
+            pacer.hold(in_flight, held).as_millis()
+        };
+        assert_eq!(hold_ms(1, 2, 9, 1), 0);
+        assert_eq!(hold_ms(2, 12, 2, 1), 10);
+        assert_eq!(hold_ms(3, 900, 2, 63), 20);
+        assert_eq!(hold_ms(4, 900, 2, 64), 0);
+        assert_eq!(hold_ms(5, 900, 1, 1), 0);
+    }
+}
