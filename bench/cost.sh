@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 known=bench/results/cost.txt
 command -v valgrind >/dev/null || { echo "valgrind is missing: install it" >&2; exit 1; }
-cargo build --release -p sim --bin cost >&2
+cargo build --release -p entangle -p sim --bin cost >&2
 program=${CARGO_TARGET_DIR:-target}/release/cost
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
