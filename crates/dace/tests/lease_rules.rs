@@ -1,5 +1,7 @@
 //! What grants bind to, by hand: terms that change with a restart, suspected holders, votes that were withheld for long.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use dace::{LeaseTiming, Zone};
 use types::journal::{RecordHeader, RecordKind};
 use types::{ReplicaId, Slot, SlotSet};
@@ -259,6 +261,37 @@ fn a_leased_read_waits_for_its_own_key_and_not_for_others_in_its_slot() {
     assert_eq!(group.node(3).leased, [(cat, 0)]);
     group.exchange();
     assert_eq!(group.node(3).leased, [(cat, 0), (dog, 1)]);
+}
+
+/// Like [`Names`], and counts the summaries that it makes.
+struct CountedNames(AtomicUsize);
+
+impl dace::Zones for CountedNames {
+    fn summarize(&self, payload: &[u8]) -> Vec<u8> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        payload.to_vec()
+    }
+
+    fn touches(&self, summary: &[u8], zone: &Zone) -> bool {
+        summary.starts_with(&zone.0)
+    }
+}
+
+#[test]
+fn a_command_is_summarized_once_for_all_reads() {
+    let mut group = leased();
+    let zones = std::sync::Arc::new(CountedNames(AtomicUsize::new(0)));
+    group.core(3).set_zones(zones.clone());
+    group.exchange();
+    let slot = SlotSet::of(vec![Slot(1)]);
+    group.submit(3, &slot, b"b/dog").0.unwrap();
+    let now = group.node(3).now;
+    for key in ["b/dog", "b/cat", "b/", "b/cow"] {
+        group.core(3).handle_leased_read_of(now, &zone(), &Zone(key.into()), slot.clone()).unwrap();
+        group.drain(3);
+    }
+    assert_eq!(group.node(3).leased.len(), 2, "only the reads of other keys are ready");
+    assert_eq!(zones.0.load(Ordering::Relaxed), 1);
 }
 
 #[test]

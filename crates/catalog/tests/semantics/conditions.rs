@@ -1,8 +1,8 @@
 //! Conditions: judged at execution, against the current version only.
 
-use types::command::{Condition, CopyObject, EtagMatch};
+use types::command::{Batch, Condition, CopyObject, EtagMatch};
 use types::fact::{FactDetail, FactOutcome};
-use types::{Op, Outcome, Refusal};
+use types::{Command, Op, Outcome, Refusal};
 
 use crate::common::World;
 use crate::common::ops::*;
@@ -32,6 +32,25 @@ fn if_match_with_another_tag_fails_and_with_the_right_one_holds() {
     world.written(put_if("key", "two", if_match(&etag_of("one"))));
     assert_eq!(world.read("key").unwrap(), "two");
     world.written(put_if("key", "three", if_exists()));
+}
+
+/// The first put reads the stored row, which the batch then caches.
+#[test]
+fn a_put_in_a_batch_sees_the_puts_before_it() {
+    let mut world = World::new();
+    world.written(put("key", "one"));
+    let commands = [("one", "two"), ("one", "lost"), ("two", "three")].map(|(old, new)| Command {
+        salt: [3; 32],
+        principal: world.principal.clone(),
+        request: None,
+        op: put_if("key", new, if_match(&etag_of(old))),
+        judged: Vec::new(),
+        logic: world.logic,
+    });
+    let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };
+    assert!(matches!(outcomes[..], [Outcome::Written(_), _, Outcome::Written(_)]), "{outcomes:?}");
+    assert_eq!(outcomes[1], Outcome::Refused(Refusal::PreconditionFailed));
+    assert_eq!(world.read("key").unwrap(), "three");
 }
 
 #[test]

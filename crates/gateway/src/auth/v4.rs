@@ -325,6 +325,23 @@ mod tests {
     }
 
     #[test]
+    fn a_cached_signing_key_serves_only_its_secret_and_scope() {
+        let (today, tomorrow) = ("20260101/r/s3/aws4_request", "20260102/r/s3/aws4_request");
+        for (secret, scope) in [
+            ("old", today),
+            ("old", today),
+            ("new", today),
+            ("newer", today),
+            ("newer", tomorrow),
+            ("newer", "20260102/r/sts/aws4_request"),
+            ("old", today),
+        ] {
+            let key = cached_signing_key(&SecretKey::from(secret), scope);
+            assert_eq!(hex::encode(hmac::sign(&key, b"text")), sign(secret, scope, "text"), "{secret} {scope}");
+        }
+    }
+
+    #[test]
     fn whitespace_is_collapsed_in_both_ways() {
         for (whitespace, expected) in [(Whitespace::Ascii, "a b\u{3000}c"), (Whitespace::Unicode, "a b c")] {
             let mut text = Vec::new();
