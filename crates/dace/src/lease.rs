@@ -35,7 +35,7 @@ pub trait Zones: Send + Sync {
         payload.to_vec()
     }
 
-    /// Whether the command with this summary writes in `zone`.
+    /// Whether the command with this summary writes in `zone`. Every command is in the empty zone.
     fn touches(&self, summary: &[u8], zone: &Zone) -> bool;
 
     /// Whether the `*` command with this payload changes nothing, so that no read has to wait for it.
@@ -200,7 +200,7 @@ impl Core {
             return false;
         }
         let summary = || known.summary.get_or_init(|| self.zones.summarize(&payload.body[at..]).into());
-        *payload.slots == SlotSet::All || self.zones.touches(summary(), zone)
+        *payload.slots == SlotSet::All || zone.0.is_empty() || self.zones.touches(summary(), zone)
     }
 
     /// Whether a command may change a key with the prefix `keys`. A barrier does not: if barriers spoiled other

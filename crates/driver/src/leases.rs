@@ -29,7 +29,7 @@ impl dace::Zones for CatalogZones {
     }
 
     fn touches(&self, summary: &[u8], zone: &Zone) -> bool {
-        zone.0.is_empty() || catalog::zone::touches(&zone.0, summary)
+        catalog::zone::touches(&zone.0, summary)
     }
 
     fn is_barrier(&self, payload: &[u8]) -> bool {

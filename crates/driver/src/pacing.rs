@@ -3,10 +3,11 @@
 //! A loop that acts on every input at once makes small batches, small flushes and small packets. That is right until the
 //! CPU is the limit. From then on, letting inputs gather saves more queueing than it adds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::Epoch;
 use types::command::Batch;
+use types::{Epoch, ReplicaId};
 
 /// The time over which latencies are compared.
 const WINDOW_NS: u64 = 100_000_000;
@@ -23,8 +24,12 @@ const HOLD_MAX: Duration = Duration::from_millis(20);
 /// Detects a standing queue as CoDel does: even the fastest write of a window is much slower than a write can be.
 #[derive(Default)]
 pub struct Pacer {
-    /// The lowest latency in this epoch. The members of the next one may be farther away.
-    base: Option<(Epoch, Duration)>,
+    /// Distances are measured anew in each epoch, because its members differ.
+    epoch: Option<Epoch>,
+    /// The lowest latency of a write.
+    fastest: Option<Duration>,
+    /// The lowest round trip to each peer. A lease or a failure can make every write wait for the farthest one.
+    round_trips: BTreeMap<ReplicaId, Duration>,
     window_end_ns: u64,
     /// The lowest latency in the open window, and the number of its writes.
     window: Option<(Duration, usize)>,
@@ -35,22 +40,28 @@ pub struct Pacer {
 impl Pacer {
     /// A proposal with so many writes was answered `latency` after it was made.
     pub fn observe(&mut self, epoch: Epoch, writes: usize, latency: Duration) {
-        let base = self.base.filter(|(of, _)| *of == epoch).map_or(latency, |(_, base)| base.min(latency));
-        self.base = Some((epoch, base));
+        if self.epoch < Some(epoch) {
+            *self = Self { epoch: Some(epoch), ..Self::default() };
+        }
+        self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
         let (lowest, count) = self.window.unwrap_or((latency, 0));
         self.window = Some((lowest.min(latency), count + writes));
+    }
+
+    /// A link has measured its round trip.
+    pub fn observe_round_trip(&mut self, peer: ReplicaId, round_trip: Duration) {
+        let lowest = self.round_trips.entry(peer).or_insert(round_trip);
+        *lowest = round_trip.min(*lowest);
     }
 
     /// Closes the window if it is over.
     pub fn tick(&mut self, now_ns: u64) {
         if now_ns >= self.window_end_ns {
             self.window_end_ns = now_ns + WINDOW_NS;
-            self.delay = match (self.window.take(), self.base) {
-                (Some((lowest, writes)), Some((_, base))) if writes >= WRITES_MIN && lowest >= 2 * base => {
-                    lowest - base
-                }
-                _ => Duration::ZERO,
-            };
+            let farthest = self.round_trips.values().max().copied().unwrap_or_default();
+            let base = self.fastest.unwrap_or_default().max(farthest);
+            let standing = self.window.take().filter(|(lowest, writes)| *writes >= WRITES_MIN && *lowest >= 2 * base);
+            self.delay = standing.map_or(Duration::ZERO, |(lowest, _)| lowest - base);
         }
     }
 
@@ -94,6 +105,20 @@ mod tests {
         assert_eq!(pauses(&[(1, 1, &[100]), (1, 200, &[150, 190])]), [0, 0]);
         assert_eq!(pauses(&[(1, 1, &[2]), (1, 5, &[50, 60])]), [0, 0]);
         assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[3, 500])]), [0, 0]);
+    }
+
+    #[test]
+    fn waiting_for_the_farthest_peer_is_no_overload() {
+        let mut pacer = Pacer::default();
+        pacer.observe(Epoch(1), 1, Duration::from_millis(2));
+        for (peer, ms) in [(2, 1), (3, 70), (3, 400)] {
+            pacer.observe_round_trip(ReplicaId(peer), Duration::from_millis(ms));
+        }
+        for (number, latency_ms, pause) in [(1, 2, Duration::ZERO), (2, 75, Duration::ZERO), (3, 200, PAUSE_MAX)] {
+            pacer.observe(Epoch(1), 50, Duration::from_millis(latency_ms));
+            pacer.tick(number * WINDOW_NS);
+            assert_eq!(pacer.pause(), pause, "{latency_ms} ms");
+        }
     }
 
     #[test]

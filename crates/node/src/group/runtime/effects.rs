@@ -102,7 +102,7 @@ impl Loop {
             Effect::Heartbeat { epoch, beat, base } => {
                 self.journals.shared_tail(epoch).into_iter().for_each(|tail| tail.publish(beat, base));
             }
-            Effect::MeasureLinks => self.transport.report(&mut self.driver),
+            Effect::MeasureLinks => self.transport.report(&mut self.driver, &mut self.waiting.pacer),
             Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),
             Effect::Proposed { epoch, id, proposer: Proposer::Client(write), .. } => {
                 let Proposal { command, submission, answer } = *write;

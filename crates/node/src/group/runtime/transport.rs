@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use driver::Frame;
+use driver::pacing::Pacer;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use types::{GroupId, ReplicaId};
@@ -61,9 +62,13 @@ impl Transport {
     }
 
     /// Tells the driver the round trips, and which feeds have failed.
-    pub(super) fn report(&mut self, driver: &mut Driver) {
+    pub(super) fn report(&mut self, driver: &mut Driver, pacer: &mut Pacer) {
         for (peer, link) in &self.links {
-            driver.handle_round_trip(*peer, link.round_trip().and_then(|time| u64::try_from(time.as_nanos()).ok()));
+            let round_trip = link.round_trip();
+            driver.handle_round_trip(*peer, round_trip.and_then(|time| u64::try_from(time.as_nanos()).ok()));
+            if let Some(round_trip) = round_trip {
+                pacer.observe_round_trip(*peer, round_trip);
+            }
         }
         for (session, (peer, _)) in self.feeds.extract_if(.., |_, (_, task)| task.is_finished()) {
             driver.handle_feed_ended(peer, session);
