@@ -12,11 +12,13 @@ use types::{Epoch, ReplicaId};
 /// The time over which latencies are compared.
 const WINDOW_NS: u64 = 100_000_000;
 /// With fewer writes than this in a window, there is nothing to gather.
-const WRITES_MIN: usize = 32;
+const WRITES_MIN: u32 = 32;
+/// A queueing delay that has decayed below this is forgotten.
+const DELAY_MIN: Duration = Duration::from_millis(2);
 /// The pause is this part of the queueing delay. A write passes through six turns, so the pauses cannot sustain themselves.
 const DELAY_PARTS: u32 = 8;
 /// Less than the interval of heartbeats under load.
-const PAUSE_MAX: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(2);
 /// With fewer proposals in flight than this, holding puts would leave the other members idle.
 const IN_FLIGHT_MIN: usize = 2;
 const HOLD_MAX: Duration = Duration::from_millis(20);
@@ -31,10 +33,16 @@ pub struct Pacer {
     /// The lowest round trip to each peer. A lease or a failure can make every write wait for the farthest one.
     round_trips: BTreeMap<ReplicaId, Duration>,
     window_end_ns: u64,
-    /// The lowest latency in the open window, and the number of its writes.
-    window: Option<(Duration, usize)>,
-    /// The queueing delay of the last window; zero without a standing queue.
+    window: Option<Window>,
+    /// The mean queueing delay of the last window with a standing queue, halved for each window since.
     delay: Duration,
+}
+
+/// The latencies of the writes that were answered in one window.
+struct Window {
+    lowest: Duration,
+    sum: Duration,
+    writes: u32,
 }
 
 impl Pacer {
@@ -44,8 +52,11 @@ impl Pacer {
             *self = Self { epoch: Some(epoch), ..Self::default() };
         }
         self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
-        let (lowest, count) = self.window.unwrap_or((latency, 0));
-        self.window = Some((lowest.min(latency), count + writes));
+        let writes = u32::try_from(writes).unwrap_or(1);
+        let window = self.window.get_or_insert(Window { lowest: latency, sum: Duration::ZERO, writes: 0 });
+        window.lowest = window.lowest.min(latency);
+        window.sum += latency * writes;
+        window.writes += writes;
     }
 
     /// A link has measured its round trip.
@@ -60,8 +71,12 @@ impl Pacer {
             self.window_end_ns = now_ns + WINDOW_NS;
             let farthest = self.round_trips.values().max().copied().unwrap_or_default();
             let base = self.fastest.unwrap_or_default().max(farthest);
-            let standing = self.window.take().filter(|(lowest, writes)| *writes >= WRITES_MIN && *lowest >= 2 * base);
-            self.delay = standing.map_or(Duration::ZERO, |(lowest, _)| lowest - base);
+            self.delay = match self.window.take().filter(|window| window.writes >= WRITES_MIN) {
+                Some(window) if window.lowest >= 2 * base => window.sum / window.writes - base,
+                // Under overload too, a write finds the way free now and then.
+                Some(_) if self.delay >= DELAY_MIN => self.delay / 2,
+                _ => Duration::ZERO,
+            };
         }
     }
 
@@ -95,9 +110,9 @@ mod tests {
 
     #[test]
     fn the_pause_follows_the_standing_queue_and_ends_with_it() {
-        let windows: &[(_, _, &[_])] =
-            &[(1, 1, &[2]), (1, 50, &[18, 60]), (1, 50, &[900]), (1, 50, &[]), (1, 50, &[3])];
-        assert_eq!(pauses(windows), [0, 2000, 4000, 0, 0]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6, 14]), (1, 50, &[900]), (1, 50, &[])]), [0, 1000, 2000, 0]);
+        let quick = (1, 50, &[3][..]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6]), quick, quick, quick]), [0, 500, 250, 125, 0]);
     }
 
     #[test]
