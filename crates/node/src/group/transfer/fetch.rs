@@ -285,39 +285,49 @@ struct Source {
 impl Source {
     /// Brings the rows of a table to where the snapshot's are.
     async fn take_table(&self, index: u8, table: Table) -> Result<(), FetchError> {
+        let differing = self.compare((index, table)).await?;
+        for rest in self.take_first_pieces((index, table), differing).await? {
+            self.take_range((index, table), rest).await?;
+        }
+        Ok(())
+    }
+
+    /// The ranges of a table that may differ from the snapshot's. The next spans are hashed while the peer compares.
+    async fn compare(&self, (index, table): (u8, Table)) -> Result<Vec<Range>, FetchError> {
+        let (mut pipeline, mut hashed, mut is_hashed) = (self.peer.pipeline(), None::<Vec<u8>>, false);
         let (mut behind, mut differing): (Option<Vec<u8>>, Vec<Range>) = (None, Vec::new());
         loop {
-            let (state, start) = (self.state.clone(), behind.clone());
-            let spans = blocking(move || spans_of(&state, table, start.as_deref()));
-            let (spans, is_last) = spans.await.map_err(not_stored)??;
-            if !spans.is_empty() {
-                let request = Request::Compare(self.number, index, behind.clone().map(Into::into), spans.clone());
-                let Same { same } = self.peer.clone().ask(request).await?;
-                if same.len() != spans.len() {
-                    return Err(unsound("it did not compare what it was asked to"));
-                }
-                for (SpanHash { end, .. }, is_same) in spans.into_iter().zip(same) {
-                    let end = Vec::from(end);
-                    match differing.last_mut().filter(|(_, until)| *until == behind) {
-                        _ if is_same => {}
-                        Some((_, until)) => *until = Some(end.clone()),
-                        None => differing.push((behind.clone(), Some(end.clone()))),
-                    }
-                    behind = Some(end);
-                }
+            while !pipeline.is_full() && !is_hashed {
+                let (state, start) = (self.state.clone(), hashed.clone());
+                let spans = blocking(move || spans_of(&state, table, start.as_deref()));
+                let (spans, is_last) = spans.await.map_err(not_stored)??;
+                is_hashed = is_last;
+                let Some(last) = spans.last() else { continue };
+                let after = hashed.replace(last.end.to_vec());
+                let request = Request::Compare(self.number, index, after.map(Into::into), spans.clone());
+                let same = self.peer.clone().ask::<Same>(request);
+                pipeline.push(async move { (spans, same.await) });
             }
-            if is_last {
-                break;
+            let Some((spans, same)) = pipeline.next().await.map_err(not_stored)? else { break };
+            let Same { same } = same?;
+            if same.len() != spans.len() {
+                return Err(unsound("it did not compare what it was asked to"));
+            }
+            for (SpanHash { end, .. }, is_same) in spans.into_iter().zip(same) {
+                let end = Vec::from(end);
+                match differing.last_mut().filter(|(_, until)| *until == behind) {
+                    _ if is_same => {}
+                    Some((_, until)) => *until = Some(end.clone()),
+                    None => differing.push((behind.clone(), Some(end.clone()))),
+                }
+                behind = Some(end);
             }
         }
         match differing.last_mut().filter(|(_, until)| *until == behind) {
             Some((_, until)) => *until = None,
             None => differing.push((behind, None)),
         }
-        for rest in self.take_first_pieces((index, table), differing).await? {
-            self.take_range((index, table), rest).await?;
-        }
-        Ok(())
+        Ok(differing)
     }
 
     /// Fetches the first piece of each range, which is all of most ranges. Returns what is left of the others.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 
 use super::fetch::{FetchError, Fetcher};
 use crate::host::Host;
@@ -92,9 +93,11 @@ impl Learner {
     /// Fetches the state, and then what has changed meanwhile.
     async fn passes(&self) -> Result<(), FetchError> {
         for _ in 0..PASSES_MAX {
-            let began = Instant::now();
+            let (began, before) = (Instant::now(), self.host.metrics.fetched_state_bytes());
             self.fetcher.fetch_ahead(self.links.nearest_first()).await?;
-            if began.elapsed() <= SHORT_PASS {
+            // Comparing a large state takes long even if nothing has changed, and another pass would be no shorter.
+            let is_small = self.host.metrics.fetched_state_bytes() - before <= SNAPSHOT_PIECE_LEN_MAX as u64;
+            if is_small || began.elapsed() <= SHORT_PASS {
                 break;
             }
         }
