@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the program with profile-guided optimisation, and prints the directory that holds it. Releases are built this way.
+# Builds the program with profile-guided optimisation, and prints the directory that holds it. The release workflow uses it.
 # It compiles everything twice: first with counters, to run the loads of pgo.py on this machine, and then with their counts.
 #
 #   PROFILE=release          the Cargo profile; default: dist

@@ -15,15 +15,20 @@ jobs:
   packages:
     # The binary needs a C library at least as new as the builder's, so build on an old one.
     runs-on: ubuntu-22.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - run: cargo xtask dist --out packages
+      - run: rustup component add llvm-tools
+      - name: Build with profile-guided optimisation
+        run: |
+          binaries=$(bench/pgo.sh)
+          cp "$binaries/entangle" "$RUNNER_TEMP/entangle"
+      - run: cargo xtask dist --out packages --binary "$RUNNER_TEMP/entangle"
       - name: Check that the tag names the version
-        run: test "$(target/dist/entangle --version)" = "entangle ${GITHUB_REF_NAME#v}"
+        run: test "$("$RUNNER_TEMP/entangle" --version)" = "entangle ${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:
           name: packages
