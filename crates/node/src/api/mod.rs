@@ -167,7 +167,7 @@ impl Node {
         self.group().reads.reach(position, bucket, key).await
     }
 
-    /// Writes: returns once the command is durable and executed (or, with [`Wait::Included`], in the log).
+    /// Writes: returns once the command is durable and executed (or, with [`crate::Wait::Included`], in the log).
     pub async fn write(&self, request: WriteRequest) -> Result<Written, WriteError> {
         self.group().writes.write(request).await
     }
