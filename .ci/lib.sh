@@ -23,12 +23,17 @@ release=$CARGO_TARGET_DIR/release
 # The build directory is emptied when it grows beyond this size.
 target_gib_max=30
 
-prepare() {
-    local tool missing=0 used_gib
-    for tool in cargo rustfmt cargo-clippy cc git python3; do
+require() {
+    local tool missing=0
+    for tool in "$@"; do
         command -v "$tool" >/dev/null || { echo "missing: $tool" >&2; missing=1; }
     done
     [[ $missing == 0 ]]
+}
+
+prepare() {
+    local used_gib
+    require cargo rustfmt cargo-clippy cc git python3
     mkdir -p "$CARGO_TARGET_DIR" "$tools"
     used_gib=$(du -s --block-size=1G "$CARGO_TARGET_DIR" | cut -f1)
     if ((used_gib > target_gib_max)); then

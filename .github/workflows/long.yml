@@ -20,4 +20,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/rust
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends valgrind
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
       - run: .ci/long

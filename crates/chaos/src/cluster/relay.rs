@@ -145,8 +145,12 @@ mod tests {
     use super::*;
 
     async fn hears(socket: &UdpSocket) -> Option<(Vec<u8>, SocketAddr)> {
+        hears_within(socket, Duration::from_secs(30)).await
+    }
+
+    async fn hears_within(socket: &UdpSocket, time: Duration) -> Option<(Vec<u8>, SocketAddr)> {
         let mut data = vec![0; 100];
-        let heard = tokio::time::timeout(Duration::from_millis(300), socket.recv_from(&mut data)).await.ok()?.unwrap();
+        let heard = tokio::time::timeout(time, socket.recv_from(&mut data)).await.ok()?.unwrap();
         data.truncate(heard.0);
         Some((data, heard.1))
     }
@@ -164,7 +168,7 @@ mod tests {
         assert_eq!(hears(&one).await.unwrap().0, b"back");
         network.set(1, 2, Rule::CUT);
         one.send_to(b"lost", ("127.0.0.1", relay)).await.unwrap();
-        assert_eq!(hears(&two).await, None);
+        assert_eq!(hears_within(&two, Duration::from_millis(300)).await, None);
         two.send_to(b"still", from).await.unwrap();
         assert_eq!(hears(&one).await.unwrap().0, b"still", "one way only");
         network.heal();

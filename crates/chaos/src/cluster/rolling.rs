@@ -99,7 +99,6 @@ async fn roll_all(
             // As `entangle cluster upgrade` does: what the new build brought is turned on, newcomers among it.
             match shared.client(0).change_members(&json!({ "upgrade": true })).await {
                 // Not every build brings something.
-                Err(refused) if refused.to_string().contains("of the logic already") => {}
                 Err(refused) if refused.to_string().contains("cluster version is already") => {}
                 other => drop(other.context("what is new is turned on")?),
             }
