@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import multiprocessing
 import os
 
 from slatedb.uniffi import CloseReason, DbBuilder, KeyRange, ObjectStore
@@ -98,5 +99,13 @@ async def fence_each_other(bucket):
         await db.shutdown()
 
 
-def check_writers_fence_each_other(bucket):
+def run(bucket):
     asyncio.run(fence_each_other(bucket))
+
+
+def check_writers_fence_each_other(bucket):
+    # A fenced writer keeps retrying its last upload, which succeeds once the bucket is emptied. That ends only with its process.
+    process = multiprocessing.get_context("spawn").Process(target=run, args=(bucket,))
+    process.start()
+    process.join()
+    equal(process.exitcode, 0, "the exit code of the writers' process")
