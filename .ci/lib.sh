@@ -89,6 +89,9 @@ main() {
     done
     if (($#)); then steps=("$@"); fi
     trap finish EXIT
+    # Otherwise `finish` would see the exit code of the last command, and report an interrupted run as passed.
+    trap 'exit 130' INT
+    trap 'exit 143' TERM
     for current in "${steps[@]}"; do
         echo
         echo "== $current"
