@@ -230,10 +230,19 @@ async fn logic_of(group: &Group, members: &[ReplicaId], present: u32, is_upgrade
             newest = newest.min(present);
             continue;
         };
-        let answer = tokio::time::timeout(CHANGE_TIMEOUT, link.request(Request::Logic.to_bytes(), 64)).await;
-        if !matches!(answer, Ok(Ok(_))) {
-            // It may have died a moment ago, and is not to be counted among those who are there.
-            tokio::time::timeout(SUSPECTED_WITHIN, is_suspected(group, node)).await.ok();
+        let ask = || tokio::time::timeout(CHANGE_TIMEOUT, link.request(Request::Logic.to_bytes(), 64));
+        let (began, must_answer) = (tokio::time::Instant::now(), present > 1 && group.members.current().has(node));
+        let mut answer = ask().await;
+        // A member that has just died counts as reachable until it is suspected, which takes longer on a busy machine.
+        // Going on before that could start an epoch without a quorum.
+        while !matches!(answer, Ok(Ok(_)))
+            && tokio::time::timeout(SUSPECTED_WITHIN, is_suspected(group, node)).await.is_err()
+            && must_answer
+        {
+            if began.elapsed() >= CHANGE_TIMEOUT {
+                return Err(ChangeError::Absent(node));
+            }
+            answer = ask().await;
         }
         // Builds that do not know the question have the first. A member has what the group goes by, whatever became of it.
         let otherwise = if group.members.current().has(node) { present } else { 1 };
