@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -80,9 +81,9 @@ fn has_copies(group: &Group, nodes: &[u32], objects: usize, copies: usize) -> Op
 }
 
 pub(crate) fn rot(path: &Path) {
-    let mut bytes = fs::read(path).unwrap();
-    bytes[99] ^= 1;
-    fs::write(path, bytes).unwrap();
+    // In place: to a repair pass, a file that is being rewritten is missing and not damaged.
+    let byte = fs::read(path).unwrap()[99] ^ 1;
+    fs::OpenOptions::new().write(true).open(path).unwrap().write_all_at(&[byte], 99).unwrap();
 }
 
 async fn range(node: &Node, bucket: &str, key: &str, range: std::ops::Range<u64>) -> Result<Vec<u8>, BodyError> {
@@ -140,11 +141,13 @@ async fn redundancy_returns_without_a_reader() {
     victims[3..6].iter().for_each(|path| rot(path));
     within(TIMEOUT, async || has_copies(&group, &[1, 2, 3], 8, 2)).await;
     let dead = if chunks(&group, 2).len() >= chunks(&group, 3).len() { 2 } else { 3 };
+    // A damaged copy counts at the node whose scrub or repair pass finds it.
+    let found_by_others: u64 = [2, 3].map(|node| group.node(node).health().counters.damaged_copies).iter().sum();
     group.stop_node(dead).await;
     within(TIMEOUT, async || has_copies(&group, &[1, 5 - dead], 8, 2)).await;
     let health = group.node(1).health();
     assert!(health.unreachable.contains(&dead) && health.failures_tolerated == 0, "{health:?}");
-    assert!(health.counters.damaged_copies >= 3, "{health:?}");
+    assert!(found_by_others + health.counters.damaged_copies >= 3, "{found_by_others} and {health:?}");
     chunks(&group, 1).iter().for_each(|path| fs::remove_file(path).unwrap());
     reads_all(group.node(1), 8).await;
     group.stop().await;
