@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::query;
-use dace::{Membership, Reconfig};
+use dace::{Membership, Reconfig, ReconfigError};
 use tokio::sync::oneshot;
 use types::{CommandId, Epoch, Op, ReplicaId};
 
@@ -162,7 +162,8 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     let mut next = next(&present, change)?;
     // A group of one may hold what older builds do not know: it executes whatever its build has.
     let logic = if present.members == [group.identity.replica] { catalog::LOGIC_VERSION } else { present.logic };
-    next.logic = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
+    let (newest, silent) = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
+    next.logic = newest;
     if change == Change::Upgrade && next.logic == present.logic {
         return Err(ChangeError::Upgraded(present.logic));
     }
@@ -183,6 +184,11 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     }
     if present.entry.is_none() && present.members.len() == 1 && next.members.len() > 1 {
         Box::pin(start_autopilot(group)).await?;
+    }
+    // The core counts connected members too, but the last frames of a dead one can clear its suspicion for a moment.
+    if silent > next.f as usize {
+        let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
+        return Err(ReconfigError::Connected { needed, connected }.into());
     }
     let mut memberships = group.members.subscribe();
     let proposed = propose(group, next);
@@ -218,9 +224,15 @@ fn waive(force: bool, secured: Result<(), ChangeError>) -> Result<(), ChangeErro
     }
 }
 
-/// The newest version of the logic that all of these have: by it they execute from the next epoch on.
-async fn logic_of(group: &Group, members: &[ReplicaId], present: u32, is_upgrade: bool) -> Result<u32, ChangeError> {
-    let mut newest = catalog::LOGIC_VERSION;
+/// The newest version of the logic that all of these have: by it they execute from the next epoch on. Also returns how many
+/// of them are members that did not respond on their link.
+async fn logic_of(
+    group: &Group,
+    members: &[ReplicaId],
+    present: u32,
+    is_upgrade: bool,
+) -> Result<(u32, usize), ChangeError> {
+    let (mut newest, mut silent) = (catalog::LOGIC_VERSION, 0);
     for node in members.iter().copied().filter(|node| *node != group.identity.replica) {
         // One that cannot be reached has the present one, as a member; as a new node it is refused later.
         let Some(link) = group.links.link_to(node) else {
@@ -244,6 +256,7 @@ async fn logic_of(group: &Group, members: &[ReplicaId], present: u32, is_upgrade
             }
             answer = ask().await;
         }
+        silent += usize::from(must_answer && !matches!(answer, Ok(Ok(_))));
         // Builds that do not know the question have the first. A member has what the group goes by, whatever became of it.
         let otherwise = if group.members.current().has(node) { present } else { 1 };
         let has = answer.ok().and_then(Result::ok).and_then(|answer| decode(&answer).ok()).unwrap_or(otherwise);
@@ -252,7 +265,7 @@ async fn logic_of(group: &Group, members: &[ReplicaId], present: u32, is_upgrade
         }
         newest = newest.min(has);
     }
-    Ok(newest.max(present))
+    Ok((newest.max(present), silent))
 }
 
 /// Waits until a node is suspected.
