@@ -33,7 +33,7 @@ pub enum Change {
     Upgrade,
 }
 
-/// How long it is waited that a member which did not answer is suspected: one that has died is, by then.
+/// How long to wait for a member that did not respond to become suspected, before asking it again.
 const SUSPECTED_WITHIN: Duration = Duration::from_secs(5);
 /// How long it is tried to have enough members hold all bodies.
 const HELD_WITHIN: Duration = Duration::from_secs(20);
@@ -224,8 +224,8 @@ fn waive(force: bool, secured: Result<(), ChangeError>) -> Result<(), ChangeErro
     }
 }
 
-/// The newest version of the logic that all of these have: by it they execute from the next epoch on. Also returns how many
-/// of them are members that did not respond on their link.
+/// Returns the newest cluster version that all of `members` support, and how many of them are current members that did not
+/// respond on their link.
 async fn logic_of(
     group: &Group,
     members: &[ReplicaId],
