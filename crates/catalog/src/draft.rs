@@ -15,6 +15,16 @@ pub(crate) struct Draft<'a> {
     state: &'a dyn StateRead,
     /// By [`place`]: what the state machine writes.
     pending: [BTreeMap<Bytes, Option<Bytes>>; TABLES.len()],
+    /// What was changed since [`Draft::savepoint`], oldest first; `None` if there is no savepoint.
+    undo: Option<Vec<Undo>>,
+}
+
+/// Takes one change back.
+enum Undo {
+    /// The row had no pending change.
+    Forget(Table, Bytes),
+    /// The row's previous pending change.
+    Restore(Write),
 }
 
 /// The tables that the state machine writes.
@@ -31,21 +41,27 @@ fn place(table: Table) -> usize {
 
 impl<'a> Draft<'a> {
     pub(crate) fn new(state: &'a dyn StateRead) -> Self {
-        Self { state, pending: Default::default() }
+        Self { state, pending: Default::default(), undo: None }
     }
 
     pub(crate) fn put(&mut self, table: Table, key: Vec<u8>, value: Bytes) {
-        self.pending[place(table)].insert(key.into(), Some(value));
+        self.change(table, key.into(), Some(value));
     }
 
     pub(crate) fn delete(&mut self, table: Table, key: Vec<u8>) {
-        self.pending[place(table)].insert(key.into(), None);
+        self.change(table, key.into(), None);
     }
 
-    pub(crate) fn extend(&mut self, writes: Vec<Write>) {
-        for Write { table, key, value } in writes {
-            self.pending[place(table)].insert(key, value);
-        }
+    fn change(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
+        let pending = &mut self.pending[place(table)];
+        let Some(undo) = &mut self.undo else {
+            pending.insert(key, value);
+            return;
+        };
+        undo.push(match pending.insert(key.clone(), value) {
+            None => Undo::Forget(table, key),
+            Some(value) => Undo::Restore(Write { table, key, value }),
+        });
     }
 
     pub(crate) fn put_row<R: Row>(&mut self, key: Vec<u8>, row: &R) {
@@ -69,9 +85,23 @@ impl<'a> Draft<'a> {
         under.filter(|(_, change)| change.is_none()).map(|(key, _)| key.as_ref())
     }
 
-    /// Forgets all changes.
+    /// The changes so far survive a [`Draft::discard`].
+    pub(crate) fn savepoint(&mut self) {
+        self.undo.get_or_insert_default().clear();
+    }
+
+    /// Forgets the changes since the last savepoint, or all of them if there is none.
     pub(crate) fn discard(&mut self) {
-        self.pending = Default::default();
+        let Some(undo) = &mut self.undo else {
+            self.pending = Default::default();
+            return;
+        };
+        for undo in undo.drain(..).rev() {
+            match undo {
+                Undo::Forget(table, key) => self.pending[place(table)].remove(&key),
+                Undo::Restore(Write { table, key, value }) => self.pending[place(table)].insert(key, value),
+            };
+        }
     }
 
     /// The changes, one per row, in order of table and key.
@@ -169,6 +199,26 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_discard_returns_to_the_last_savepoint(
+            steps in proptest::collection::vec(proptest::collection::vec((0_u8..4, any::<Option<u8>>()), 0..5), 1..4),
+        ) {
+            let state = MemoryState::default();
+            let drafted = |steps: &[Vec<(u8, Option<u8>)>]| {
+                let mut draft = Draft::new(&state);
+                for step in steps {
+                    draft.savepoint();
+                    for (key, value) in step {
+                        draft.change(Table::Catalog, vec![*key].into(), value.map(|value| vec![value].into()));
+                    }
+                }
+                draft
+            };
+            let mut all = drafted(&steps);
+            all.discard();
+            prop_assert_eq!(all.into_writes(), drafted(&steps[..steps.len() - 1]).into_writes());
+        }
+
         /// A draft reads like a state to which its changes were applied.
         #[test]
         fn a_draft_reads_like_the_state_to_come(

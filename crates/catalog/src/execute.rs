@@ -1,6 +1,8 @@
 //! Executing a command: check it, look for it in the retry window, do it, say what happened.
 
-use types::command::{Batch, Command, Op};
+use std::rc::Rc;
+
+use types::command::{Batch, Command, Judged, Op};
 use types::fact::Fact;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
@@ -8,7 +10,6 @@ use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::draft::Draft;
 use crate::logic::LOGIC_WITH_ERASURE;
-use crate::recent::RecentRows;
 use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::{BucketRow, key};
 use crate::{check, fact, ops, query};
@@ -44,39 +45,13 @@ pub fn execute(
     id: CommandId,
     command: &Command,
 ) -> Result<Execution, ReadError> {
-    match &command.op {
-        Op::Batch(batch) => execute_batch(state, timestamp, id, batch),
-        _ => execute_one(state, OrderKey { timestamp, id, item: 0 }, command),
-    }
-}
-
-/// Each command sees the changes of those before it, and has exactly one fact.
-fn execute_batch(
-    state: &dyn StateRead,
-    timestamp: Timestamp,
-    id: CommandId,
-    batch: &Batch,
-) -> Result<Execution, ReadError> {
-    let len = batch.commands().len();
-    let state = RecentRows::new(state);
-    let (mut draft, mut outcomes, mut facts) = (Draft::new(&state), Vec::with_capacity(len), Vec::with_capacity(len));
-    for (item, command) in (0..).zip(batch.commands()) {
-        let execution = execute_one(&draft, OrderKey { timestamp, id, item }, command)?;
-        draft.extend(execution.writes);
-        outcomes.push(execution.outcome);
-        facts.extend(execution.facts);
-    }
-    Ok(Execution { outcome: Outcome::Batch(outcomes), writes: draft.into_writes(), facts })
-}
-
-fn execute_one(state: &dyn StateRead, first: OrderKey, command: &Command) -> Result<Execution, ReadError> {
-    let mut run =
-        Run { draft: Draft::new(state), timestamp: first.timestamp, first, command, facts: Vec::with_capacity(1) };
-    let outcome = run.outcome()?;
-    if command.logic >= LOGIC_WITH_ERASURE {
-        run.facts.iter_mut().for_each(|told| fact::keep_source(told, &command.op));
-    }
-    debug_assert!(!run.facts.is_empty(), "a command tells the ledger something");
+    let first = OrderKey { timestamp, id, item: 0 };
+    let facts = Vec::with_capacity(1);
+    let mut run = Run { draft: Draft::new(state), timestamp, first, command, facts, cache: None };
+    let outcome = match &command.op {
+        Op::Batch(batch) => run.execute_batch(batch)?,
+        _ => run.execute()?,
+    };
     Ok(Execution { outcome, writes: run.draft.into_writes(), facts: run.facts })
 }
 
@@ -114,9 +89,55 @@ pub(crate) struct Run<'a> {
     first: OrderKey,
     pub(crate) command: &'a Command,
     pub(crate) facts: Vec<Fact>,
+    /// `None` unless a batch is executed.
+    cache: Option<BatchCache<'a>>,
 }
 
-impl Run<'_> {
+/// What the puts of a batch have read of buckets and identities. No put changes those rows, so each is decoded once.
+#[derive(Default)]
+struct BatchCache<'a> {
+    current: Vec<&'a Judged>,
+    buckets: Vec<(String, Rc<BucketRow>)>,
+}
+
+impl<'a> Run<'a> {
+    /// Each command sees the changes of those before it, and has exactly one fact.
+    fn execute_batch(&mut self, batch: &'a Batch) -> Result<Outcome, ReadError> {
+        let len = batch.commands().len();
+        let (mut outcomes, mut facts) = (Vec::with_capacity(len), Vec::with_capacity(len));
+        self.cache = Some(BatchCache::default());
+        for (item, command) in (0..).zip(batch.commands()) {
+            (self.first.item, self.command) = (item, command);
+            self.draft.savepoint();
+            outcomes.push(self.execute()?);
+            facts.append(&mut self.facts);
+        }
+        self.facts = facts;
+        Ok(Outcome::Batch(outcomes))
+    }
+
+    fn execute(&mut self) -> Result<Outcome, ReadError> {
+        let outcome = self.outcome()?;
+        if self.command.logic >= LOGIC_WITH_ERASURE {
+            self.facts.iter_mut().for_each(|told| fact::keep_source(told, &self.command.op));
+        }
+        debug_assert!(!self.facts.is_empty(), "a command tells the ledger something");
+        Ok(outcome)
+    }
+
+    /// The row of a bucket, if the bucket exists.
+    pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Rc<BucketRow>>, ReadError> {
+        let mut known = self.cache.iter().flat_map(|cache| &cache.buckets);
+        if let Some((_, row)) = known.find(|(known, _)| known == name) {
+            return Ok(Some(Rc::clone(row)));
+        }
+        let row = self.draft.row(&key::bucket(name))?.map(Rc::new);
+        if let (Some(cache), Some(row)) = (&mut self.cache, &row) {
+            cache.buckets.push((name.to_owned(), Rc::clone(row)));
+        }
+        Ok(row)
+    }
+
     /// The order key of one of the command's items.
     pub(crate) fn order(&self, item: usize) -> OrderKey {
         let item = u32::try_from(item).expect("a command has at most 1,000 items");
@@ -170,18 +191,23 @@ impl Run<'_> {
 
     /// Whether what a gateway judged by still holds. Before the retry window: a refusal is not kept there, and what is kept is not
     /// told to whom it may not be told any more. Of a bucket that is gone the operation says so.
-    fn is_judged_well(&self) -> Result<bool, ReadError> {
+    fn is_judged_well(&mut self) -> Result<bool, ReadError> {
         for judged in &self.command.judged {
+            if self.cache.as_ref().is_some_and(|cache| cache.current.contains(&judged)) {
+                continue;
+            }
             let is_current = if let Some(id) = judged.as_key() {
                 query::access_key(&self.draft, id)?.is_some_and(|row| row.order == judged.access)
             } else if let Some(name) = judged.as_role() {
                 query::role(&self.draft, name)?.is_some_and(|row| row.order == judged.access)
             } else {
-                let row: Option<BucketRow> = self.draft.row(&key::bucket(&judged.bucket))?;
-                row.is_none_or(|row| row.access() == judged.access)
+                self.bucket(&judged.bucket)?.is_none_or(|row| row.access() == judged.access)
             };
             if !is_current {
                 return Ok(false);
+            }
+            if let Some(cache) = &mut self.cache {
+                cache.current.push(judged);
             }
         }
         Ok(true)

@@ -21,7 +21,6 @@ mod lock;
 mod logic;
 mod ops;
 pub mod query;
-mod recent;
 mod retry;
 pub mod rows;
 #[doc(hidden)]
@@ -36,7 +35,7 @@ pub use execute::{Execution, execute};
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_BATCHES, LOGIC_WITH_COSIGNATURES,
-    LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_TOKENS, LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES, logic_needed,
-    logic_told,
+    LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_PACKED_ROWS, LOGIC_WITH_TOKENS, LOGIC_WITH_VAULTS,
+    LOGIC_WITH_ZONES, logic_needed, logic_told,
 };
 pub use retry::{is_expired as retry_is_expired, transactions as retry_transactions};

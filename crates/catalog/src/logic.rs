@@ -25,6 +25,8 @@ pub const LOGIC_WITH_IDENTITIES: u32 = 5;
 pub const LOGIC_WITH_VAULTS: u32 = 5;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
+/// The version whose builds read several ledger entries from one row of the state.
+pub const LOGIC_WITH_PACKED_ROWS: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version that knows the maintenance permit and revoked gateway tokens.

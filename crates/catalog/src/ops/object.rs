@@ -16,7 +16,7 @@ use crate::{check, condition, fact, lifecycle};
 
 /// Writes an object, at the place of its fact.
 pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    let bucket = run.bucket(&op.bucket)?.ok_or(Refusal::NoSuchBucket)?;
     super::check_age(&op.body, run.timestamp)?;
     let name = Name { bucket: &op.bucket, key: &op.key };
     let current = versions::current(&run.draft, name)?;

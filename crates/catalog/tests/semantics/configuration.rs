@@ -5,11 +5,11 @@ use catalog::rows::BucketRow;
 use types::attributes::{
     BucketChange, CannedAcl, ChangeObject, ConfigureBucket, Document, DocumentKind, ObjectChange, Ownership,
 };
-use types::command::{CreateBucket, Judged, VersionSelector, Versioning};
+use types::command::{Batch, CreateBucket, Judged, VersionSelector, Versioning};
 use types::limits::{BUCKET_DOCUMENT_LEN_MAX, JUDGED_MAX};
-use types::{Op, Outcome, Refusal};
+use types::{Command, Op, Outcome, Refusal};
 
-use crate::common::ops::{copy_object, create_bucket, delete, delete_bucket, enable, put, suspend};
+use crate::common::ops::{copy_object, create_bucket, delete, delete_bucket, enable, put, put_object, suspend};
 use crate::common::{BUCKET, World, bytes, token};
 
 fn say(bucket: &str, change: BucketChange) -> Op {
@@ -143,6 +143,42 @@ fn a_command_judged_by_rules_that_have_changed_is_refused_and_can_be_judged_agai
     world.judged = judged(&world);
     assert!(matches!(world.call(put("key", "2"), call), Outcome::Written(_)));
     assert!(world.last.as_ref().unwrap().original().is_some(), "this one is a retry");
+}
+
+#[test]
+fn each_put_of_a_batch_is_checked_against_its_own_bucket_and_access_version() {
+    let mut world = World::new();
+    let stale = judged(&world);
+    for op in [put_document(BUCKET, DocumentKind::Policy, "{}"), create_bucket("versioned"), enable("versioned")] {
+        assert_eq!(world.run(op), Outcome::Done);
+    }
+    let current = judged(&world);
+    let puts = [
+        (BUCKET, "first", &current),
+        (BUCKET, "stale", &stale),
+        ("versioned", "second", &current),
+        ("missing", "lost", &current),
+        (BUCKET, "stale", &stale),
+        (BUCKET, "third", &current),
+    ];
+    let commands = puts.map(|(bucket, key, judged)| Command {
+        salt: [3; 32],
+        principal: world.principal.clone(),
+        request: None,
+        op: Op::PutObject(put_object(bucket, key, key)),
+        judged: judged.clone(),
+        logic: world.logic,
+    });
+    let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };
+    let is_versioned = |outcome: &Outcome| match outcome {
+        Outcome::Written(written) => Ok(written.version.is_some()),
+        Outcome::Refused(refusal) => Err(refusal.clone()),
+        other => panic!("{other:?}"),
+    };
+    let changed = || Err(Refusal::AccessChanged);
+    let expected = [Ok(false), changed(), Ok(true), Err(Refusal::NoSuchBucket), changed(), Ok(false)];
+    assert_eq!(outcomes.iter().map(is_versioned).collect::<Vec<_>>(), expected);
+    assert_eq!([world.read("first").unwrap(), world.read("third").unwrap()], ["first", "third"]);
 }
 
 #[test]
