@@ -87,7 +87,8 @@ impl Feed {
         self.after = last.or(base.map(|base| base.position)).unwrap_or(self.after);
         let (sealed, durable) = (self.sealed, beat.map_or(self.sealed, |beat| beat.durable));
         self.sealed = durable;
-        let seals = tail.seals.iter().filter(|seal| seal.last() > sealed && seal.last() <= durable).copied().collect();
+        let unsent = tail.seals.range(tail.seals.partition_point(|seal| seal.last() <= sealed)..);
+        let seals = unsent.take_while(|seal| seal.last() <= durable).copied().collect();
         Piece { session: self.session, base, records, beat, seals }
     }
 }
