@@ -19,8 +19,6 @@ const DELAY_MIN: Duration = Duration::from_millis(2);
 const DELAY_PARTS: u32 = 8;
 /// Less than the interval of heartbeats under load.
 const PAUSE_MAX: Duration = Duration::from_millis(2);
-/// With fewer proposals in flight than this, holding puts would leave the other members idle.
-const IN_FLIGHT_MIN: usize = 2;
 const HOLD_MAX: Duration = Duration::from_millis(20);
 
 /// Detects a standing queue as CoDel does: even the fastest write of a window is much slower than a write can be.
@@ -87,9 +85,10 @@ impl Pacer {
     }
 
     /// How long the oldest of `held` puts may wait for more, while this replica has `in_flight` unanswered proposals.
+    /// With none, holding puts would leave the other members idle.
     #[must_use]
     pub fn hold(&self, in_flight: usize, held: usize) -> Duration {
-        if in_flight >= IN_FLIGHT_MIN && held < Batch::LEN_MAX { self.delay.min(HOLD_MAX) } else { Duration::ZERO }
+        if in_flight > 0 && held < Batch::LEN_MAX { self.delay.min(HOLD_MAX) } else { Duration::ZERO }
     }
 }
 
@@ -150,9 +149,9 @@ mod tests {
             pacer.hold(in_flight, held).as_millis()
         };
         assert_eq!(hold_ms(1, 2, 9, 1), 0);
-        assert_eq!(hold_ms(2, 12, 2, 1), 10);
+        assert_eq!(hold_ms(2, 12, 1, 1), 10);
         assert_eq!(hold_ms(3, 900, 2, 63), 20);
         assert_eq!(hold_ms(4, 900, 2, 64), 0);
-        assert_eq!(hold_ms(5, 900, 1, 1), 0);
+        assert_eq!(hold_ms(5, 900, 0, 1), 0);
     }
 }
