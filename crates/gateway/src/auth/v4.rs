@@ -118,9 +118,10 @@ impl<'a> Claimed<'a> {
         let query = canonical_query(query);
         let matches = |path: &str, whitespace| {
             let request = self.canonical_request(head, path, &query, whitespace);
-            let hash = hex::encode(digest::digest(&digest::SHA256, &request));
-            let text = format!("{ALGORITHM}\n{}\n{}\n{hash}", self.date, self.scope);
-            signatures_match(&hex::encode(hmac::sign(&key, text.as_bytes())), self.signature)
+            let hash = sha256_hex(digest::digest(&digest::SHA256, &request).as_ref());
+            let text = [ALGORITHM.as_bytes(), self.date.as_bytes(), self.scope.as_bytes(), &hash].join(&b'\n');
+            let expected = sha256_hex(hmac::sign(&key, &text).as_ref());
+            core::str::from_utf8(&expected).is_ok_and(|expected| signatures_match(expected, self.signature))
         };
         let is_ascii = || head.headers.values().all(|value| value.as_bytes().is_ascii());
         let covers =
@@ -164,6 +165,12 @@ impl<'a> Claimed<'a> {
         text.extend_from_slice(self.payload);
         text
     }
+}
+
+fn sha256_hex(hash: &[u8]) -> [u8; 64] {
+    let mut text = [0; 64];
+    hex::encode_to_slice(hash, &mut text).expect("SHA-256 has 32 bytes");
+    text
 }
 
 /// Which characters a client collapses in header values. botocore and minio-go also collapse no-break and ideographic spaces.
@@ -259,7 +266,9 @@ fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a st
 }
 
 fn canonical_path(path: &str) -> String {
-    percent_encode(&Cow::<[u8]>::from(percent_decode_str(path)), PATH_ESCAPES).to_string()
+    let mut canonical = String::with_capacity(path.len());
+    canonical.extend(percent_encode(&Cow::<[u8]>::from(percent_decode_str(path)), PATH_ESCAPES));
+    canonical
 }
 
 fn canonical_query(query: &Query) -> String {

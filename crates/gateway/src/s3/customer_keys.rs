@@ -28,7 +28,8 @@ const SOURCE_PREFIX: &str = "x-amz-copy-source-server-side-encryption-customer-"
 
 /// The key that a request brings. It has no `Debug`, so that it cannot reach a log.
 pub(super) struct CustomerKey {
-    key: hmac::Key,
+    /// Boxed, because it is over a kilobyte, and the future of every request reserves space for it.
+    key: Box<hmac::Key>,
     /// Base64 of the key's MD5, which responses repeat.
     md5: HeaderValue,
     /// Fresh for this request: the salt of the one body that it may write.
@@ -76,7 +77,7 @@ impl CustomerKey {
         }
         let mut salt = Salt([0; 16]);
         aws_lc_rs::rand::fill(&mut salt.0).map_err(|_| s3_error!(InternalError))?;
-        Ok(Some(Self { key: hmac::Key::new(hmac::HMAC_SHA256, &bytes), md5, salt }))
+        Ok(Some(Self { key: Box::new(hmac::Key::new(hmac::HMAC_SHA256, &bytes)), md5, salt }))
     }
 
     /// Passes a key on if it is the one that an object or an upload was written with. One without SSE-C takes no key.
@@ -213,7 +214,8 @@ mod tests {
     fn the_documented_vectors_hold() {
         let bytes: Vec<u8> = (0..32).collect();
         let salt = Salt(core::array::from_fn(|at| 0xa0 + u8::try_from(at).unwrap()));
-        let key = CustomerKey { key: hmac::Key::new(hmac::HMAC_SHA256, &bytes), md5: HeaderValue::from(0), salt };
+        let key =
+            CustomerKey { key: Box::new(hmac::Key::new(hmac::HMAC_SHA256, &bytes)), md5: HeaderValue::from(0), salt };
         let plain = b"The customer keeps this key.";
         let encrypted = key.keystream().apply(0, plain);
         let document = include_str!("../../../../docs/formats/keys.md");

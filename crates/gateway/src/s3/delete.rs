@@ -115,7 +115,7 @@ impl Frontend {
                 return Ok((vec![None; granted.len()], HeaderMap::new()));
             }
             let op = Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items });
-            let Ok((outcome, headers)) = self.propose(call, op, judged).await? else { continue };
+            let Ok((outcome, headers)) = self.propose(call, Box::new(op), judged).await? else { continue };
             let Outcome::Deleted(results) = outcome else { return Err(unexpected(&outcome)) };
             let mut results = results.into_iter();
             return Ok((granted.iter().map(|granted| if *granted { results.next() } else { None }).collect(), headers));

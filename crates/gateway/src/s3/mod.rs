@@ -201,7 +201,12 @@ impl Frontend {
     }
 
     /// Writes, and turns a refusal into its error. Both answers carry receipt and order.
-    async fn write(&self, call: &Call, mut op: Op) -> S3Result<(Outcome, HeaderMap)> {
+    fn write(&self, call: &Call, op: Op) -> impl Future<Output = S3Result<(Outcome, HeaderMap)>> {
+        self.write_boxed(call, Box::new(op))
+    }
+
+    /// An operation is large, and each future in the call chain would hold two copies of it.
+    async fn write_boxed(&self, call: &Call, mut op: Box<Op>) -> S3Result<(Outcome, HeaderMap)> {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
             return Err(s3_error!(NotImplemented, "This operation sets no ACL: x-amz-acl"));
         }
@@ -213,7 +218,7 @@ impl Frontend {
                     self.tell_expiration(call, &outcome, &mut headers);
                     return Ok((outcome, headers));
                 }
-                Err(Misjudged(refused)) => op = *refused,
+                Err(Misjudged(refused)) => op = refused,
             }
         }
         Err(judged_in_vain())
@@ -223,14 +228,14 @@ impl Frontend {
     async fn propose(
         &self,
         call: &Call,
-        op: Op,
+        op: Box<Op>,
         judged: Vec<Judged>,
     ) -> S3Result<Result<(Outcome, HeaderMap), Misjudged>> {
         let invocation = call.context.preflight.invocation.as_ref().filter(|_| !call.is_follow_up);
         let request = invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?;
         let wait = headers::wait(&call.headers)?;
-        let is_change = matches!(op, Op::ChangeObject(_));
-        let request = WriteRequest { principal: call.principal.clone(), request, op, wait, judged };
+        let is_change = matches!(*op, Op::ChangeObject(_));
+        let request = WriteRequest { principal: call.principal.clone(), request, op: *op, wait, judged };
         let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
         if let Some(refused) = written.refused {
             // Another member may have coordinated the write, and executed the change before this node.
@@ -358,7 +363,7 @@ fn bodyless_copy(copy: &CopyObject) -> CopyObject {
 pub(crate) fn evidence(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
     let mut headers = order_header(order);
     if let Some(receipt) = receipt
-        && let Ok(receipt) = HeaderValue::try_from(BASE64.encode(receipt))
+        && let Ok(receipt) = HeaderValue::try_from(base64_simd::STANDARD.encode_to_string(receipt))
     {
         headers.insert(RECEIPT_HEADER, receipt);
     }

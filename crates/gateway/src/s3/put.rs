@@ -26,12 +26,28 @@ pub(super) struct Encryption<'a> {
     pub(super) customer_key: Option<&'a CustomerKey>,
 }
 
+/// What the head of a PutObject asks for.
+struct Put {
+    call: Call,
+    /// Still without its body.
+    object: Box<PutObject>,
+    asks_for_encryption: bool,
+    customer_key: Option<CustomerKey>,
+    checksum: ChecksumAlgorithm,
+}
+
 impl Frontend {
-    pub(super) async fn put_object(
+    /// The head is read outside the future, which would otherwise hold three copies of the input.
+    pub(super) fn put_object(
         &self,
-        mut request: S3Request<PutObjectInput>,
-    ) -> S3Result<S3Response<PutObjectOutput>> {
-        let (asked, customer_key) = encryption::take_choice(&mut request)?;
+        request: S3Request<PutObjectInput>,
+    ) -> impl Future<Output = S3Result<S3Response<PutObjectOutput>>> {
+        let put = self.read_put(request);
+        async move { self.put(put?).await }
+    }
+
+    fn read_put(&self, mut request: S3Request<PutObjectInput>) -> S3Result<Put> {
+        let (asks_for_encryption, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         if input.key.is_empty() {
@@ -41,18 +57,24 @@ impl Frontend {
         let given = attributes::of_write(named_tags(input.tagging.as_ref())?, &lock_headers!(input))?;
         let attributes = self.attributes(&mut call, given)?;
         headers::wait(&call.headers)?;
-        let bucket = self.expect_bucket(&input.bucket).await?;
-        if attributes::locks(&attributes, &bucket) {
+        let named = input.checksum_algorithm.and_then(|name| algorithm_of(name.as_str()));
+        let condition = conditions::destination(input.if_match.as_ref(), input.if_none_match.as_ref());
+        let object =
+            PutObject { bucket: input.bucket, key: input.key, metadata, condition, attributes, ..PutObject::default() };
+        let checksum = named.unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        Ok(Put { call, object: Box::new(object), asks_for_encryption, customer_key, checksum })
+    }
+
+    async fn put(&self, put: Put) -> S3Result<S3Response<PutObjectOutput>> {
+        let Put { mut call, object, asks_for_encryption, customer_key, checksum } = put;
+        let bucket = self.expect_bucket(&object.bucket).await?;
+        if attributes::locks(&object.attributes, &bucket) {
             attributes::expect_checksum(&call.headers, "Put Object")?;
         }
-        let encryption = Encryption { by_node: bucket.encrypted || asked, customer_key: customer_key.as_ref() };
-        let named = input.checksum_algorithm.and_then(|name| algorithm_of(name.as_str()));
-        let (stored, _) =
-            self.take_body(&call, &input.bucket, named.or(Some(ChecksumAlgorithm::Crc64Nvme)), encryption).await?;
-        let condition = conditions::destination(input.if_match.as_ref(), input.if_none_match.as_ref());
-        let put =
-            PutObject { bucket: input.bucket, key: input.key, metadata, condition, attributes, ..PutObject::default() };
-        let (written, headers) = self.write_object(&mut call, put, stored, customer_key.as_ref()).await?;
+        let encryption =
+            Encryption { by_node: bucket.encrypted || asks_for_encryption, customer_key: customer_key.as_ref() };
+        let (stored, _) = self.take_body(&call, &object.bucket, Some(checksum), encryption).await?;
+        let (written, headers) = self.write_object(&mut call, *object, stored, customer_key.as_ref()).await?;
         let mut output = PutObjectOutput {
             version_id: written.version.map(OrderKey::to_hex),
             size: Some(len_i64(written.len)),
@@ -68,26 +90,28 @@ impl Frontend {
     }
 
     /// Writes `stored` as the body of `put`. The outcome is as the client is to see it.
-    pub(super) async fn write_object(
+    pub(super) fn write_object(
         &self,
         call: &mut Call,
         mut put: PutObject,
         stored: Stored,
         customer_key: Option<&CustomerKey>,
-    ) -> S3Result<(Written, HeaderMap)> {
+    ) -> impl Future<Output = S3Result<(Written, HeaderMap)>> {
         let checksum = checksum_of(&stored);
         call.fingerprint = customer_key.map(|key| key.fingerprint(&stored.digests.md5));
         put.attributes.customer_key = customer_key.map(|key| key.key_check(checksum.as_ref()));
         put.checksum = checksum.clone().filter(|_| customer_key.is_none());
         let Stored { body, len, digest, md5, sealed_key, digests: _ } = stored;
-        let op = Op::PutObject(PutObject { body, len, digest, md5, sealed_key, ..put });
-        let (outcome, mut headers) = self.write(call, op).await?;
-        let Outcome::Written(mut written) = outcome else { return Err(unexpected(&outcome)) };
-        if customer_key.is_some() {
-            (written.checksum, written.encrypted) = (checksum, false);
-            headers.extend(CustomerKey::confirmation(customer_key));
+        let op = Box::new(Op::PutObject(PutObject { body, len, digest, md5, sealed_key, ..put }));
+        async move {
+            let (outcome, mut headers) = self.write_boxed(call, op).await?;
+            let Outcome::Written(mut written) = outcome else { return Err(unexpected(&outcome)) };
+            if customer_key.is_some() {
+                (written.checksum, written.encrypted) = (checksum, false);
+                headers.extend(CustomerKey::confirmation(customer_key));
+            }
+            Ok((written, headers))
         }
-        Ok((written, headers))
     }
 
     /// Takes the request's body in: checks its declared length, reads, hashes, checks and stores it, encrypted if it has
