@@ -52,4 +52,4 @@ pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};
 pub use self::tail::{Tail, len_of};
 pub use self::tuning::TuningLimits;
-pub use self::writes::submission;
+pub use self::writes::{batch_submission, submission};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dace::{Submission, SubmitError};
 use types::command::CodecError;
-use types::journal::{body_hash, encode_proposal};
+use types::journal::{begin_proposal, body_hash, encode_proposal};
 use types::limits::SUBMIT_QUEUE_MAX;
 use types::{Command, CommandId, Epoch, Op};
 
@@ -17,6 +17,18 @@ pub fn submission(command: &Command, salt: [u8; 32]) -> Result<Submission, Codec
     let body = Bytes::from(encode_proposal(&slots, &command.to_bytes()?));
     let body_hash = body_hash(&salt, &body);
     Ok(Submission { slots, salt, body, body_hash })
+}
+
+/// Encodes a batch straight into its proposal, and hashes it. `parts_len` is the total length of the proposals that its
+/// commands would have had.
+pub fn batch_submission(batch: &Command, parts_len: usize, salt: [u8; 32]) -> Result<Submission, CodecError> {
+    /// Enough for the fields of the outer command.
+    const OUTER_LEN: usize = 64;
+    let slots = batch.slots();
+    let mut body = begin_proposal(&slots, parts_len + OUTER_LEN);
+    batch.append_to(&mut body)?;
+    let body_hash = body_hash(&salt, &body);
+    Ok(Submission { slots, salt, body: body.into(), body_hash })
 }
 
 /// Proposes a command of the driver itself.

@@ -261,11 +261,19 @@ impl BatchHead {
 /// the payload.
 #[must_use]
 pub fn encode_proposal(slots: &SlotSet, payload: &[u8]) -> Vec<u8> {
+    let mut body = begin_proposal(slots, payload.len());
+    body.extend_from_slice(payload);
+    body
+}
+
+/// The start of [`encode_proposal`], with capacity for a payload of this length.
+#[must_use]
+pub fn begin_proposal(slots: &SlotSet, payload_len: usize) -> Vec<u8> {
     let listed: &[Slot] = match slots {
         SlotSet::All => &[],
         SlotSet::Some(slots) => slots,
     };
-    let mut body = Vec::with_capacity(2 + 2 * listed.len() + payload.len());
+    let mut body = Vec::with_capacity(2 + 2 * listed.len() + payload_len);
     let count = match slots {
         SlotSet::All => u16::MAX,
         SlotSet::Some(slots) => u16::try_from(slots.len()).expect("slots are distinct and fewer than 4097"),
@@ -274,7 +282,6 @@ pub fn encode_proposal(slots: &SlotSet, payload: &[u8]) -> Vec<u8> {
     for slot in listed {
         body.extend_from_slice(&slot.0.to_be_bytes());
     }
-    body.extend_from_slice(payload);
     body
 }
 

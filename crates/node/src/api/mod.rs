@@ -168,8 +168,8 @@ impl Node {
     }
 
     /// Writes: returns once the command is durable and executed (or, with [`crate::Wait::Included`], in the log).
-    pub async fn write(&self, request: WriteRequest) -> Result<Written, WriteError> {
-        self.group().writes.write(request).await
+    pub fn write(&self, request: WriteRequest) -> impl Future<Output = Result<Written, WriteError>> {
+        self.group().writes.write(request)
     }
 
     /// Starts a body for the vault. Dropping the writer abandons it.

@@ -1,6 +1,6 @@
 //! Encodes commands for the consensus core.
 
-use types::command::Genesis;
+use types::command::{CodecError, Genesis};
 use types::limits::COMMAND_LEN_MAX;
 use types::{Command, Op};
 
@@ -9,10 +9,15 @@ use crate::host::keys::random;
 
 /// Encodes and hashes a command for the core.
 pub(crate) fn submission(command: &Command) -> Result<dace::Submission, WriteError> {
-    driver::submission(command, random()).map_err(|error| match error {
-        types::command::CodecError::TooLong(len) => WriteError::TooLarge { len, max: COMMAND_LEN_MAX },
+    driver::submission(command, random()).map_err(unencodable)
+}
+
+/// The error for a command that cannot be encoded.
+pub(crate) fn unencodable(error: CodecError) -> WriteError {
+    match error {
+        CodecError::TooLong(len) => WriteError::TooLarge { len, max: COMMAND_LEN_MAX },
         other => WriteError::Failed(other.to_string()),
-    })
+    }
 }
 
 /// The command that founds a group.

@@ -253,11 +253,16 @@ impl Command {
     pub fn to_bytes(&self) -> Result<Vec<u8>, CodecError> {
         // Room for a small object: growing to that in steps costs as much as the encoding.
         let mut bytes = Vec::with_capacity(2048);
-        minicbor::encode(self, &mut bytes).expect("encoding into a vector cannot fail");
-        if bytes.len() > COMMAND_LEN_MAX {
-            return Err(CodecError::TooLong(bytes.len()));
-        }
+        self.append_to(&mut bytes)?;
         Ok(bytes)
+    }
+
+    /// Appends what [`Command::to_bytes`] returns.
+    pub fn append_to(&self, bytes: &mut Vec<u8>) -> Result<(), CodecError> {
+        let start = bytes.len();
+        minicbor::encode(self, &mut *bytes).expect("encoding into a vector cannot fail");
+        let len = bytes.len() - start;
+        if len > COMMAND_LEN_MAX { Err(CodecError::TooLong(len)) } else { Ok(()) }
     }
 
     /// The inverse of [`Command::to_bytes`]. Never panics, whatever the bytes.

@@ -17,9 +17,10 @@ use crate::group::ledger::receipts::Answer;
 use crate::group::state::Copied;
 use crate::group::transfer::fetch::Incoming;
 use crate::host::Host;
+use crate::host::keys::random;
 use crate::net::Link;
 use crate::replica::backlog::Counted;
-use crate::replica::command::submission;
+use crate::replica::command::unencodable;
 use crate::replica::overlay::View;
 use crate::replica::seal::CopyView;
 use driver::Frame;
@@ -72,13 +73,15 @@ pub(crate) struct Proposal {
 
 impl Proposal {
     /// One proposal for the puts that `driver::batching` chose. Their clients get the error if there is none.
-    pub(crate) fn batch(puts: impl IntoIterator<Item = Self>) -> Option<Self> {
+    #[expect(clippy::vec_box, reason = "they wait in boxes, and only their commands are moved out")]
+    pub(crate) fn batch(puts: Vec<Box<Self>>) -> Option<Self> {
+        let parts_len = puts.iter().map(|put| put.submission.body.len()).sum();
         let (commands, askers) = puts.into_iter().map(|put| (put.command, put.answer)).unzip();
         let (command, answer) = (Batch::command(commands), Asker::Batch(askers));
-        match submission(&command) {
+        match driver::batch_submission(&command, parts_len, random()) {
             Ok(submission) => Some(Self { command, submission, answer }),
             Err(error) => {
-                let _ = answer.send(Err(error));
+                let _ = answer.send(Err(unencodable(error)));
                 None
             }
         }

@@ -56,11 +56,7 @@ impl Loop {
             _ => None,
         });
         for mut puts in batching::proposals(puts.collect(), &self.group.writes.leased, |write| describe(write)) {
-            let proposal = if puts.len() == 1 {
-                puts.pop()
-            } else {
-                Proposal::batch(puts.into_iter().map(|put| *put)).map(Box::new)
-            };
+            let proposal = if puts.len() == 1 { puts.pop() } else { Proposal::batch(puts).map(Box::new) };
             requests.extend(proposal.map(Submitted::Write));
         }
     }

@@ -1,5 +1,6 @@
 //! Step *accept*: checks that the node can take the write, and encodes it as a command within the limits.
 
+use tokio::sync::oneshot;
 use types::command::{Judged, RequestToken};
 use types::transaction::Operation;
 use types::{Command, Op};
@@ -7,9 +8,11 @@ use types::{Command, Op};
 use super::Writes;
 use crate::config::Engine;
 use crate::error::WriteError;
+use crate::group::inbox::{Asker, Proposal};
+use crate::group::ledger::receipts::Answer;
 use crate::host::keys::random;
 use crate::replica::backlog::Counted;
-use crate::replica::command::submission;
+use crate::replica::command::unencodable;
 
 /// When a write is answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -40,9 +43,15 @@ pub struct WriteRequest {
 
 /// A command that may be proposed, with the parts that are costly to make, made outside the loop.
 pub(crate) struct Accepted {
-    pub(crate) command: Command,
-    pub(crate) submission: dace::Submission,
-    pub(crate) counted: Counted,
+    pub(super) proposal: Box<Proposal>,
+    pub(super) answered: oneshot::Receiver<Result<Answer, WriteError>>,
+}
+
+impl Accepted {
+    pub(super) fn new(command: Command, submission: dace::Submission, counted: Counted) -> Self {
+        let (answer, answered) = oneshot::channel();
+        Self { proposal: Box::new(Proposal { command, submission, answer: Asker::new(answer, counted) }), answered }
+    }
 }
 
 /// Whether an operation frees space, and so is taken even when the disk is full; or says who may do what, which cannot wait.
@@ -80,9 +89,13 @@ impl Writes {
             judged.retain(|judged| !judged.is_identity());
         }
         let has = if knows(catalog::LOGIC_VERSION) { catalog::LOGIC_VERSION } else { self.members.current().logic };
-        let command = Command { salt: random(), principal, request, op, judged, logic: catalog::logic_told(has) };
-        let submission = submission(&command)?;
-        Ok(Accepted { command, submission, counted })
+        // One draw for both salts, because a call costs more than its bytes.
+        let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
+        salt.copy_from_slice(&drawn[..32]);
+        journal_salt.copy_from_slice(&drawn[32..]);
+        let command = Command { salt, principal, request, op, judged, logic: catalog::logic_told(has) };
+        let submission = driver::submission(&command, journal_salt).map_err(unencodable)?;
+        Ok(Accepted::new(command, submission, counted))
     }
 
     /// Room for the entries of a command on their way into the ledger, or the refusal.

@@ -60,7 +60,7 @@ impl Writes {
         (home, link): (ReplicaId, Arc<dyn Link>),
         accepted: &Accepted,
     ) -> Result<Option<Written>, WriteError> {
-        let body = &accepted.submission.body;
+        let body = &accepted.proposal.submission.body;
         let (_, at) = decode_proposal(body).map_err(|error| WriteError::Failed(error.to_string()))?;
         let request = Request::Propose(ByteVec::from(body[at..].to_vec())).to_bytes();
         if request.len() > MESH_REQUEST_LEN_MAX {
@@ -121,7 +121,7 @@ impl Writes {
         self.is_understood(needed).map_err(declined)?;
         let counted = self.count(&command.op).map_err(declined)?;
         let submission = submission(&command).map_err(declined)?;
-        let answered = self.propose(Accepted { command, submission, counted }).map_err(declined)?;
+        let answered = self.propose(Accepted::new(command, submission, counted)).map_err(declined)?;
         let unknown = |error: WriteError| match error {
             // The loop refused it before it was proposed.
             WriteError::SlowDown(_) | WriteError::NotReady(_) | WriteError::NoQuorum { .. } => declined(error),

@@ -58,15 +58,20 @@ pub(crate) struct Writes {
 impl Writes {
     /// One write, from request to receipt. `apply` runs in the core's loop between `propose` and `commit`,
     /// `seal` behind the answer.
-    pub(crate) async fn write(&self, request: WriteRequest) -> Result<Written, WriteError> {
+    pub(crate) fn write(&self, request: WriteRequest) -> impl Future<Output = Result<Written, WriteError>> {
+        self.write_boxed(Box::new(request))
+    }
+
+    /// A request is large, and each future in the call chain would hold a copy of it.
+    async fn write_boxed(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         let (wait, began) = (request.wait, Instant::now());
         self.readiness.check_soon().await?;
-        let accepted = self.accept(request)?;
-        count_write(&self.observer, &accepted.command.op);
-        let bodies = Named::of(&self.blobs, &accepted.command.op);
+        let accepted = self.accept(*request)?;
+        count_write(&self.observer, &accepted.proposal.command.op);
+        let bodies = Named::of(&self.blobs, &accepted.proposal.command.op);
         bodies.renew().await?;
         // Shared with the core, not copied.
-        let body = accepted.submission.body.clone();
+        let body = accepted.proposal.submission.body.clone();
         let written = self.write_accepted(accepted, wait, began).await?;
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
@@ -89,7 +94,7 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
-        if let Some(home) = self.home(&accepted.command)
+        if let Some(home) = self.home(&accepted.proposal.command)
             && let Some(written) = Box::pin(self.forward(home, &accepted)).await?
         {
             self.wait_for(wait, written.order).await?;

@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 use super::Writes;
 use super::accept::Accepted;
 use crate::error::WriteError;
-use crate::group::inbox::{Asker, Proposal, Submitted};
+use crate::group::inbox::Submitted;
 use crate::group::ledger::receipts::Answer;
 
 impl Writes {
@@ -13,10 +13,8 @@ impl Writes {
         &self,
         accepted: Accepted,
     ) -> Result<oneshot::Receiver<Result<Answer, WriteError>>, WriteError> {
-        let (answer, answered) = oneshot::channel();
-        let Accepted { command, submission, counted } = accepted;
-        let proposal = Proposal { command, submission, answer: Asker::new(answer, counted) };
-        self.inbox.request(&self.host, Submitted::Write(Box::new(proposal)))?;
+        let Accepted { proposal, answered } = accepted;
+        self.inbox.request(&self.host, Submitted::Write(proposal))?;
         Ok(answered)
     }
 }
