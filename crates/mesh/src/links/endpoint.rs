@@ -85,6 +85,8 @@ pub(super) struct Shared {
     pub(super) router: Arc<Router>,
     pub(super) closing: CancellationToken,
     pub(super) tasks: TaskTracker,
+    /// The runtime in which it was bound. All its tasks run there.
+    runtime: tokio::runtime::Handle,
     own: RwLock<Own>,
     qkd_policies: RwLock<ClusterPolicies>,
     /// Locked while the identity is changed, so that a renewal cannot undo a rotation.
@@ -140,7 +142,7 @@ pub(super) enum NoLink {
 }
 
 impl Endpoint {
-    /// Binds the socket and begins to listen. Needs a tokio runtime.
+    /// Binds the socket and begins to listen. Its links run on the tokio runtime in which this is called.
     ///
     /// # Errors
     /// When the address cannot be had, or the identity is no good.
@@ -166,6 +168,7 @@ impl Endpoint {
             router,
             closing: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            runtime: tokio::runtime::Handle::current(),
             own: RwLock::new(Own { identity, authority, client, server: for_members }),
             changing_identity: Mutex::default(),
             trust_version: AtomicU64::new(0),
@@ -223,7 +226,7 @@ impl Endpoint {
                     let peer = Peer::new(own, replica, addresses);
                     let (removed, wake) = (peer.removed.clone(), peer.wake.clone());
                     state.peers.insert(replica, peer);
-                    shared.tasks.spawn(dial::run(shared.clone(), replica, removed, wake));
+                    shared.tasks.spawn_on(dial::run(shared.clone(), replica, removed, wake), &shared.runtime);
                 }
             }
         }

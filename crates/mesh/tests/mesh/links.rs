@@ -33,6 +33,23 @@ async fn two_nodes_carry_all_classes_both_ways() {
     assert_eq!(one.journal().await, "");
 }
 
+#[test]
+fn links_run_on_the_runtime_in_which_the_endpoint_was_bound() {
+    let (cluster, own) = (Cluster::new(1), tokio::runtime::Runtime::new().unwrap());
+    let (mut one, mut two) = own.block_on(async { (cluster.node(1), cluster.node(2)) });
+    // Nothing drives this runtime, so a task that is spawned here never runs.
+    let stalled = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let inside = stalled.enter();
+    two.expect(&[1]);
+    one.dial(&[(2, two.address())]);
+    drop(inside);
+    own.block_on(async {
+        let (to_two, _to_one) = (one.up(2).await, two.up(1).await);
+        to_two.send_urgent(Bytes::from_static(b"from one")).unwrap();
+        assert_eq!(two.urgent().await, "from one");
+    });
+}
+
 #[tokio::test]
 async fn requests_are_answered_in_pieces_or_refused_with_the_reason() {
     let ((_one, to_two), (mut two, _to_one)) = pair(&Cluster::new(1)).await;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use mesh::links::{Event, Events, Refusal, RefusalKind};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use types::ReplicaId;
 use types::limits::MESH_URGENT_LEN_MAX;
@@ -17,7 +18,13 @@ use crate::net::{Link, LinkClosed, RequestFailed};
 
 /// Brings the node what the endpoint of these events hears, until the endpoint is closed. The caller names the peers to
 /// the endpoint ([`mesh::links::Endpoint::set_peers`]).
-pub async fn carry(mut events: Events, peers: Peers) {
+///
+/// The future belongs on the runtime of the endpoint. Requests of peers are served on the runtime in which this is called.
+pub fn carry(events: Events, peers: Peers) -> impl Future<Output = ()> {
+    deliver(events, peers, Handle::current())
+}
+
+async fn deliver(mut events: Events, peers: Peers, serving: Handle) {
     // Bounded by what the mesh lets a peer have unread: a frame counts until it is handed over.
     let mut lanes: BTreeMap<ReplicaId, UnboundedSender<Event>> = BTreeMap::new();
     let mut told = Told::default();
@@ -28,10 +35,10 @@ pub async fn carry(mut events: Events, peers: Peers) {
         };
         let lane = lanes.entry(peer).or_insert_with(|| {
             let (lane, mut waiting) = unbounded_channel();
-            let peers = peers.clone();
+            let (peers, serving) = (peers.clone(), serving.clone());
             tokio::spawn(async move {
                 while let Some(event) = waiting.recv().await {
-                    hand_over(&peers, event).await;
+                    hand_over(&peers, &serving, event).await;
                 }
             });
             lane
@@ -52,9 +59,9 @@ fn peer_of(event: &Event) -> Option<ReplicaId> {
     }
 }
 
-async fn hand_over(peers: &Peers, event: Event) {
+async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
     match event {
-        Event::Up { peer, link } => peers.up(peer, Arc::new(MeshLink(link, tokio::runtime::Handle::current()))),
+        Event::Up { peer, link } => peers.up(peer, Arc::new(MeshLink(link, Handle::current()))),
         Event::Down { peer, reason } => {
             tracing::info!(%peer, %reason, "the link to a peer is down");
             peers.down(peer);
@@ -71,7 +78,7 @@ async fn hand_over(peers: &Peers, event: Event) {
         }
         Event::Request { peer, bytes, mut responder } => {
             let peers = peers.clone();
-            tokio::spawn(async move {
+            serving.spawn(async move {
                 // Who asked may be gone: then nobody misses the answer.
                 let _ = match peers.request(peer, &bytes).await {
                     Ok(answer) if answer.is_empty() => responder.finish().await,
@@ -167,8 +174,8 @@ fn advice(kind: RefusalKind) -> &'static str {
     }
 }
 
-/// A link, and the runtime that sends what is too long to be urgent: the loop has none.
-struct MeshLink(mesh::links::Link, tokio::runtime::Handle);
+/// A link, and the runtime that drives it.
+struct MeshLink(mesh::links::Link, Handle);
 
 impl Link for MeshLink {
     fn send(&self, frame: Bytes) -> BoxFuture<'_, Result<(), LinkClosed>> {
@@ -193,6 +200,10 @@ impl Link for MeshLink {
     fn request_briefly(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Option<Bytes>, RequestFailed>> {
         async move { self.0.request_briefly(request, len_max).await.map_err(|error| RequestFailed(error.to_string())) }
             .boxed()
+    }
+
+    fn runtime(&self) -> Option<&Handle> {
+        Some(&self.1)
     }
 
     fn round_trip(&self) -> Option<Duration> {

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, RwLock};
 
 use crate::error::{StopReason, WriteError};
@@ -90,4 +90,12 @@ pub(crate) struct Stopping;
 /// Runs blocking work outside the async runtime's worker threads.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stopping> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Stopping)
+}
+
+/// Runs work that may block on this thread, after moving the other tasks of the runtime's worker to another thread.
+pub(crate) fn blocking_here<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }

@@ -51,6 +51,11 @@ pub trait Link: Send + Sync {
         Box::pin(async move { self.request(request, len_max).await.map(Some) })
     }
 
+    /// The runtime that drives the link, if it has one. A task that sends on it all the time should run on it.
+    fn runtime(&self) -> Option<&tokio::runtime::Handle> {
+        None
+    }
+
     /// How long a message takes to the peer and back, if it was measured.
     fn round_trip(&self) -> Option<Duration>;
 }

@@ -37,6 +37,9 @@ pub enum ClusterError {
     /// The operation needs the cluster's CA, which this keys directory does not have.
     #[error("{0}; use another node, or copy authority.key and authority.crt from the keys directory of another node")]
     NoAuthority(IdentityError),
+    /// The threads of the mesh cannot be started.
+    #[error("the mesh cannot start its threads: {0}; raise the limit on processes (ulimit -u)")]
+    Threads(io::Error),
     /// The credentials file cannot be copied.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),

@@ -19,6 +19,7 @@ use super::admission::Admission;
 use super::directory::Directory;
 use super::join::reachable;
 use super::record::{KnownNode, Record};
+use super::threads::MeshThreads;
 use super::{ClusterError, DEFAULT_PORT, now_s, qkd_policies, rotation, topology};
 use crate::config::{MeshConfig, ServerConfig};
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
@@ -39,6 +40,7 @@ pub(crate) struct Links {
     gateways: Connected,
     /// Delivers the mesh's events to the node, and follows the directory.
     tasks: JoinSet<()>,
+    threads: MeshThreads,
 }
 
 impl Links {
@@ -72,7 +74,11 @@ impl Links {
         config.porter = Some(admission.porter(Handle::current()));
         let (connecting, accepted) = mpsc::channel(ACCEPT_QUEUE_MAX);
         config.gateways = Some(connecting);
-        let (endpoint, events) = Endpoint::bind(config, identity)?;
+        let threads = MeshThreads::start().map_err(ClusterError::Threads)?;
+        let (endpoint, events) = {
+            let _inside = threads.handle().enter();
+            Endpoint::bind(config, identity)?
+        };
         let reached = mesh.advertise.clone().or_else(|| mesh.listen.and(reachable(endpoint.local_address())));
         note_address(&mut record.lock(), own, reached, &keys)?;
         endpoint.set_peers(peers(&record.lock()));
@@ -88,6 +94,7 @@ impl Links {
             accepted,
             gateways,
             tasks: JoinSet::new(),
+            threads,
         }))
     }
 
@@ -115,7 +122,7 @@ impl Links {
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
             node.on_authority_change(rotation::hook(Arc::downgrade(&self.endpoint), self.keys.clone()));
-            self.tasks.spawn(node::peer::links::carry(events, node.peers().clone()));
+            self.tasks.spawn_on(node::peer::links::carry(events, node.peers().clone()), self.threads.handle());
             let directory = Directory {
                 endpoint: Endpoint::clone(&self.endpoint),
                 record: self.record.clone(),

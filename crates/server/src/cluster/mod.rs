@@ -29,6 +29,7 @@ mod record;
 mod rescue;
 mod restore;
 mod rotation;
+mod threads;
 mod tokens;
 mod topology;
 

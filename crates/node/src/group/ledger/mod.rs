@@ -27,6 +27,7 @@ use crate::error::StartError;
 use crate::group::identity::{Identity, name_of};
 use crate::group::members::Members;
 use crate::group::state::StateStore;
+use crate::host::lifetime::blocking_here;
 use crate::host::{Host, clock};
 use crate::replica::seal::Head;
 use driver::SignedHead;
@@ -135,7 +136,9 @@ impl Ledger {
         if !membership.has(from) {
             return Ok(());
         }
-        let Some(key) = self.verifier(from) else { return Ok(()) };
+        let known = self.heads.lock().key(from);
+        // The state is locked while a snapshot is installed, and the mesh may have no other thread than this one.
+        let Some(key) = known.or_else(|| blocking_here(|| self.members.key_of(from))) else { return Ok(()) };
         let quorum = Quorum::of(&membership, self.identity.genesis.quorum);
         let heard = self.heads.lock().hear(from, key, signed, &quorum);
         self.write_evidence();

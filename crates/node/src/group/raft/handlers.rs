@@ -123,10 +123,14 @@ impl Engine {
             Call::Read => self.answer_with(from, number, async move {
                 engine.confirm().await.map_or_else(Answer::from, Answer::ReadAt)
             }),
-            Call::Snapshot(vote) => self.answer_with(from, number, async move {
-                let installed = engine.fetch(from, vote).await;
-                installed.map_or_else(Answer::from, Answer::Installed)
-            }),
+            Call::Snapshot(vote) => {
+                // Fetching hashes and deletes files, which must not hold up the threads of the mesh.
+                let _serving = self.runtime.enter();
+                self.answer_with(from, number, async move {
+                    let installed = engine.fetch(from, vote).await;
+                    installed.map_or_else(Answer::from, Answer::Installed)
+                });
+            }
             Call::Stored(cut) => {
                 let named = self.log.place_of(cut);
                 let answer = named.map(|(at, members)| Answer::StoredAt(at.into(), members_of(&members)));

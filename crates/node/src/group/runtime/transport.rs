@@ -47,8 +47,9 @@ impl Transport {
     ) {
         let Some(link) = self.links.get(&to).cloned() else { return };
         let (tail, reader) = (journal.tail.clone(), journal.writer.reader());
+        let runtime = link.runtime().unwrap_or(&self.runtime).clone();
         let task = FeedTask { feed: driver::Feed::new(session, after), link, tail, reader, group };
-        let task = self.runtime.spawn(async move {
+        let task = runtime.spawn(async move {
             let Err(error) = task.run(first).await;
             tracing::debug!(peer = %to, %error, "the journal stream to a peer has ended");
         });
