@@ -263,7 +263,7 @@ pub(crate) struct ServeArgs {
     /// Free disk space below which writes are refused; deletes still work [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_reserve: Option<String>,
-    /// Journal size at which the state is synced and the journal trimmed [default: 256MiB]
+    /// Journal size by which the state is synced and the journal trimmed [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_journal: Option<String>,
     /// Memory budget for caches, queues, uploads and downloads; at least 256MiB [default: 80% of the cgroup limit, else

@@ -118,8 +118,10 @@ impl Life {
         outside.trace.say(format_args!("journal opened: {} records{torn}", report.records));
         let log = LogFiles::open(Arc::new(machine.ledger.clone())).map_err(|error| stopped("ledger")(&error))?;
         let (log, overlay, state) = (Arc::new(log), Arc::new(Overlay::default()), Arc::clone(&machine.state));
-        let sealer = Sealer::resume(GROUP, Arc::clone(&state), Arc::clone(&log), Arc::clone(&overlay), true)
+        let mut sealer = Sealer::resume(GROUP, Arc::clone(&state), Arc::clone(&log), Arc::clone(&overlay), true)
             .map_err(|error| stopped("ledger")(&error))?;
+        // Varies between starts, so that recovery meets both kinds of ledger rows in one state.
+        sealer.set_packs_rows(sealer.head().size % 2 == 0);
         outside.trace.say(format_args!("state at {}", inspect::show(sealer.head())));
         outside.checker.restarted(sealer.cut())?;
         let cut = sealer.cut();

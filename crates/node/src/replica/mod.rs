@@ -11,7 +11,9 @@ pub(crate) mod executor;
 pub(crate) mod gate;
 pub(crate) mod log;
 pub mod overlay;
+pub(crate) mod rows;
 pub(crate) mod seal;
+pub(crate) mod stagger;
 pub(crate) mod usage;
 
 use std::sync::Arc;

@@ -1,8 +1,12 @@
 //! Seals a complete block: appends its ledger entries and advances the stored state to its cut, in one atomic batch.
 //! Sealing happens after the response. Whatever a crash loses here is rebuilt from the journal.
 
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod fixture;
 mod history;
 
+use core::ops::ControlFlow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -16,8 +20,8 @@ use store::state::{Snapshot, State, StateBatch, StateError};
 use types::state::{ReadError, Table, Write};
 use types::{GroupId, OrderKey, Timestamp};
 
-use super::Block;
 use super::overlay::Overlay;
+use super::{Block, rows};
 
 /// Version byte of the seal marker.
 const VERSION: u8 = 1;
@@ -192,8 +196,11 @@ pub struct Sealer<S: ?Sized> {
     cut: Timestamp,
     rows_from: u64,
     commands: u64,
+    packs_rows: bool,
+    /// The ledger rows that were written since the last checkpoint.
+    rows: Vec<rows::Key>,
     /// Rows whose entries are durable in the files; removed with the next batch.
-    stale_rows: std::ops::Range<u64>,
+    stale_rows: Vec<rows::Key>,
     /// Retry rows that no retry can ask for any more; removed with the next batch, unless that writes them.
     stale_retries: Vec<Bytes>,
     /// Where the search for such rows goes on.
@@ -239,7 +246,9 @@ impl<S: State + ?Sized> Sealer<S> {
             cut: Timestamp::ZERO,
             rows_from: 0,
             commands: 0,
-            stale_rows: 0..0,
+            packs_rows: false,
+            rows: Vec::new(),
+            stale_rows: Vec::new(),
             stale_retries: Vec::new(),
             retry_cursor: Bytes::new(),
             changed: None,
@@ -285,6 +294,11 @@ impl<S: State + ?Sized> Sealer<S> {
         &self.digest
     }
 
+    /// Whether ledger rows may hold several entries from now on. Builds before cluster version 5 cannot read such rows.
+    pub fn set_packs_rows(&mut self, packs_rows: bool) {
+        self.packs_rows = packs_rows;
+    }
+
     /// Seals a block: state, rows of the new entries and marker in one batch, then the log's files, then the
     /// overlay lets go.
     pub fn seal(&mut self, block: &Block) -> Result<Head, SealError> {
@@ -295,29 +309,27 @@ impl<S: State + ?Sized> Sealer<S> {
         self.fold(&newest)?;
         let is_written = |key: &Bytes| newest.binary_search_by(|write| row_of(write).cmp(&(Table::Retry, key))).is_ok();
         self.stale_retries.retain(|key| !is_written(key));
-        let mut writes = Vec::with_capacity(newest.len() + block.executed.len() + 1);
-        writes.extend(newest.iter().copied().cloned());
-        let mut items = Vec::new();
         let first = self.frontier.size();
         self.commands += block.executed.len() as u64;
-        if self.ledger {
-            items = self.entries(block)?;
-            for (index, item) in (first..).zip(&items) {
-                writes.push(Write { table: Table::Ledger, key: row_key(index), value: Some(row_value(item)) });
-            }
-        }
-        for index in self.stale_rows.clone() {
-            writes.push(Write { table: Table::Ledger, key: row_key(index), value: None });
-        }
-        for key in self.stale_retries.drain(..) {
-            writes.push(Write { table: Table::Retry, key, value: None });
-        }
+        let items = if self.ledger { self.entries(block)? } else { Vec::new() };
+        let rows = if self.packs_rows {
+            rows::packed(first, &items)
+        } else {
+            (first..).zip(&items).map(|(index, item)| rows::single(index, item)).collect()
+        };
+        self.rows.extend(rows.iter().filter_map(|row| rows::Key::from_bytes(&row.key)));
+        let mut writes: Vec<Write> = newest.iter().copied().cloned().chain(rows).collect();
+        writes.extend(self.stale_rows.drain(..).map(|key| Write {
+            table: Table::Ledger,
+            key: key.to_bytes(),
+            value: None,
+        }));
+        writes.extend(self.stale_retries.drain(..).map(|key| Write { table: Table::Retry, key, value: None }));
         self.cut = block.cut;
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);
         crate::faults::pass("state_sealed");
-        self.stale_rows = 0..0;
         if !items.is_empty() {
             self.log.append(first, &items)?;
         }
@@ -332,7 +344,7 @@ impl<S: State + ?Sized> Sealer<S> {
         crate::faults::pass("log_synced");
         let size = self.frontier.size();
         if self.ledger && size > self.rows_from {
-            self.stale_rows = self.rows_from..size;
+            self.stale_rows.append(&mut self.rows);
             self.rows_from = size;
         }
         self.state.sync()?;
@@ -384,10 +396,10 @@ impl<S: State + ?Sized> Sealer<S> {
                 stale.push(Bytes::copy_from_slice(key));
             }
             if looked < RETRY_ROWS_LOOKED_AT {
-                return core::ops::ControlFlow::Continue(());
+                return ControlFlow::Continue(());
             }
             last = Bytes::copy_from_slice(key);
-            core::ops::ControlFlow::Break(())
+            ControlFlow::Break(())
         })?;
         self.retry_cursor = last;
         Ok(())
@@ -444,7 +456,7 @@ impl<S: State + ?Sized> Sealer<S> {
             .collect())
     }
 
-    /// Brings the log's files to the size of the tree.
+    /// Brings the log's files to the size of the tree, and notes the rows that the next checkpoint makes stale.
     fn refill(&mut self) -> Result<(), SealError> {
         let size = self.frontier.size();
         let mut files = self.log.len();
@@ -459,11 +471,23 @@ impl<S: State + ?Sized> Sealer<S> {
         if files < self.rows_from {
             return Err(SealError::Missing { files, rows_from: self.rows_from });
         }
-        while files < size {
-            let value = self.state.get(Table::Ledger, &row_key(files))?;
-            let item = value.as_ref().and_then(row_item).ok_or(SealError::Missing { files, rows_from: size })?;
-            self.log.append(files, &[item])?;
-            files += 1;
+        let mut appended = Ok(());
+        let (start, end) = (rows::lowest_key(self.rows_from), rows::lowest_key(size));
+        self.state.scan(Table::Ledger, &start, &end, &mut |key, value| {
+            self.rows.extend(rows::Key::from_bytes(key));
+            let Some((first, items)) = rows::decode(key, value) else { return ControlFlow::Continue(()) };
+            // The files may end inside a row.
+            for (index, item) in (first..size).zip(items) {
+                if index == files && appended.is_ok() {
+                    appended = self.log.append(index, &[item]);
+                    files += 1;
+                }
+            }
+            ControlFlow::Continue(())
+        })?;
+        appended?;
+        if files < size {
+            return Err(SealError::Missing { files, rows_from: size });
         }
         let root = root_at(&crate::replica::log::Files(&self.log), size).map_err(|_| SealError::Root { size })?;
         if size > 0 && root != self.frontier.root() {
@@ -486,29 +510,13 @@ fn row_of(write: &Write) -> (Table, &Bytes) {
     (write.table, &write.key)
 }
 
-/// The key of an entry's row: its index, big endian.
-pub(crate) fn row_key(index: u64) -> Bytes {
-    Bytes::copy_from_slice(&index.to_be_bytes())
-}
-
-/// Entry, leaf hash, side record.
-pub(crate) fn row_value(item: &LogRow) -> Bytes {
-    let mut value = Vec::with_capacity(item.entry.len() + item.leaf.len() + item.side.len());
-    value.extend_from_slice(&item.entry);
-    value.extend_from_slice(&item.leaf);
-    value.extend_from_slice(&item.side);
-    value.into()
-}
-
-fn row_item(value: &Bytes) -> Option<LogRow> {
-    let (entry, rest) = value.split_first_chunk::<128>()?;
-    let (leaf, side) = rest.split_first_chunk::<32>()?;
-    Some(LogRow { entry: *entry, leaf: *leaf, side: Bytes::copy_from_slice(side) })
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use store::disk::MemDisk;
+    use types::state::StateRead as _;
+
+    use super::fixture::Node;
     use super::*;
 
     fn head(cut: u64, size: u64, root: u8) -> Head {
@@ -531,6 +539,51 @@ mod tests {
         assert_eq!(SealMarker::from_bytes(&bytes).unwrap(), marker);
         assert!(SealMarker::from_bytes(&[2]).is_err());
         assert!(SealMarker::from_bytes(&[]).is_err());
+    }
+
+    /// Seals three commands, which make four entries.
+    fn seal_three(node: &mut Node, first: u64, packs_rows: bool) -> Head {
+        node.sealer.set_packs_rows(packs_rows);
+        let executed = [0, 1, 2].map(|offset| node.execute(first + offset, 7));
+        node.seal(&executed)
+    }
+
+    /// The first index and the number of entries of each ledger row.
+    fn ledger_rows(node: &Node) -> Vec<(u64, usize)> {
+        let mut found = Vec::new();
+        let mut note = |key: &[u8], value: &[u8]| {
+            found.extend(rows::decode(key, value).map(|(first, items)| (first, items.len())));
+            ControlFlow::Continue(())
+        };
+        node.state.scan(Table::Ledger, b"", b"", &mut note).unwrap();
+        found
+    }
+
+    #[test]
+    fn a_start_fills_the_files_from_rows_of_both_kinds_and_a_checkpoint_removes_them() {
+        for kept in 0..=12 {
+            let mut before = Node::new();
+            seal_three(&mut before, 1, true);
+            seal_three(&mut before, 4, false);
+            let head = seal_three(&mut before, 7, true);
+            assert_eq!(ledger_rows(&before), [(0, 4), (4, 1), (5, 1), (6, 1), (7, 1), (8, 4)]);
+
+            let all = before.sealer.log.clone();
+            let row = |index: u64| LogRow {
+                entry: all.entries(index..index + 1).unwrap().try_into().unwrap(),
+                leaf: all.hashes(0, index..index + 1).unwrap().try_into().unwrap(),
+                side: all.side(index).unwrap(),
+            };
+            let torn = Arc::new(LogFiles::open(Arc::new(MemDisk::new())).unwrap());
+            torn.append(0, &(0..kept).map(row).collect::<Vec<_>>()).unwrap();
+            let mut after = Node::resume(before.state.clone(), torn.clone());
+            assert_eq!(after.sealer.head(), head);
+            assert!((0..12).all(|index| torn.side(index).unwrap() == row(index).side), "{kept} entries were kept");
+
+            after.sealer.checkpoint().unwrap();
+            seal_three(&mut after, 10, true);
+            assert_eq!(ledger_rows(&after), [(12, 4)]);
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ use crate::offline::progress::{Phase, Report, Unit};
 use crate::offline::rescue::Missing;
 use crate::offline::verify::{CACHE_LEN, verify_but_bodies};
 use crate::replica::Head;
+use crate::replica::stagger::Stagger;
 
 /// Which backup to restore, and as which node.
 #[derive(Clone, Debug)]
@@ -130,7 +131,8 @@ fn fill(
         return Err(RepositoryError::Bodies(missing.len(), first.to_string()));
     }
 
-    let mut stored = open_stored(open_disk(folder.ledger())?, &folder.state(), CACHE_LEN, true)?;
+    let mut stored =
+        open_stored(open_disk(folder.ledger())?, &folder.state(), Stagger::default().state_options(CACHE_LEN), true)?;
     successor::keep_handovers(folder, &stored, &snapshot.handovers)?;
     let epoch = successor::take_over(folder, &mut stored, |replica| PutNode {
         member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },

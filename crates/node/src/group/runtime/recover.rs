@@ -27,6 +27,7 @@ use crate::net::feed::from_stored;
 use crate::replica::command::founding;
 use crate::replica::overlay::{Layered, Overlay};
 use crate::replica::seal::{Head, Sealer};
+use crate::replica::stagger::Stagger;
 use crate::replica::{Replica, Step};
 use driver::leases::{CatalogZones, Leases};
 
@@ -85,11 +86,10 @@ pub(crate) struct Stored {
 pub(crate) fn open_stored(
     log: Arc<dyn Disk>,
     state: &Path,
-    cache_len: u64,
+    options: FjallOptions,
     ledger: bool,
 ) -> Result<Stored, StartError> {
-    let fjall = FjallOptions { cache_len, ..FjallOptions::default() };
-    let state = Arc::new(FjallState::open(state, fjall)?);
+    let state = Arc::new(FjallState::open(state, options)?);
     let log = LogFiles::open(log)?;
     let log = Arc::new(log);
     let overlay = Arc::new(Overlay::default());
@@ -123,7 +123,8 @@ pub(crate) fn recover(
         }
         journals.insert(membership.epoch, (membership, journal));
     }
-    let Stored { state, log, overlay, sealer } = open_stored(ledger_disk, &state, cache_len, ledger)?;
+    let state_options = Stagger::of(group.replica).state_options(cache_len);
+    let Stored { state, log, overlay, sealer } = open_stored(ledger_disk, &state, state_options, ledger)?;
     let cut = sealer.cut();
     let stored = stored_membership(state.as_ref()).map_err(|error| StartError::State(error.to_string()))?;
     let stored = stored.or_else(|| (is_founder || cut > types::Timestamp::ZERO).then(|| first.clone()));

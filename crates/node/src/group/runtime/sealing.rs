@@ -18,6 +18,7 @@ use crate::host::folder::StateFolder;
 use crate::replica::Block;
 use crate::replica::apply::Executed;
 use crate::replica::seal::{CopyView, Head, Sealer};
+use crate::replica::stagger::Stagger;
 
 /// At most this long between two checkpoints while something is sealed.
 const CHECKPOINT_AFTER: Duration = Duration::from_secs(60);
@@ -36,21 +37,22 @@ struct Since {
     /// How long the journal was.
     journal_len: u64,
     commands: usize,
+    stagger: Stagger,
 }
 
 impl Since {
-    fn start(journal_len: u64) -> Self {
-        Self { until: Instant::now() + FIRST_CHECKPOINT_AFTER, journal_len, commands: 0 }
+    fn start(journal_len: u64, stagger: Stagger) -> Self {
+        Self { until: Instant::now() + stagger.time(FIRST_CHECKPOINT_AFTER), journal_len, commands: 0, stagger }
     }
 
-    fn checkpoint(journal_len: u64) -> Self {
-        Self { until: Instant::now() + CHECKPOINT_AFTER, journal_len, commands: 0 }
+    fn checkpoint(journal_len: u64, stagger: Stagger) -> Self {
+        Self { until: Instant::now() + stagger.time(CHECKPOINT_AFTER), journal_len, commands: 0, stagger }
     }
 
     /// Whether the next checkpoint is due in a group of so many, with a journal that is now so long and may grow by `growth_max`.
     fn is_due(&self, members: usize, journal_len: u64, growth_max: u64) -> bool {
-        let is_long = journal_len.saturating_sub(self.journal_len) >= growth_max;
-        let are_many = members > 1 && self.commands >= CHECKPOINT_COMMANDS;
+        let is_long = journal_len.saturating_sub(self.journal_len) >= self.stagger.amount(growth_max);
+        let are_many = members > 1 && self.commands as u64 >= self.stagger.amount(CHECKPOINT_COMMANDS as u64);
         self.commands > 0 && (is_long || are_many || Instant::now() >= self.until)
     }
 }
@@ -103,7 +105,8 @@ impl Sealing {
     }
 
     fn serve(&mut self) -> Result<(), StopReason> {
-        let mut since = Since::start(self.group.host.journal_statistics().len);
+        let stagger = Stagger::of(self.group.identity.replica);
+        let mut since = Since::start(self.group.host.journal_statistics().len, stagger);
         loop {
             let (mut is_wanted, mut looked) = (false, None);
             // An idle node must reach its checkpoint too, or its journal keeps the space of deleted objects.
@@ -140,7 +143,7 @@ impl Sealing {
             if is_wanted || since.is_due(members, journal_len, self.group.host.config.checkpoint_len) {
                 let cut = self.sealer.checkpoint().map_err(StopReason::ledger)?;
                 self.inbox.tell(Event::Trim(cut));
-                since = Since::checkpoint(self.group.host.journal_statistics().len);
+                since = Since::checkpoint(self.group.host.journal_statistics().len, stagger);
             }
             if let Some(view) = looked {
                 // Who has asked may be gone.
@@ -198,6 +201,7 @@ impl Sealing {
     }
 
     fn seal(&mut self, block: &Block) -> Result<(), StopReason> {
+        self.sealer.set_packs_rows(self.group.members.current().logic >= catalog::LOGIC_WITH_PACKED_ROWS);
         let head = self.sealer.seal(block).map_err(StopReason::ledger)?;
         if !self.group.host.config.ledger {
             return Ok(());
@@ -252,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_group_stores_what_it_did_before_it_keeps_too_many_votes() {
-        let after = |commands| Since { commands, ..Since::checkpoint(1_000) };
+        let after = |commands| Since { commands, ..Since::checkpoint(1_000, Stagger::default()) };
         let is_due = |commands, members| after(commands).is_due(members, 1_001, 1 << 20);
         assert!(!is_due(KNOWN_MAX / 10, 3), "not all the time");
         assert!(is_due(KNOWN_MAX / 2, 3));

@@ -15,7 +15,7 @@ use ledger::tree::{Frontier, leaf_hash};
 use minicbor::Decode;
 use minicbor::bytes::ByteVec;
 use store::log::{LogFiles, LogRow};
-use store::state::{FjallOptions, FjallState, State as _, StateBatch};
+use store::state::{FjallState, State as _, StateBatch};
 use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
 use types::state::{StateRead as _, Table, Write};
 use types::{OrderKey, Timestamp};
@@ -29,7 +29,9 @@ use crate::host::lifetime::blocking;
 use crate::net::requests::{Request, SpanHash, decode};
 use crate::net::{Link, RequestFailed};
 use crate::replica::log::{Files, check_side};
-use crate::replica::seal::{SealMarker, row_key, row_value};
+use crate::replica::rows;
+use crate::replica::seal::SealMarker;
+use crate::replica::stagger::Stagger;
 
 /// How long a request for a piece may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -215,7 +217,7 @@ impl Fetcher {
     async fn begin(&self, entries_from: u64) -> Result<Staged, FetchError> {
         let folder = free_folder(&self.state.folder(), self.handed.lock().upgrade().as_deref());
         folder.clear().map_err(not_stored)?;
-        let options = FjallOptions { cache_len: self.host.config.state_cache_len, ..FjallOptions::default() };
+        let options = Stagger::of_node(&self.host.config).state_options(self.host.config.state_cache_len);
         let path = folder.path();
         let opened = blocking(move || FjallState::open(path, options)).await;
         let state = opened.map_err(not_stored)?.map_err(not_stored)?;
@@ -427,7 +429,7 @@ impl Source {
                 return Err(unsound(format!("entry {next} is not ordered after the previous entry")));
             }
             let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
-            writes.push(Write { table: Table::Ledger, key: row_key(next), value: Some(row_value(&row)) });
+            writes.push(rows::single(next, &row));
             next += 1;
         }
         let state = self.state.clone();

@@ -20,7 +20,9 @@ use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::state::Copied;
 use crate::host::folder::StateFolder;
-use crate::replica::seal::{CopyView, row_key};
+use crate::replica::rows;
+use crate::replica::seal::CopyView;
+use crate::replica::stagger::Stagger;
 
 /// Bytes of rows that are written at a time, about.
 const PIECE_LEN: usize = 4 << 20;
@@ -63,7 +65,7 @@ fn copy(group: &Group, folder: &StateFolder) -> Result<FjallState, EraseError> {
 }
 
 fn fill(group: &Group, folder: &StateFolder) -> Result<FjallState, EraseError> {
-    let options = FjallOptions { cache_len: group.host.config.state_cache_len, ..FjallOptions::default() };
+    let options = Stagger::of(group.identity.replica).state_options(group.host.config.state_cache_len);
     let copy = FjallState::open(folder.path(), options)?;
     copy_all(&look(group)?, &copy, &|| group.host.running().is_ok())?;
     for round in 1..=ROUNDS_MAX {
@@ -107,7 +109,7 @@ fn copy_all(from: &CopyView, copy: &FjallState, goes_on: &dyn Fn() -> bool) -> R
         let scanned = from.view.scan(table, b"", b"", &mut |key, value| {
             let is_expired = table == Table::Retry && catalog::retry_is_expired(value, from.marker.cut);
             // Rows of entries that the ledger's files have already.
-            let is_stale = table == Table::Ledger && key < &row_key(from.marker.rows_from)[..];
+            let is_stale = table == Table::Ledger && key < &rows::lowest_key(from.marker.rows_from)[..];
             if is_expired || is_stale {
                 return ControlFlow::Continue(());
             }

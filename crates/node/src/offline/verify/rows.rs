@@ -5,7 +5,7 @@ use core::ops::ControlFlow;
 use catalog::digest::StateDigest;
 use catalog::query;
 use ledger::side::SideRecord;
-use store::log::{LogError, LogFiles};
+use store::log::{LogError, LogFiles, LogRow};
 use store::state::FjallState;
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
@@ -89,8 +89,8 @@ fn place(table: Table, key: &[u8]) -> String {
 /// What is wrong with a row of the ledger table.
 #[derive(Debug, thiserror::Error)]
 enum LedgerRowError {
-    #[error("its key is not an index")]
-    NoIndex,
+    #[error("it cannot be decoded")]
+    Malformed,
     #[error("it does not match the ledger files at its index")]
     Differs,
     #[error(transparent)]
@@ -100,18 +100,21 @@ enum LedgerRowError {
 /// A row of the ledger stands in for an entry until the files are durable, and is then removed some time. What the files tell no more may
 /// stand in it until then.
 fn check_ledger_row(log: &LogFiles, key: &[u8], value: &[u8]) -> Result<(), LedgerRowError> {
-    let index = key.try_into().map(u64::from_be_bytes).map_err(|_| LedgerRowError::NoIndex)?;
+    let (first, items) = crate::replica::rows::decode(key, value).ok_or(LedgerRowError::Malformed)?;
+    (first..=u64::MAX).zip(&items).try_for_each(|(index, item)| check_ledger_entry(log, index, item))
+}
+
+fn check_ledger_entry(log: &LogFiles, index: u64, LogRow { entry, leaf, side }: &LogRow) -> Result<(), LedgerRowError> {
     let end = index.saturating_add(1);
-    let mut stored = log.entries(index..end)?;
-    stored.extend(log.hashes(0, index..end)?);
-    let other = || Err(LedgerRowError::Differs);
-    let Some(side) = value.strip_prefix(&stored[..]) else { return other() };
+    if log.entries(index..end)? != entry || log.hashes(0, index..end)? != leaf {
+        return Err(LedgerRowError::Differs);
+    }
     let kept = log.side(index)?;
     let is_forgotten = || {
         let record = SideRecord::from_bytes(side).ok();
         record.is_some_and(|record| record.without_readable().to_bytes() == kept)
     };
-    if kept == side || is_forgotten() { Ok(()) } else { other() }
+    if *side == kept || is_forgotten() { Ok(()) } else { Err(LedgerRowError::Differs) }
 }
 
 /// Decodes every row of the catalog that has a reader. Objects and parts are decoded when their bodies are read.

@@ -43,53 +43,10 @@ impl<S: State + ?Sized> Sealer<S> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use store::disk::MemDisk;
-    use store::log::LogFiles;
-    use store::state::MemState;
-    use types::command::Genesis;
-    use types::{ClusterId, Command, CommandId, Epoch, GroupId, Incarnation, Op, ReplicaId, SlotSet, Timestamp};
+    use types::Timestamp;
 
     use super::*;
-    use crate::replica::Block;
-    use crate::replica::apply::apply;
-    use crate::replica::overlay::Overlay;
-
-    /// A log of its own.
-    struct Node {
-        state: Arc<MemState>,
-        overlay: Arc<Overlay>,
-        sealer: Sealer<MemState>,
-    }
-
-    impl Node {
-        fn new() -> Self {
-            let log = Arc::new(LogFiles::open(Arc::new(MemDisk::new())).unwrap());
-            let (state, overlay) = (Arc::new(MemState::new()), Arc::new(Overlay::default()));
-            let sealer = Sealer::resume(GroupId(1), state.clone(), log, overlay.clone(), true).unwrap();
-            Self { state, overlay, sealer }
-        }
-
-        /// A command, told from others by its salt. Only the first genesis is applied, and all of them are entries.
-        fn execute(&self, at: u64, salt: u8) -> Arc<Executed> {
-            let genesis = Genesis { cluster: ClusterId([1; 16]), origin: "log".to_owned(), members: vec![], quorum: 1 };
-            let command = Command {
-                salt: [salt; 32],
-                principal: String::new(),
-                request: None,
-                op: Op::Genesis(genesis),
-                judged: Vec::new(),
-                logic: 0,
-            };
-            let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: at };
-            let place = (Timestamp(at), id);
-            apply(&self.overlay, self.state.as_ref(), Epoch(1), place, SlotSet::All, &command).unwrap()
-        }
-
-        fn seal(&mut self, executed: &[Arc<Executed>]) -> Head {
-            let cut = executed.last().unwrap().timestamp;
-            self.sealer.seal(&Block { epoch: Epoch(1), cut, executed: executed.to_vec() }).unwrap()
-        }
-    }
+    use crate::replica::seal::fixture::Node;
 
     #[test]
     fn a_ledger_is_signed_only_if_it_keeps_what_was_said() {
