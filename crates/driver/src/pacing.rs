@@ -78,6 +78,12 @@ impl Pacer {
         }
     }
 
+    /// The mean time that writes spend in a standing queue. Zero if there is none.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        self.delay
+    }
+
     /// The least time from the start of one turn to the start of the next.
     #[must_use]
     pub fn pause(&self) -> Duration {

@@ -372,8 +372,13 @@ pub(crate) fn evidence(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
 
 /// The order key of a write, as answers to it and to reads of what it wrote tell it.
 fn order_header(order: OrderKey) -> HeaderMap {
-    let value = HeaderValue::from_str(&order.to_hex());
-    value.into_iter().map(|value| (ORDER_HEADER, value)).collect()
+    /// The map usually becomes that of the response, so it has room for all its headers.
+    const RESPONSE_HEADERS: usize = 12;
+    let mut headers = HeaderMap::with_capacity(RESPONSE_HEADERS);
+    if let Ok(value) = HeaderValue::try_from(order.to_hex()) {
+        headers.insert(ORDER_HEADER, value);
+    }
+    headers
 }
 
 /// An outcome that the operation cannot have: a defect, not the client's doing.

@@ -9,6 +9,7 @@ pub(crate) mod backlog;
 pub(crate) mod command;
 pub(crate) mod executor;
 pub(crate) mod gate;
+pub(crate) mod grouping;
 pub(crate) mod log;
 pub mod overlay;
 pub(crate) mod rows;

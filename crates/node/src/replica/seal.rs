@@ -1,6 +1,7 @@
 //! Seals a complete block: appends its ledger entries and advances the stored state to its cut, in one atomic batch.
 //! Sealing happens after the response. Whatever a crash loses here is rebuilt from the journal.
 
+mod error;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod fixture;
@@ -15,13 +16,14 @@ use catalog::digest::StateDigest;
 use ledger::block::{self, Cut};
 use ledger::tree::{Frontier, Hash, root_at};
 use minicbor::{Decode, Encode};
-use store::log::{LogError, LogFiles, LogRow};
-use store::state::{Snapshot, State, StateBatch, StateError};
+use store::log::{LogFiles, LogRow};
+use store::state::{Snapshot, State, StateBatch};
 use types::state::{ReadError, Table, Write};
-use types::{GroupId, OrderKey, Timestamp};
+use types::{GroupId, Timestamp};
 
 use super::overlay::Overlay;
 use super::{Block, rows};
+pub use error::SealError;
 
 /// Version byte of the seal marker.
 const VERSION: u8 = 1;
@@ -64,76 +66,6 @@ impl SealMarker {
             }
             Some((version, _)) => Err(SealError::Marker(format!("version {version} is not known to this build"))),
             None => Err(SealError::Marker("it is empty".to_owned())),
-        }
-    }
-}
-
-/// Why a block could not be sealed, or sealing not be resumed. The replica stops.
-#[derive(Debug, thiserror::Error)]
-pub enum SealError {
-    /// The state could not be read.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// The state could not be written.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The log's files could not be read or written.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The facts do not make a block: a defect of this program.
-    #[error("the block at {0} cannot be formed: {1}")]
-    Block(Timestamp, block::BlockError),
-    /// The marker of the state cannot be used.
-    #[error("the seal marker of the state cannot be used: {0}; restore a backup into a new directory")]
-    Marker(String),
-    /// The ledger was turned off for a benchmark here, or is to be turned off where there is one.
-    #[error(
-        "a data directory is written either with a ledger or, for a benchmark, without: this one {0}; give --data a \
-         new directory"
-    )]
-    Mixed(&'static str),
-    /// The log's files hold less than the marker says, and no rows stand in for the rest.
-    #[error(
-        "the ledger files hold {files} entries and the state {rows_from}: entries are missing; restore a backup into \
-         a new directory"
-    )]
-    Missing {
-        /// Entries in the files.
-        files: u64,
-        /// Entries that the marker says are durable there.
-        rows_from: u64,
-    },
-    /// The tree of the log's files is not the one that the state was sealed with.
-    #[error(
-        "the ledger files do not match the root that was sealed at size {size}; restore a backup into a new directory"
-    )]
-    Root {
-        /// The size.
-        size: u64,
-    },
-    /// This node has signed another log than the one that is here.
-    #[error(
-        "at size {0} the ledger does not have the root that this node signed before; keep the directory for \
-         examination, and replace this node or restore a backup into a new directory"
-    )]
-    Head(u64),
-    /// This node has executed something that is not in the log that is here.
-    #[error(
-        "the ledger of the other members differs from what this node executed at order key {}; keep the directory \
-         for examination and replace this node", .0.to_hex()
-    )]
-    Answer(OrderKey),
-    /// Entries of the log could not be read.
-    #[error("the ledger could not be read: {0}")]
-    Entries(String),
-}
-
-impl From<SealError> for crate::error::StartError {
-    fn from(error: SealError) -> Self {
-        match error {
-            SealError::State(error) => error.into(),
-            SealError::Log(error) => error.into(),
-            other => Self::Ledger(other.to_string()),
         }
     }
 }
@@ -302,16 +234,29 @@ impl<S: State + ?Sized> Sealer<S> {
     /// Seals a block: state, rows of the new entries and marker in one batch, then the log's files, then the
     /// overlay lets go.
     pub fn seal(&mut self, block: &Block) -> Result<Head, SealError> {
-        assert!(block.cut > self.cut, "cuts rise");
-        let newest = newest_writes(block);
+        self.seal_all(core::slice::from_ref(block))
+    }
+
+    /// Seals consecutive blocks in one batch. The state and the ledger become what [`Sealer::seal`] of each would make them.
+    pub(crate) fn seal_all(&mut self, blocks: &[Block]) -> Result<Head, SealError> {
         let overlay = self.overlay.clone();
         let sealing = overlay.usage().sealing();
-        self.fold(&newest)?;
-        let is_written = |key: &Bytes| newest.binary_search_by(|write| row_of(write).cmp(&(Table::Retry, key))).is_ok();
-        self.stale_retries.retain(|key| !is_written(key));
         let first = self.frontier.size();
-        self.commands += block.executed.len() as u64;
-        let items = if self.ledger { self.entries(block)? } else { Vec::new() };
+        let (mut newest, mut items) = (Vec::new(), Vec::new());
+        for block in blocks {
+            assert!(block.cut > self.cut, "cuts rise");
+            let mut writes =
+                newest_per_row(block.executed.iter().flat_map(|executed| &executed.writes).rev().collect());
+            self.fold(&writes, &newest)?;
+            writes.append(&mut newest);
+            newest = newest_per_row(writes);
+            if self.ledger {
+                self.form_entries(block, &mut items)?;
+            }
+            self.commands += block.executed.len() as u64;
+            self.cut = block.cut;
+        }
+        self.stale_retries.retain(|key| find(&newest, Table::Retry, key).is_none());
         let rows = if self.packs_rows {
             rows::packed(first, &items)
         } else {
@@ -325,7 +270,6 @@ impl<S: State + ?Sized> Sealer<S> {
             value: None,
         }));
         writes.extend(self.stale_retries.drain(..).map(|key| Write { table: Table::Retry, key, value: None }));
-        self.cut = block.cut;
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);
@@ -334,7 +278,7 @@ impl<S: State + ?Sized> Sealer<S> {
             self.log.append(first, &items)?;
         }
         crate::faults::pass("log_sealed");
-        self.overlay.sealed(block.cut, newest);
+        self.overlay.sealed(self.cut, newest);
         Ok(self.head())
     }
 
@@ -415,11 +359,15 @@ impl<S: State + ?Sized> Sealer<S> {
         }
     }
 
-    /// Folds what the block changes in the catalog into the state digest and the usage of buckets.
-    fn fold(&mut self, newest: &[&Write]) -> Result<(), SealError> {
+    /// Folds what a block changes in the catalog into the state digest and the usage of buckets. `unstored` are the
+    /// changes of earlier blocks of the same batch.
+    fn fold(&mut self, newest: &[&Write], unstored: &[&Write]) -> Result<(), SealError> {
         for write in newest.iter().filter(|write| write.table == Table::Catalog) {
             let key = &write.key;
-            let old = self.state.get(Table::Catalog, key)?;
+            let old = match find(unstored, Table::Catalog, key) {
+                Some(earlier) => earlier.value.clone(),
+                None => self.state.get(Table::Catalog, key)?,
+            };
             if old == write.value {
                 continue;
             }
@@ -434,8 +382,8 @@ impl<S: State + ?Sized> Sealer<S> {
         Ok(())
     }
 
-    /// Forms the entries of the block and appends them to the tree.
-    fn entries(&mut self, block: &Block) -> Result<Vec<LogRow>, SealError> {
+    /// Forms the entries of the block and appends them to the tree and to `items`.
+    fn form_entries(&mut self, block: &Block, items: &mut Vec<LogRow>) -> Result<(), SealError> {
         let cut = Cut {
             previous: self.cut,
             at: block.cut,
@@ -447,13 +395,9 @@ impl<S: State + ?Sized> Sealer<S> {
         let formed = block::close(&self.frontier, &cut, entries.into_iter().cloned())
             .map_err(|error| SealError::Block(block.cut, error))?;
         self.frontier = formed.frontier;
-        Ok(formed
-            .entries
-            .into_iter()
-            .zip(formed.leaf_hashes)
-            .zip(formed.sides)
-            .map(|((entry, leaf), side)| LogRow { entry, leaf, side: side.into() })
-            .collect())
+        let parts = formed.entries.into_iter().zip(formed.leaf_hashes).zip(formed.sides);
+        items.extend(parts.map(|((entry, leaf), side)| LogRow { entry, leaf, side: side.into() }));
+        Ok(())
     }
 
     /// Brings the log's files to the size of the tree, and notes the rows that the next checkpoint makes stale.
@@ -497,13 +441,16 @@ impl<S: State + ?Sized> Sealer<S> {
     }
 }
 
-/// The last write of each row in the block, in the order of rows: that of commands is the order of their timestamps.
-fn newest_writes(block: &Block) -> Vec<&Write> {
-    let mut newest: Vec<&Write> = block.executed.iter().flat_map(|executed| &executed.writes).rev().collect();
+/// Of writes that are given newest first, the newest of each row, in order of table and key.
+fn newest_per_row(mut writes: Vec<&Write>) -> Vec<&Write> {
     // Stable: of the writes of one row the newest stays the first.
-    newest.sort_by_key(|write| row_of(write));
-    newest.dedup_by_key(|write| row_of(write));
-    newest
+    writes.sort_by_key(|write| row_of(write));
+    writes.dedup_by_key(|write| row_of(write));
+    writes
+}
+
+fn find<'a>(sorted: &[&'a Write], table: Table, key: &Bytes) -> Option<&'a Write> {
+    sorted.binary_search_by(|write| row_of(write).cmp(&(table, key))).ok().map(|at| sorted[at])
 }
 
 fn row_of(write: &Write) -> (Table, &Bytes) {
@@ -514,7 +461,9 @@ fn row_of(write: &Write) -> (Table, &Bytes) {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use store::disk::MemDisk;
+    use types::command::{CreateBucket, DeleteBucket};
     use types::state::StateRead as _;
+    use types::{Epoch, Op};
 
     use super::fixture::Node;
     use super::*;
@@ -583,6 +532,36 @@ mod tests {
             after.sealer.checkpoint().unwrap();
             seal_three(&mut after, 10, true);
             assert_eq!(ledger_rows(&after), [(12, 4)]);
+        }
+    }
+
+    #[test]
+    fn blocks_that_are_sealed_together_give_the_same_state_and_ledger() {
+        let create = |name: &str| Op::CreateBucket(CreateBucket { bucket: name.to_owned(), ..CreateBucket::default() });
+        let delete = |name: &str| Op::DeleteBucket(DeleteBucket { bucket: name.to_owned() });
+        let sealed_in_groups_of = |len: usize| {
+            let mut node = Node::new();
+            let genesis = node.execute(1, 7);
+            node.seal(&[genesis]);
+            let ops = [create("one"), create("two"), delete("one"), create("one"), delete("two"), create("three")];
+            let block = |(at, op)| {
+                let executed = node.execute_op(at, 7, op);
+                assert!(!executed.writes.is_empty(), "{:?}", executed.outcome);
+                Block { epoch: Epoch(1), cut: Timestamp(at), executed: vec![executed] }
+            };
+            let blocks: Vec<Block> = (2..).zip(ops).map(block).collect();
+            blocks.chunks(len).for_each(|group| _ = node.sealer.seal_all(group).unwrap());
+            assert!(node.sealer.overlay.is_empty());
+            let mut catalog = Vec::new();
+            let mut note = |key: &[u8], value: &[u8]| {
+                catalog.push((key.to_vec(), value.to_vec()));
+                ControlFlow::Continue(())
+            };
+            node.state.scan(Table::Catalog, b"", b"", &mut note).unwrap();
+            (catalog, node.state.applied().unwrap(), node.sealer.log.entries(0..14).unwrap())
+        };
+        for len in 2..=6 {
+            assert_eq!(sealed_in_groups_of(len), sealed_in_groups_of(1), "groups of {len}");
         }
     }
 

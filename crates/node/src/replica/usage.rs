@@ -48,7 +48,7 @@ struct State {
 }
 
 impl Meter {
-    /// Held by the sealer from its first [`Meter::record`] of a block until the block is in the stored state.
+    /// Held by the sealer from its first [`Meter::record`] of a batch until the batch is in the stored state.
     pub(crate) fn sealing(&self) -> MutexGuard<'_, ()> {
         self.sealing.lock()
     }

@@ -14,9 +14,11 @@ use types::limits::{HEADS_TOLD_MAX, KNOWN_MAX};
 use crate::error::StopReason;
 use crate::group::handle::Group;
 use crate::group::inbox::{Event, Inbox};
+use crate::host::clock;
 use crate::host::folder::StateFolder;
 use crate::replica::Block;
 use crate::replica::apply::Executed;
+use crate::replica::grouping::Grouping;
 use crate::replica::seal::{CopyView, Head, Sealer};
 use crate::replica::stagger::Stagger;
 
@@ -107,18 +109,25 @@ impl Sealing {
     fn serve(&mut self) -> Result<(), StopReason> {
         let stagger = Stagger::of(self.group.identity.replica);
         let mut since = Since::start(self.group.host.journal_statistics().len, stagger);
+        let mut grouping = Grouping::default();
         loop {
             let (mut is_wanted, mut looked) = (false, None);
+            let held_for = grouping.due_ns().map(|due| Duration::from_nanos(due.saturating_sub(clock::now().mono_ns)));
             // An idle node must reach its checkpoint too, or its journal keeps the space of deleted objects.
-            let message = match since.commands {
-                0 => self.messages.recv().map_err(RecvTimeoutError::from),
-                _ => self.messages.recv_timeout(since.until.saturating_duration_since(Instant::now())),
+            let checkpoint_in = (since.commands > 0).then(|| since.until.saturating_duration_since(Instant::now()));
+            let message = match held_for.or(checkpoint_in) {
+                None => self.messages.recv().map_err(RecvTimeoutError::from),
+                Some(timeout) => self.messages.recv_timeout(timeout),
             };
+            // Every other message relies on the blocks before it being sealed.
+            let may_hold = matches!(message, Ok(SealingMessage::Block(_) | SealingMessage::HeadsDurable(_)));
+            if !may_hold && let Some(blocks) = grouping.take() {
+                self.seal(&blocks, &mut since)?;
+            }
             match message {
                 Err(RecvTimeoutError::Timeout) => {}
                 Ok(SealingMessage::Block(block)) => {
-                    self.seal(&block)?;
-                    since.commands += block.executed.len();
+                    grouping.push(block, clock::now()).try_for_each(|blocks| self.seal(&blocks, &mut since))?;
                 }
                 Ok(SealingMessage::Checkpoint) => is_wanted = true,
                 Ok(SealingMessage::KeepHead) => {
@@ -200,9 +209,10 @@ impl Sealing {
         Ok(true)
     }
 
-    fn seal(&mut self, block: &Block) -> Result<(), StopReason> {
+    fn seal(&mut self, blocks: &[Block], since: &mut Since) -> Result<(), StopReason> {
         self.sealer.set_packs_rows(self.group.members.current().logic >= catalog::LOGIC_WITH_PACKED_ROWS);
-        let head = self.sealer.seal(block).map_err(StopReason::ledger)?;
+        let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
+        since.commands += blocks.iter().map(|block| block.executed.len()).sum::<usize>();
         if !self.group.host.config.ledger {
             return Ok(());
         }

@@ -35,14 +35,12 @@ impl Node {
     /// A command, told from others by its salt. Only the first genesis is applied, and all of them are entries.
     pub(super) fn execute(&self, at: u64, salt: u8) -> Arc<Executed> {
         let genesis = Genesis { cluster: ClusterId([1; 16]), origin: "log".to_owned(), members: vec![], quorum: 1 };
-        let command = Command {
-            salt: [salt; 32],
-            principal: String::new(),
-            request: None,
-            op: Op::Genesis(genesis),
-            judged: Vec::new(),
-            logic: 0,
-        };
+        self.execute_op(at, salt, Op::Genesis(genesis))
+    }
+
+    pub(super) fn execute_op(&self, at: u64, salt: u8, op: Op) -> Arc<Executed> {
+        let command =
+            Command { salt: [salt; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
         let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: at };
         let place = (Timestamp(at), id);
         apply(&self.overlay, self.state.as_ref(), Epoch(1), place, SlotSet::All, &command).unwrap()
