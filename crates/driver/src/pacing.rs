@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::command::Batch;
 use types::{Epoch, ReplicaId};
 
 /// The time over which latencies are compared.
@@ -17,8 +16,10 @@ const WRITES_MIN: u32 = 32;
 const DELAY_MIN: Duration = Duration::from_millis(2);
 /// The pause is this part of the queueing delay. A write passes through six turns, so the pauses cannot sustain themselves.
 const DELAY_PARTS: u32 = 8;
-/// Less than the interval of heartbeats under load.
-const PAUSE_MAX: Duration = Duration::from_millis(2);
+/// Less than the interval of heartbeats under load. Longer pauses leave cores idle.
+const PAUSE_MAX: Duration = Duration::from_millis(1);
+/// This many puts wait for no more. Larger batches save little, and too few of them are in flight to keep the cores busy.
+const HELD_MAX: usize = 32;
 const HOLD_MAX: Duration = Duration::from_millis(20);
 
 /// Detects a standing queue as CoDel does: even the fastest write of a window is much slower than a write can be.
@@ -94,7 +95,7 @@ impl Pacer {
     /// With none, holding puts would leave the other members idle.
     #[must_use]
     pub fn hold(&self, in_flight: usize, held: usize) -> Duration {
-        if in_flight > 0 && held < Batch::LEN_MAX { self.delay.min(HOLD_MAX) } else { Duration::ZERO }
+        if in_flight > 0 && held < HELD_MAX { self.delay.min(HOLD_MAX) } else { Duration::ZERO }
     }
 }
 
@@ -115,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_pause_follows_the_standing_queue_and_ends_with_it() {
-        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6, 14]), (1, 50, &[900]), (1, 50, &[])]), [0, 1000, 2000, 0]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6, 10]), (1, 50, &[900]), (1, 50, &[])]), [0, 750, 1000, 0]);
         let quick = (1, 50, &[3][..]);
         assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6]), quick, quick, quick]), [0, 500, 250, 125, 0]);
     }
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn puts_are_held_only_under_overload_and_behind_two_proposals() {
+    fn puts_are_held_only_under_overload_and_behind_a_proposal() {
         let mut pacer = Pacer::default();
         let mut hold_ms = |number: u64, latency_ms: u64, in_flight: usize, held: usize| {
             pacer.observe(Epoch(1), 50, Duration::from_millis(latency_ms));
@@ -156,8 +157,8 @@ mod tests {
         };
         assert_eq!(hold_ms(1, 2, 9, 1), 0);
         assert_eq!(hold_ms(2, 12, 1, 1), 10);
-        assert_eq!(hold_ms(3, 900, 2, 63), 20);
-        assert_eq!(hold_ms(4, 900, 2, 64), 0);
+        assert_eq!(hold_ms(3, 900, 2, 31), 20);
+        assert_eq!(hold_ms(4, 900, 2, 32), 0);
         assert_eq!(hold_ms(5, 900, 0, 1), 0);
     }
 }

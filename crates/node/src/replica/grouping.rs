@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use driver::pacing::Pacer;
 use types::time::TICK_NS;
-use types::{Now, SlotSet, Timestamp};
+use types::{Now, ReplicaId, SlotSet, Timestamp};
 
 use super::Block;
 
@@ -56,6 +56,11 @@ impl Grouping {
         earlier.into_iter().chain(current)
     }
 
+    /// Blocks that take as long as a round trip to a peer are no sign of overload.
+    pub(crate) fn observe_round_trip(&mut self, peer: ReplicaId, round_trip: Duration) {
+        self.pacer.observe_round_trip(peer, round_trip);
+    }
+
     /// When the held blocks must be sealed, in monotonic nanoseconds.
     pub(crate) fn due_ns(&self) -> Option<u64> {
         (!self.held.is_empty()).then_some(self.first_ns + HOLD_MAX_NS)
@@ -71,7 +76,10 @@ impl Grouping {
     fn observe(&mut self, block: &Block, now: Now) -> bool {
         let writes = block.executed.iter().map(|executed| executed.commands()).sum();
         self.pacer.tick(now.mono_ns);
-        self.pacer.observe(block.epoch, writes, Duration::from_nanos(now.wall_ns.saturating_sub(block.cut.0)));
+        // A cut ahead of this clock has no age. Taken as zero, it would make every later block look late.
+        if let Some(age_ns) = now.wall_ns.checked_sub(block.cut.0) {
+            self.pacer.observe(block.epoch, writes, Duration::from_nanos(age_ns));
+        }
         // After a pause, the pacer still has the delay from before it.
         let follows_closely = now.mono_ns - core::mem::replace(&mut self.last_ns, now.mono_ns) <= WINDOW_NS;
         follows_closely && self.pacer.delay() >= DELAY_MIN
@@ -87,7 +95,7 @@ fn window_of(cut: Timestamp) -> u64 {
 mod tests {
     use store::state::MemState;
     use types::command::{Batch, PutObject};
-    use types::{Command, CommandId, Epoch, Incarnation, Op, ReplicaId};
+    use types::{Command, CommandId, Epoch, Incarnation, Op};
 
     use super::*;
     use crate::replica::apply::apply;
@@ -136,6 +144,18 @@ mod tests {
         for age_ms in [2, 150] {
             let groups = push(&mut Grouping::default(), busy((1_000..2_000).step_by(10)), age_ms);
             assert_eq!(groups.len(), 100);
+        }
+    }
+
+    #[test]
+    fn a_cut_ahead_of_the_clock_and_waiting_for_a_far_peer_hold_no_block() {
+        let mut skewed = Grouping::default();
+        assert_eq!(skewed.push(block(1_000, &puts()), Now { wall_ns: 900 * MS, mono_ns: 900 * MS }).count(), 1);
+        let mut distant = Grouping::default();
+        push(&mut distant, busy([1_000]), 2);
+        distant.observe_round_trip(ReplicaId(2), Duration::from_millis(70));
+        for mut grouping in [skewed, distant] {
+            assert_eq!(push(&mut grouping, busy((1_010..2_010).step_by(10)), 80).len(), 100);
         }
     }
 

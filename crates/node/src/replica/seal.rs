@@ -1,4 +1,4 @@
-//! Seals a complete block: appends its ledger entries and advances the stored state to its cut, in one atomic batch.
+//! Seals complete blocks: appends their ledger entries and advances the stored state to the last cut, in one atomic batch.
 //! Sealing happens after the response. Whatever a crash loses here is rebuilt from the journal.
 
 mod error;

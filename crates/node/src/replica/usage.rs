@@ -70,7 +70,7 @@ impl Meter {
         state.round
     }
 
-    /// Takes the snapshot that is to be counted, between two blocks.
+    /// Takes the snapshot that is to be counted, between two batches of the sealer.
     pub(crate) fn begin_count<S>(&self, snapshot: impl FnOnce() -> S) -> (u64, S) {
         let _sealing = self.sealing();
         (self.reset(), snapshot())

@@ -1,7 +1,7 @@
 //! Collects the members' signatures on heads until a quorum has signed one.
 //!
-//! No request or wait is involved. All members form the same heads, so they sign the same text. A later head covers
-//! all earlier ones, so a lost message or an absent member costs only that signature.
+//! No request or wait is involved. All members form the same blocks, so a head has the same text at each. A later head
+//! covers all earlier ones, so a lost message or an absent member costs only that signature.
 
 mod accusations;
 

@@ -1,7 +1,7 @@
 //! The signed ledger of a group.
 //!
-//! Each member signs every durable head that it forms and sends the signature with its notices. A head that a quorum
-//! of the epoch has signed is *certified*: it proves the log below it to anyone.
+//! Each member signs the head after each batch that it seals, once that head is durable, and sends the signature with its
+//! notices. A head that a quorum of the epoch has signed is *certified*: it proves the log below it to anyone.
 
 pub(crate) mod handovers;
 mod heads;

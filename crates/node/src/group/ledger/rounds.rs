@@ -1,4 +1,4 @@
-//! Selects the heads that external witnesses cosign: the last head of each second. All members form the same heads,
+//! Selects the heads that external witnesses cosign: the last head of each second. All members sign that head,
 //! so they select the same ones without coordination, and a witness signs one head per second.
 //!
 //! Certification may skip these heads, so their signatures are collected separately here.

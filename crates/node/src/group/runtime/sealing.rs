@@ -61,7 +61,7 @@ impl Since {
 
 /// What the sealer is told.
 pub(crate) enum SealingMessage {
-    /// Seal this block.
+    /// Seal this block. Under overload it may wait for the next ones ([`Grouping`]).
     Block(Block),
     /// Make what is sealed durable now: an epoch that began waits for it.
     Checkpoint,
@@ -127,6 +127,7 @@ impl Sealing {
             match message {
                 Err(RecvTimeoutError::Timeout) => {}
                 Ok(SealingMessage::Block(block)) => {
+                    self.observe_round_trips(&mut grouping);
                     grouping.push(block, clock::now()).try_for_each(|blocks| self.seal(&blocks, &mut since))?;
                 }
                 Ok(SealingMessage::Checkpoint) => is_wanted = true,
@@ -157,6 +158,14 @@ impl Sealing {
             if let Some(view) = looked {
                 // Who has asked may be gone.
                 let _ = view.send(self.sealer.look_to_copy());
+            }
+        }
+    }
+
+    fn observe_round_trips(&self, grouping: &mut Grouping) {
+        for &peer in &self.group.members.current().members {
+            if let Some(round_trip) = self.group.links.link_to(peer).and_then(|link| link.round_trip()) {
+                grouping.observe_round_trip(peer, round_trip);
             }
         }
     }
@@ -212,6 +221,9 @@ impl Sealing {
     fn seal(&mut self, blocks: &[Block], since: &mut Since) -> Result<(), StopReason> {
         self.sealer.set_packs_rows(self.group.members.current().logic >= catalog::LOGIC_WITH_PACKED_ROWS);
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
+        if blocks.len() > 1 {
+            tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");
+        }
         since.commands += blocks.iter().map(|block| block.executed.len()).sum::<usize>();
         if !self.group.host.config.ledger {
             return Ok(());

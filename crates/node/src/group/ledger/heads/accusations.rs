@@ -11,6 +11,7 @@ use types::ReplicaId;
 use super::{Formed, Heads, line};
 use crate::group::ledger::Ledger;
 use crate::host::folder::{EVIDENCE, write_durably};
+use crate::host::lifetime::blocking_here;
 use driver::SignedHead;
 
 /// What was found since the start.
@@ -66,7 +67,8 @@ impl Ledger {
             let written = if path.exists() {
                 Ok(())
             } else {
-                std::fs::create_dir_all(&folder).and_then(|()| write_durably(&path, text.as_bytes()))
+                // This may be the mesh's only thread.
+                blocking_here(|| std::fs::create_dir_all(&folder).and_then(|()| write_durably(&path, text.as_bytes())))
             };
             if let Err(error) = written {
                 tracing::error!(path = %path.display(), %error, evidence = %text, "evidence could not be written");
