@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use store::disk::MemDisk;
-use store::journal::{Append, AppendError, Event, Flushed, Refused, Writer, WriterOptions};
+use store::journal::{Append, AppendError, Event, Flushed, Journal, JournalOptions, Refused, Writer, WriterOptions};
 use types::Incarnation;
 
 use crate::support;
@@ -67,6 +67,29 @@ fn stopping_writes_what_is_queued() {
     assert_eq!(journal.next_position(GROUP), 51);
     disk.crash(0);
     assert_eq!(open(&disk, SEGMENT).unwrap().1.records, 50);
+}
+
+#[test]
+fn zeros_written_ahead_overwrite_no_record_and_do_not_lengthen_a_segment() {
+    const SEGMENT: u64 = 1_200 * 1024;
+    let disk = MemDisk::new();
+    let options = JournalOptions { fill_spare: true, ..support::options(SEGMENT) };
+    let reopen = || Journal::open(Arc::new(disk.clone()), options, Arc::new(support::FastSigner)).unwrap();
+    let mut position = 0;
+    for life in 0..4 {
+        let (journal, report) = reopen();
+        assert_eq!((report.records, report.torn), (position, None));
+        let (send, events) = mpsc::channel();
+        let writer = Writer::start(journal, WriterOptions::default(), move |event| _ = send.send(event)).unwrap();
+        for len in [100, 60_000, 200_000, 100, 90_000, 90_000, 90_000, 90_000, 100] {
+            position += 1;
+            writer.append(Append { said: vec![record(position, len, 0)], ..one(position) }).unwrap();
+            flushed(&events);
+        }
+        assert_eq!(writer.stop().unwrap().disk_len() % SEGMENT, 0);
+        disk.crash(life);
+    }
+    assert_eq!(dump(&reopen().0, GROUP).len() as u64, position);
 }
 
 #[test]

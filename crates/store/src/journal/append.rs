@@ -17,7 +17,7 @@ use super::layout::{
     slot_len,
 };
 use super::read::Reader;
-use super::segment::{Carried, SegmentHeader, Stand, nonce, segment_name};
+use super::segment::{Carried, SPARE, SegmentHeader, Stand, nonce, segment_name};
 use super::shelf::{Segment, Shelf, mark};
 use super::spare::Spare;
 use super::{Base, Batch, Flushed, JournalOptions, Kept, KeptKind, Record, SealedBatch};
@@ -49,6 +49,8 @@ pub(super) struct Current {
     pub(super) crc: Crc,
     /// Where the next frame goes.
     pub(super) offset: u64,
+    /// Up to here the file is known to be written, and not only reserved.
+    pub(super) filled: u64,
     pub(super) len: u64,
 }
 
@@ -287,6 +289,9 @@ impl Journal {
         let (segment, current) = open_segment(self.disk.as_ref(), file, &header, bytes.len() as u64);
         self.shelf.segments.write().push_back(segment);
         self.current = current;
+        if name == SPARE {
+            self.current.filled = self.current.len;
+        }
         Ok(())
     }
 
@@ -338,5 +343,5 @@ pub(super) fn open_segment(
         marks: vec![mark(offset, header.number, &header.groups)],
     };
     let crc = Crc::new(&header.nonce);
-    (segment, Current { file, sequence: header.sequence, place, crc, offset, len: header.len })
+    (segment, Current { file, sequence: header.sequence, place, crc, offset, filled: offset, len: header.len })
 }

@@ -54,7 +54,8 @@ pub struct JournalOptions {
     /// Bytes of each new segment; at least 4096 and a multiple of 512. Existing ones keep their length.
     pub segment_len: u64,
     /// Whether a spare segment is written with zeros before it is used. Reserved space that was never written
-    /// costs a file system a change of metadata at each flush; the zeros are written off the hot path instead.
+    /// costs a file system a change of metadata at each flush; the zeros are written off the hot path instead. A
+    /// [`Writer`] fills other segments in pieces, ahead of its frames.
     pub fill_spare: bool,
 }
 

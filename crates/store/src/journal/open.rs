@@ -132,6 +132,7 @@ fn resume(last: &Segment) -> Result<Current, OpenError> {
         place: last.place.clone(),
         crc: Crc::new(&last.nonce),
         offset: last.end,
+        filled: last.end,
         len,
     })
 }

@@ -87,6 +87,21 @@ impl Journal {
         matches!(self.spare, Spare::Failed)
     }
 
+    /// Writes zeros ahead of the staged frame in a segment that was not a spare, such as the first one. The flushes that
+    /// follow then change no metadata.
+    pub(super) fn fill_ahead(&mut self) {
+        let current = &mut self.current;
+        let end = current.offset + self.buffer.len() as u64;
+        // Few large frames would fit the zeros, so they would only be written twice.
+        let is_small = self.buffer.len() <= FILL_LEN / 4;
+        if self.options.fill_spare && is_small && end > current.filled {
+            current.filled = current.len.min(end + FILL_LEN as u64);
+            let zeros = vec![0; usize::try_from(current.filled - end).unwrap_or(0)];
+            // The space reads as zeros already, so a failure only costs speed.
+            let _ = current.file.write_at(&zeros, end);
+        }
+    }
+
     /// The spare's name and file; makes one if none is ready.
     pub(super) fn take_spare(&mut self) -> Result<(String, Arc<dyn DiskFile>), AppendError> {
         if let Spare::Ready(file) = &self.spare {

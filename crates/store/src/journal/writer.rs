@@ -330,6 +330,7 @@ impl Worker {
         }
         let sealed = Instant::now();
         self.journal.write_staged()?;
+        self.journal.fill_ahead();
         let written = Instant::now();
         self.journal.flush_staged()?;
         let delay = self.options.flush_delay + faults::flush_delay();
