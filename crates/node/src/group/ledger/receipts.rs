@@ -28,6 +28,8 @@ pub(crate) struct AnswerBatch {
     /// Of each command, batches in which other members speak of it.
     vouchers: Vec<Vec<Arc<PeerBatch>>>,
     provers: OnceLock<Option<Provers>>,
+    /// Of each command, its vouchers and whether they make a quorum. The puts of a batch share them.
+    chosen: Vec<OnceLock<Option<(Vec<Voucher>, bool)>>>,
 }
 
 struct Provers {
@@ -44,7 +46,8 @@ impl AnswerBatch {
         flushed: Option<Arc<Flushed>>,
         vouchers: Vec<Vec<Arc<PeerBatch>>>,
     ) -> Self {
-        Self { executed, flushed, vouchers, provers: OnceLock::new() }
+        let chosen = executed.iter().map(|_| OnceLock::new()).collect();
+        Self { executed, flushed, vouchers, provers: OnceLock::new(), chosen }
     }
 
     fn provers(&self, ledger: &Ledger) -> Option<&Provers> {
@@ -116,20 +119,21 @@ impl Answer {
 
     /// The commit receipt over the command's first entry, and whether a quorum vouches in it.
     pub(crate) fn receipt(&self, ledger: &Ledger) -> Option<(Vec<u8>, bool)> {
-        let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let provers = self.batch.provers(ledger)?;
+        let chosen = self.batch.chosen[self.index].get_or_init(|| self.vouchers(ledger, &provers.batch));
+        let (vouchers, has_quorum) = chosen.clone()?;
         let first = provers.first[self.index] + self.item;
         let commit = CommitReceipt {
             entry: *provers.entries.get(first as usize)?,
-            vouchers: self.vouchers(ledger, &provers.batch, needed)?,
+            vouchers,
             statement: provers.statements.statement(first)?,
         };
-        let has_quorum = commit.vouchers.len() >= needed;
         Some((Receipt::new(Proof::Commit(commit)).into_bytes().ok()?, has_quorum))
     }
 
-    /// The own voucher, and those of others until they make up the quorum, as far as they are there.
-    fn vouchers(&self, ledger: &Ledger, own: &BatchProver, needed: usize) -> Option<Vec<Voucher>> {
+    /// The own voucher, and those of others until they make up the quorum, as far as they are there; and whether they do.
+    fn vouchers(&self, ledger: &Ledger, own: &BatchProver) -> Option<(Vec<Voucher>, bool)> {
+        let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let order = self.order();
         let (mut vouchers, mut by) = (vec![own.voucher(&order)?], BTreeSet::from([ledger.identity.replica]));
         let group = (ledger.identity.genesis.cluster, ledger.identity.group);
@@ -144,7 +148,8 @@ impl Answer {
                 vouchers.push(voucher);
             }
         }
-        Some(vouchers)
+        let has_quorum = vouchers.len() >= needed;
+        Some((vouchers, has_quorum))
     }
 }
 
