@@ -14,6 +14,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 const JOINED_LEN_MAX: usize = 64 * 1024;
 /// Bytes that are read at once.
 const READ_LEN: usize = 256 * 1024;
+/// The same for headers and small bodies. Most connections never need the larger buffer.
+const SHORT_READ_LEN: usize = 8 * 1024;
 /// Bytes of a response's head.
 const HEAD_LEN_MAX: usize = 64 * 1024;
 
@@ -151,12 +153,12 @@ impl Connection {
             if self.buffer.len() - self.start > HEAD_LEN_MAX {
                 return Err(invalid("response headers that are too long"));
             }
-            self.read_more().await?;
+            self.read_more(SHORT_READ_LEN).await?;
         }
     }
 
-    /// Reads something; an end of the connection is an error.
-    async fn read_more(&mut self) -> io::Result<()> {
+    /// Reads something, with room for about `expected_len` bytes; an end of the connection is an error.
+    async fn read_more(&mut self, expected_len: usize) -> io::Result<()> {
         if self.start == self.buffer.len() {
             self.buffer.clear();
             self.start = 0;
@@ -164,7 +166,7 @@ impl Connection {
             self.buffer.drain(..self.start);
             self.start = 0;
         }
-        self.buffer.reserve(READ_LEN);
+        self.buffer.reserve(expected_len.clamp(SHORT_READ_LEN, READ_LEN));
         match self.stream.read_buf(&mut self.buffer).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
@@ -174,7 +176,7 @@ impl Connection {
     async fn read_exactly(&mut self, mut len: usize, take: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
         while len > 0 {
             if self.start == self.buffer.len() {
-                self.read_more().await?;
+                self.read_more(len).await?;
             }
             let piece = &self.buffer[self.start..];
             let piece = &piece[..piece.len().min(len)];
@@ -196,7 +198,7 @@ impl Connection {
             if unread.len() > HEAD_LEN_MAX {
                 return Err(invalid("a line without end"));
             }
-            self.read_more().await?;
+            self.read_more(SHORT_READ_LEN).await?;
         }
     }
 
@@ -218,7 +220,7 @@ impl Connection {
         loop {
             take(&self.buffer[self.start..]);
             self.start = self.buffer.len();
-            match self.read_more().await {
+            match self.read_more(READ_LEN).await {
                 Ok(()) => {}
                 Err(end) if end.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Err(error) => return Err(error),
@@ -242,7 +244,8 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<(Head, usize)>> {
     };
     let mut head = Head { status: response.code.unwrap_or_default(), ..Head::default() };
     for header in response.headers.iter() {
-        let value = String::from_utf8_lossy(header.value);
+        // `from_utf8` is many times faster on a long value, such as a receipt.
+        let value = str::from_utf8(header.value).map_or_else(|_| String::from_utf8_lossy(header.value), Into::into);
         if header.name.eq_ignore_ascii_case("content-length") {
             head.length = Length::Known(value.trim().parse().map_err(|_| invalid("a malformed content-length"))?);
         } else if header.name.eq_ignore_ascii_case("transfer-encoding") {
