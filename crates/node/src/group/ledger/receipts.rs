@@ -28,8 +28,14 @@ pub(crate) struct AnswerBatch {
     /// Of each command, batches in which other members speak of it.
     vouchers: Vec<Vec<Arc<PeerBatch>>>,
     provers: OnceLock<Option<Provers>>,
-    /// Of each command, its vouchers and whether they make a quorum. The puts of a batch share them.
-    chosen: Vec<OnceLock<Option<(Vec<Voucher>, bool)>>>,
+    /// Of each command, the vouchers in its receipts. The puts of a batch share them.
+    chosen: Vec<OnceLock<Option<Chosen>>>,
+}
+
+#[derive(Clone)]
+struct Chosen {
+    vouchers: Vec<Voucher>,
+    has_quorum: bool,
 }
 
 struct Provers {
@@ -121,7 +127,7 @@ impl Answer {
     pub(crate) fn receipt(&self, ledger: &Ledger) -> Option<(Vec<u8>, bool)> {
         let provers = self.batch.provers(ledger)?;
         let chosen = self.batch.chosen[self.index].get_or_init(|| self.vouchers(ledger, &provers.batch));
-        let (vouchers, has_quorum) = chosen.clone()?;
+        let Chosen { vouchers, has_quorum } = chosen.clone()?;
         let first = provers.first[self.index] + self.item;
         let commit = CommitReceipt {
             entry: *provers.entries.get(first as usize)?,
@@ -131,8 +137,8 @@ impl Answer {
         Some((Receipt::new(Proof::Commit(commit)).into_bytes().ok()?, has_quorum))
     }
 
-    /// The own voucher, and those of others until they make up the quorum, as far as they are there; and whether they do.
-    fn vouchers(&self, ledger: &Ledger, own: &BatchProver) -> Option<(Vec<Voucher>, bool)> {
+    /// The own voucher, and those of others until they make up the quorum, as far as they are there.
+    fn vouchers(&self, ledger: &Ledger, own: &BatchProver) -> Option<Chosen> {
         let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let order = self.order();
         let (mut vouchers, mut by) = (vec![own.voucher(&order)?], BTreeSet::from([ledger.identity.replica]));
@@ -149,7 +155,7 @@ impl Answer {
             }
         }
         let has_quorum = vouchers.len() >= needed;
-        Some((vouchers, has_quorum))
+        Some(Chosen { vouchers, has_quorum })
     }
 }
 
