@@ -35,6 +35,7 @@ S3_PORT, ADMIN_PORT, MESH_PORT, LONE_PORT = 9000, 9600, 9700, 9001
 # Round trips in milliseconds. GCP: rtt_gcp.csv, which `entangle demo` carries. AWS: rtt_aws.csv of the same origin.
 SETS = {
     "gcp3": ("rtt_gcp.csv", ["us-east4", "europe-west2", "asia-northeast1"]),
+    "gcp5": ("rtt_gcp.csv", ["us-west1", "us-east4", "europe-west2", "asia-southeast1", "asia-northeast1"]),
     "aws5": ("rtt_aws.csv", ["us-east-1", "us-west-2", "eu-west-1", "eu-central-1", "ap-northeast-1"]),
     "sample": ("rtt_sample.csv", ["us-east", "us-central", "us-west", "eu-west", "ap-northeast"]),
 }
