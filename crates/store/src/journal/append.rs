@@ -17,9 +17,9 @@ use super::layout::{
     slot_len,
 };
 use super::read::Reader;
-use super::segment::{Carried, SPARE, SegmentHeader, Stand, nonce, segment_name};
+use super::segment::{Carried, SegmentHeader, Stand, nonce, segment_name};
 use super::shelf::{Segment, Shelf, mark};
-use super::spare::Spare;
+use super::spare::{Spare, SpareFile};
 use super::{Base, Batch, Flushed, JournalOptions, Kept, KeptKind, Record, SealedBatch};
 use crate::disk::{Disk, DiskFile};
 
@@ -283,13 +283,13 @@ impl Journal {
         if frame_len > limit {
             return Err(AppendError::TooLarge { len: frame_len, limit });
         }
-        let (name, file) = self.take_spare()?;
-        let made = place_segment(self.disk.as_ref(), &name, &file, sequence, &bytes);
+        let SpareFile { name, file, is_filled } = self.take_spare()?;
+        let made = place_segment(self.disk.as_ref(), name, &file, sequence, &bytes);
         made.map_err(|source| self.poison(source))?;
         let (segment, current) = open_segment(self.disk.as_ref(), file, &header, bytes.len() as u64);
         self.shelf.segments.write().push_back(segment);
         self.current = current;
-        if name == SPARE {
+        if is_filled {
             self.current.filled = self.current.len;
         }
         Ok(())

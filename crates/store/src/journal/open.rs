@@ -14,7 +14,7 @@ use super::layout::{Crc, ERASED};
 use super::scan::{Scan, scan};
 use super::segment::{SPARE, SegmentHeader, nonce};
 use super::shelf::{Segment, Shelf};
-use super::spare::{SPARE_URGENT, Spare, make};
+use super::spare::{SPARE_URGENT, Spare, SpareFile, make};
 use super::window::Window;
 use crate::disk::{Disk, DiskFile, is_full};
 
@@ -154,7 +154,7 @@ fn first_segment(
         }
     };
     let file = match spare {
-        Spare::Ready(file) => file,
+        Spare::Ready(spare) => spare.file,
         _ => make(disk, SPARE, options.segment_len, &|| false).map_err(fail)?,
     };
     let header = SegmentHeader {
@@ -195,7 +195,7 @@ fn reuse_spare(disk: &dyn Disk, options: &JournalOptions) -> io::Result<Spare> {
     file.reserve(options.segment_len)?;
     file.sync()?;
     disk.sync_dir()?;
-    Ok(Spare::Ready(file))
+    Ok(Spare::Ready(SpareFile { name: SPARE, file, is_filled: false }))
 }
 
 /// Overwrites what is not zero in `from..to` with zeros, durably.

@@ -23,9 +23,18 @@ pub(super) enum Spare {
     /// A [`SpareTask`] is out.
     Making,
     /// There is one. Left at the next roll.
-    Ready(Arc<dyn DiskFile>),
+    Ready(SpareFile),
     /// Making one failed; the journal is low on space until a later attempt succeeds.
     Failed,
+}
+
+/// A file that can become the next segment.
+#[derive(Clone)]
+pub(super) struct SpareFile {
+    pub(super) name: &'static str,
+    pub(super) file: Arc<dyn DiskFile>,
+    /// Whether its zeros are known to be written, and not only reserved.
+    pub(super) is_filled: bool,
 }
 
 /// Makes a spare segment; it may run on another thread than the journal.
@@ -61,7 +70,7 @@ impl Journal {
     /// Takes the answer of a [`SpareTask`].
     pub fn spare_made(&mut self, made: SpareMade) {
         self.spare = match made.0 {
-            Ok(file) => Spare::Ready(file),
+            Ok(file) => Spare::Ready(SpareFile { name: SPARE, file, is_filled: self.options.fill_spare }),
             Err(_) => Spare::Failed,
         };
     }
@@ -87,7 +96,7 @@ impl Journal {
         matches!(self.spare, Spare::Failed)
     }
 
-    /// Writes zeros ahead of the staged frame in a segment that was not a spare, such as the first one. The flushes that
+    /// Writes zeros ahead of the staged frame in a segment that was only reserved, such as the first one. The flushes that
     /// follow then change no metadata.
     pub(super) fn fill_ahead(&mut self) {
         let current = &mut self.current;
@@ -102,15 +111,15 @@ impl Journal {
         }
     }
 
-    /// The spare's name and file; makes one if none is ready.
-    pub(super) fn take_spare(&mut self) -> Result<(String, Arc<dyn DiskFile>), AppendError> {
-        if let Spare::Ready(file) = &self.spare {
-            let file = Arc::clone(file);
+    /// The spare; makes one if none is ready.
+    pub(super) fn take_spare(&mut self) -> Result<SpareFile, AppendError> {
+        if let Spare::Ready(spare) = &self.spare {
+            let spare = spare.clone();
             self.spare = Spare::Wanted;
-            return Ok((SPARE.to_owned(), file));
+            return Ok(spare);
         }
         match make(self.disk.as_ref(), SPARE_URGENT, self.options.segment_len, &|| false) {
-            Ok(file) => Ok((SPARE_URGENT.to_owned(), file)),
+            Ok(file) => Ok(SpareFile { name: SPARE_URGENT, file, is_filled: false }),
             Err(error) if is_full(&error) => {
                 self.spare = Spare::Failed;
                 Err(AppendError::Full { file: self.disk.locate(SPARE_URGENT) })
