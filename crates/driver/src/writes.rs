@@ -19,8 +19,8 @@ pub fn submission(command: &Command, salt: [u8; 32]) -> Result<Submission, Codec
     Ok(Submission { slots, salt, body, body_hash })
 }
 
-/// Encodes a batch straight into its proposal, and hashes it. `parts_len` is the total length of the proposals that its
-/// commands would have had.
+/// Encodes a batch straight into its proposal, and hashes it. `parts_len` is the total encoded length of its
+/// commands.
 pub fn batch_submission(batch: &Command, parts_len: usize, salt: [u8; 32]) -> Result<Submission, CodecError> {
     /// Enough for the fields of the outer command.
     const OUTER_LEN: usize = 64;

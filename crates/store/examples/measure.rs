@@ -84,7 +84,7 @@ fn journal(folder: &Path, clients: u64, flush_delay: Duration, fill_spare: bool)
     journal.prepare();
     let durable = Arc::new(Durable::default());
     let bell = Arc::clone(&durable);
-    let writer = Writer::start(journal, WriterOptions { flush_delay }, move |event| {
+    let writer = Writer::start(journal, WriterOptions { flush_delay, is_eager: false }, move |event| {
         let Event::Flushed(flushed, _) = event else { panic!("{event:?}") };
         let last = &flushed.batches.last().unwrap().head;
         *bell.position.lock() = last.position + u64::from(last.count) - 1;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use store::disk::MemDisk;
+use store::disk::{Disk as _, MemDisk};
 use store::journal::{Append, AppendError, Event, Flushed, Journal, JournalOptions, Refused, Writer, WriterOptions};
 use types::Incarnation;
 
@@ -37,7 +37,7 @@ fn flushed(events: &mpsc::Receiver<Event>) -> Arc<Flushed> {
 #[test]
 fn what_queues_up_during_a_flush_shares_the_next() {
     let disk = MemDisk::new();
-    let (writer, events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(20) });
+    let (writer, events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(20), is_eager: false });
     for position in 1..=200 {
         writer.append(one(position)).unwrap();
     }
@@ -59,7 +59,7 @@ fn what_queues_up_during_a_flush_shares_the_next() {
 #[test]
 fn stopping_writes_what_is_queued() {
     let disk = MemDisk::new();
-    let (writer, _events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(5) });
+    let (writer, _events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(5), is_eager: false });
     for position in 1..=50 {
         writer.append(one(position)).unwrap();
     }
@@ -90,6 +90,38 @@ fn zeros_written_ahead_overwrite_no_record_and_do_not_lengthen_a_segment() {
         disk.crash(life);
     }
     assert_eq!(dump(&reopen().0, GROUP).len() as u64, position);
+}
+
+#[test]
+fn zeros_are_written_once_from_the_end_of_a_small_frame_even_on_a_full_disk() {
+    const SEGMENT: usize = 1_200 * 1024;
+    const HEADER_LEN: usize = 512;
+    const FILL_LEN: usize = 512 * 1024;
+    const NAME: &str = "segment-0000000000000001";
+    let disk = MemDisk::new();
+    disk.set_budget(Some(SEGMENT as u64));
+    let options = JournalOptions { fill_spare: true, ..support::options(SEGMENT as u64) };
+    let (journal, _) = Journal::open(Arc::new(disk.clone()), options, Arc::new(support::FastSigner)).unwrap();
+    let file = disk.open(NAME).unwrap();
+    let (send, events) = mpsc::channel();
+    let writer = Writer::start(journal, WriterOptions::default(), move |event| _ = send.send(event)).unwrap();
+    let mut end = HEADER_LEN;
+    let frames = [(100, true), (100, false), (600_000, false), (100, true), (530_000, false), (100, true)];
+    for (position, (len, fills)) in (1..).zip(frames) {
+        // Reserved space reads as zeros too, so a marker shows which bytes the writer overwrites.
+        file.write_at(&vec![0xff; SEGMENT - end], end as u64).unwrap();
+        writer.append(Append { said: vec![record(position, len, 0)], ..one(position) }).unwrap();
+        end += flushed(&events).len;
+        let filled = if fills { SEGMENT.min(end + FILL_LEN) } else { end };
+        let bytes = disk.bytes(NAME).unwrap();
+        assert_eq!(bytes.len(), SEGMENT);
+        assert!(bytes[end..filled].iter().all(|byte| *byte == 0), "frame {position}: zeros are missing");
+        assert!(bytes[filled..].iter().all(|byte| *byte == 0xff), "frame {position}: too many zeros");
+    }
+    drop(writer);
+    disk.crash(0);
+    let (_, report) = open(&disk, SEGMENT as u64).unwrap();
+    assert_eq!((report.records, report.torn), (6, None));
 }
 
 #[test]
@@ -128,7 +160,7 @@ fn an_append_that_no_flush_can_hold_is_given_back() {
 #[test]
 fn a_queue_that_is_full_pushes_back() {
     let disk = MemDisk::new();
-    let (writer, events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(100) });
+    let (writer, events) = start(&disk, WriterOptions { flush_delay: Duration::from_millis(100), is_eager: false });
     let empty = || Append {
         group: GROUP,
         incarnation: Incarnation(1),

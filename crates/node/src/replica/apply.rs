@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ledger::Entry;
 use types::fact::Fact;
 use types::state::{ReadError, StateRead, Write};
-use types::{Command, CommandId, Epoch, GroupId, Op, Outcome, SlotSet, Timestamp};
+use types::{Command, CommandId, Epoch, GroupId, Op, Outcome, Refusal, SlotSet, Timestamp};
 
 use super::backlog::Counted;
 use super::overlay::{Layered, Overlay};
@@ -28,6 +28,8 @@ pub struct Executed {
     pub writes: Vec<Write>,
     /// One per ledger entry.
     pub facts: Vec<Fact>,
+    /// The operations that were refused with [`Refusal::AccessChanged`], by item. Their gateways need them back.
+    pub(crate) refused: Vec<(u32, Op)>,
     entries: OnceLock<Vec<(Entry, Vec<u8>)>>,
     /// Its entries, until they are in the ledger.
     _counted: Counted,
@@ -110,10 +112,21 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
         id,
         epoch,
         slots,
+        refused: refused(command, &execution.outcome),
         outcome: execution.outcome,
         writes: execution.writes,
         _counted: overlay.backlog().add(execution.facts.len()),
         facts: execution.facts,
         entries: OnceLock::new(),
     }))
+}
+
+fn refused(command: &Command, outcome: &Outcome) -> Vec<(u32, Op)> {
+    let (commands, outcomes) = match (&command.op, outcome) {
+        (Op::Batch(batch), Outcome::Batch(outcomes)) => (batch.commands(), &outcomes[..]),
+        _ => (core::slice::from_ref(command), core::slice::from_ref(outcome)),
+    };
+    let parts = (0..).zip(commands).zip(outcomes);
+    let refused = parts.filter(|(_, outcome)| matches!(outcome, Outcome::Refused(Refusal::AccessChanged)));
+    refused.map(|((item, command), _)| (item, command.op.clone())).collect()
 }

@@ -74,6 +74,9 @@ pub struct Timings {
 pub struct WriterOptions {
     /// Added to every flush, to see in a benchmark what a slower disk would do.
     pub flush_delay: Duration,
+    /// Starts every flush at once. Otherwise a flush waits briefly for the clients that the last one answered, which
+    /// helps only where one flush completes a write.
+    pub is_eager: bool,
 }
 
 /// Why an append was not taken. It is given back.
@@ -287,7 +290,9 @@ impl Worker {
             }
         };
         self.queue.count(&timings, self.records.len(), &flushed);
-        self.queue.gather(self.records.len(), timings.flushing);
+        if !self.options.is_eager {
+            self.queue.gather(self.records.len(), timings.flushing);
+        }
         if !std::mem::take(&mut self.has_answered) {
             (self.notify)(Event::Flushed(Arc::new(flushed), timings));
         }
@@ -329,8 +334,9 @@ impl Worker {
             std::thread::sleep(faults::HELD);
         }
         let sealed = Instant::now();
-        self.journal.write_staged()?;
+        // First, because it ignores errors, and a write can report the failure of an earlier one.
         self.journal.fill_ahead();
+        self.journal.write_staged()?;
         let written = Instant::now();
         self.journal.flush_staged()?;
         let delay = self.options.flush_delay + faults::flush_delay();

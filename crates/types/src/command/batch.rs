@@ -86,6 +86,7 @@ mod tests {
     fn only_a_bounded_list_of_puts_decodes() {
         let put = with(Op::PutObject(PutObject::default()));
         let full = Batch::command(vec![put.clone(); Batch::LEN_MAX]);
+        assert_eq!(full.encoded_len(), full.to_bytes().unwrap().len());
         assert_eq!(Command::from_bytes(&full.to_bytes().unwrap()).unwrap(), full);
         for commands in [vec![], vec![put.clone(); Batch::LEN_MAX + 1], vec![put, with(Op::Barrier)], vec![full]] {
             let bytes = with(Op::Batch(Batch(commands))).to_bytes().unwrap();

@@ -265,6 +265,22 @@ impl Command {
         if len > COMMAND_LEN_MAX { Err(CodecError::TooLong(len)) } else { Ok(()) }
     }
 
+    /// The length of the encoded command, without encoding it.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        struct Counter(usize);
+        impl minicbor::encode::Write for Counter {
+            type Error = core::convert::Infallible;
+            fn write_all(&mut self, bytes: &[u8]) -> Result<(), Self::Error> {
+                self.0 += bytes.len();
+                Ok(())
+            }
+        }
+        let mut counter = Counter(0);
+        minicbor::encode(self, &mut counter).expect("counting cannot fail");
+        counter.0
+    }
+
     /// The inverse of [`Command::to_bytes`]. Never panics, whatever the bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         if bytes.len() > COMMAND_LEN_MAX {

@@ -2,6 +2,7 @@
 //! node ([`Event`]). Both engines read the same inbox.
 
 mod queue;
+mod write;
 
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -9,22 +10,18 @@ use std::sync::mpsc::SyncSender;
 use dace::{Reconfig, Zone};
 use store::journal::{Flushed, Kept};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use types::command::Batch;
-use types::{Command, CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
+use types::{CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
 
 use crate::error::{ChangeError, WriteError};
-use crate::group::ledger::receipts::Answer;
 use crate::group::state::Copied;
 use crate::group::transfer::fetch::Incoming;
 use crate::host::Host;
-use crate::host::keys::random;
 use crate::net::Link;
-use crate::replica::backlog::Counted;
-use crate::replica::command::unencodable;
 use crate::replica::overlay::View;
 use crate::replica::seal::CopyView;
 use driver::Frame;
 use queue::{Queue, Rejected};
+pub(crate) use write::{Asker, Proposal, Put, Write};
 
 /// The queue that the engine's loop reads.
 pub(crate) type Inbox = Queue<Submitted, Event>;
@@ -42,7 +39,7 @@ impl Inbox {
 /// What the loop is asked to do.
 pub(crate) enum Submitted {
     /// Order and execute a command.
-    Write(Box<Proposal>),
+    Write(Write),
     /// Say when the state here may be read.
     Read(Reading),
     /// Say when the state here has reached a place in the order.
@@ -56,68 +53,10 @@ impl Submitted {
     pub(crate) fn refuse(self, error: WriteError) {
         // The receiver may be gone: its client went away.
         match self {
-            Self::Write(proposal) => drop(proposal.answer.send(Err(error))),
+            Self::Write(write) => drop(write.into_asker().send(Err(error))),
             Self::Read(reading) => drop(reading.answer.send(Err(error))),
             Self::Follow(following) => drop(following.answer.send(Err(error))),
             Self::Change(changing) => drop(changing.answer.send(Err(ChangeError::Refused(error)))),
-        }
-    }
-}
-
-/// A command on its way into the loop, and who waits for it.
-pub(crate) struct Proposal {
-    pub(crate) command: Command,
-    pub(crate) submission: dace::Submission,
-    pub(crate) answer: Asker,
-}
-
-impl Proposal {
-    /// One proposal for the puts that `driver::batching` chose. Their clients get the error if there is none.
-    #[expect(clippy::vec_box, reason = "they wait in boxes, and only their commands are moved out")]
-    pub(crate) fn batch(puts: Vec<Box<Self>>) -> Option<Self> {
-        let parts_len = puts.iter().map(|put| put.submission.body.len()).sum();
-        let (commands, askers) = puts.into_iter().map(|put| (put.command, put.answer)).unzip();
-        let (command, answer) = (Batch::command(commands), Asker::Batch(askers));
-        match driver::batch_submission(&command, parts_len, random()) {
-            Ok(submission) => Some(Self { command, submission, answer }),
-            Err(error) => {
-                let _ = answer.send(Err(unencodable(error)));
-                None
-            }
-        }
-    }
-}
-
-/// Who waits for a command.
-pub(crate) enum Asker {
-    /// One client. Its entries count until it has its answer, also when the client has gone away.
-    Client { answer: oneshot::Sender<Result<Answer, WriteError>>, _counted: Counted },
-    /// The clients of a batch, in the order of its commands.
-    Batch(Vec<Self>),
-}
-
-impl Asker {
-    pub(crate) fn new(answer: oneshot::Sender<Result<Answer, WriteError>>, counted: Counted) -> Self {
-        Self::Client { answer, _counted: counted }
-    }
-
-    /// Answers. An error if nobody waits for it any more.
-    pub(crate) fn send(self, answer: Result<Answer, WriteError>) -> Result<(), ()> {
-        match self {
-            Self::Client { answer: client, .. } => client.send(answer).map_err(drop),
-            Self::Batch(askers) => {
-                let part = |item| answer.as_ref().map(|answer| answer.of_item(item)).map_err(Clone::clone);
-                (0..).zip(askers).map(|(item, asker)| asker.send(part(item))).fold(Err(()), Result::or)
-            }
-        }
-    }
-
-    /// Whether nobody waits any more.
-    #[cfg(feature = "raft")]
-    pub(crate) fn has_gone(&self) -> bool {
-        match self {
-            Self::Client { answer, .. } => answer.is_closed(),
-            Self::Batch(askers) => askers.iter().all(Self::has_gone),
         }
     }
 }

@@ -10,7 +10,7 @@ use ledger::receipt::{BatchProver, CommitReceipt, Proof, Receipt, Speaker, State
 use store::journal::Flushed;
 use types::fact::{Fact, FactOutcome};
 use types::journal::RecordHeader;
-use types::{OrderKey, Outcome};
+use types::{Op, OrderKey, Outcome};
 
 use super::Ledger;
 use super::heads::Quorum;
@@ -111,6 +111,11 @@ impl Answer {
             Outcome::Batch(outcomes) => &outcomes[self.item as usize],
             outcome => outcome,
         }
+    }
+
+    /// The operation, if it must be authorised and written again.
+    pub(crate) fn refused(&self) -> Option<&Op> {
+        self.executed().refused.iter().find(|(item, _)| *item == self.item).map(|(_, op)| op)
     }
 
     pub(crate) fn executed(&self) -> &Executed {

@@ -166,7 +166,7 @@ impl Restored {
 impl Log {
     /// Starts the writer of the journal that the log was restored from.
     pub(super) fn start(self: &Arc<Self>, journal: Journal, group: &Arc<Group>) -> Result<(), StartError> {
-        let options = store::journal::WriterOptions { flush_delay: group.host.config.flush_delay };
+        let options = store::journal::WriterOptions { flush_delay: group.host.config.flush_delay, is_eager: false };
         let (log, told) = (Arc::downgrade(self), group.inbox.clone());
         let flushes = group.host.metrics.durations.flushes.clone();
         let writer = Writer::start(journal, options, move |event| match event {

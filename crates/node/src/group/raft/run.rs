@@ -144,7 +144,8 @@ impl Loop {
             }
             for submitted in submitted.drain(..) {
                 match submitted {
-                    Submitted::Write(proposal) => {
+                    Submitted::Write(write) => {
+                        let Some(proposal) = write.into_proposal() else { continue };
                         let reply = Reply::Client(proposal.answer);
                         self.engine.proposals.hold(Held::new(proposal.command, proposal.submission, reply, now));
                     }

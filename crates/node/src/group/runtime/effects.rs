@@ -13,7 +13,7 @@ use super::report;
 use super::run::{Loop, Reader};
 use super::sealing::SealingMessage;
 use crate::error::{StopReason, WriteError};
-use crate::group::inbox::{Proposal, Submitted};
+use crate::group::inbox::Proposal;
 use crate::group::readiness::refusal;
 use crate::host::clock;
 use crate::net::seals::PeerBatch;
@@ -110,7 +110,7 @@ impl Loop {
                 self.waiting.insert(epoch, id, answer);
             }
             Effect::Proposed { proposer: Proposer::Driver(_), .. } => {}
-            Effect::WriteRejected(write, why) => Submitted::Write(write).refuse(error_of(why)),
+            Effect::WriteRejected(write, why) => _ = write.answer.send(Err(error_of(why))),
             Effect::Voided(id) => self.resubmit(id),
             Effect::Covered(id) => {
                 self.executor.forget(id);

@@ -3,16 +3,16 @@
 
 use catalog::LOGIC_WITH_BATCHES;
 use driver::batching;
-use types::Command;
 
 use super::run::Loop;
-use crate::group::inbox::{Proposal, Submitted};
+use crate::group::inbox::{Proposal, Put, Submitted, Write};
 use crate::host::clock;
 
 /// The puts that wait for more. Between turns they are fewer than a full batch.
 #[derive(Default)]
 pub(super) struct Gathered {
-    puts: Vec<Submitted>,
+    #[expect(clippy::vec_box, reason = "they arrive in boxes")]
+    puts: Vec<Box<Put>>,
     /// When the oldest was taken from the inbox.
     since_ns: u64,
 }
@@ -23,7 +23,7 @@ impl Gathered {
     }
 
     pub(super) fn take(&mut self) -> Vec<Submitted> {
-        core::mem::take(&mut self.puts)
+        self.puts.drain(..).map(|put| Submitted::Write(Write::Put(put))).collect()
     }
 }
 
@@ -41,33 +41,25 @@ impl Loop {
             return;
         }
         if self.driver.is_alone() || self.group.members.current().logic < LOGIC_WITH_BATCHES {
-            return requests.append(&mut self.gathered.puts);
+            return requests.extend(self.gathered.take());
         }
         let now_ns = clock::now().mono_ns;
         if self.gathered.is_empty() {
             self.gathered.since_ns = now_ns;
         }
-        self.gathered.puts.extend(requests.extract_if(.., |request| is_small_put(request)));
+        let puts = requests.extract_if(.., |request| matches!(request, Submitted::Write(Write::Put(_))));
+        self.gathered.puts.extend(puts.filter_map(|request| match request {
+            Submitted::Write(Write::Put(put)) => Some(put),
+            _ => None,
+        }));
         if self.gathered_due_ns().is_none_or(|due_ns| now_ns < due_ns) {
             return;
         }
-        let puts = self.gathered.puts.drain(..).filter_map(|request| match request {
-            Submitted::Write(write) => Some(write),
-            _ => None,
-        });
-        for mut puts in batching::proposals(puts.collect(), &self.group.writes.leased, |write| describe(write)) {
-            let proposal = if puts.len() == 1 { puts.pop() } else { Proposal::batch(puts).map(Box::new) };
-            requests.extend(proposal.map(Submitted::Write));
+        let puts = core::mem::take(&mut self.gathered.puts);
+        for mut puts in batching::proposals(puts, &self.group.writes.leased, |put| (&put.command, put.len)) {
+            let write =
+                if puts.len() == 1 { puts.pop().map(Write::Put) } else { Proposal::batch(puts).map(Write::Alone) };
+            requests.extend(write.map(Submitted::Write));
         }
     }
-}
-
-fn describe(write: &Proposal) -> (&Command, usize) {
-    (&write.command, write.submission.body.len())
-}
-
-fn is_small_put(request: &Submitted) -> bool {
-    let Submitted::Write(write) = request else { return false };
-    let (command, len) = describe(write);
-    batching::small_put(command, len).is_some()
 }

@@ -58,7 +58,8 @@ impl Opener {
     pub(crate) fn start(&self, membership: Membership, journal: Journal) -> Result<EpochJournal, StartError> {
         let epoch = membership.epoch;
         let (told, flushes) = (self.inbox.clone(), self.host.metrics.durations.flushes.clone());
-        let options = WriterOptions { flush_delay: self.host.config.flush_delay };
+        let options =
+            WriterOptions { flush_delay: self.host.config.flush_delay, is_eager: membership.members.len() > 1 };
         let writer = Writer::start(journal, options, move |event| match event {
             store::journal::Event::Flushed(flushed, timings) => {
                 told.tell(Event::Durable(epoch, flushed));

@@ -21,7 +21,7 @@ use super::transport::Transport;
 use super::waiting::Waiting;
 use crate::error::{ChangeError, StopReason, WriteError};
 use crate::group::handle::Group;
-use crate::group::inbox::{Changing, Event, Heard, Proposal, Reading, Submitted};
+use crate::group::inbox::{Changing, Event, Heard, Proposal, Reading, Submitted, Write};
 use crate::host::clock;
 use crate::replica::executor::Executor;
 use crate::replica::overlay::View;
@@ -62,7 +62,7 @@ impl Loop {
         // Clients in `waiting` learn from their closed channels that the outcome is unknown.
         drop(self.waiting);
         let (writes, reads) = self.driver.into_waiting();
-        writes.for_each(|write| Submitted::Write(write).refuse(end.clone()));
+        writes.for_each(|write| Submitted::Write(Write::Alone(write)).refuse(end.clone()));
         self.gathered.take().into_iter().for_each(|put| put.refuse(end.clone()));
         reads.for_each(|read| _ = read.answer.send(Err(end.clone())));
         self.followers.refuse(&end);
@@ -155,7 +155,11 @@ impl Loop {
 
     fn handle_request(&mut self, request: Submitted) {
         match request {
-            Submitted::Write(write) => self.driver.handle_write(clock::now(), write.submission.clone(), write),
+            Submitted::Write(write) => {
+                if let Some(proposal) = write.into_proposal() {
+                    self.driver.handle_write(clock::now(), proposal.submission.clone(), proposal);
+                }
+            }
             Submitted::Read(Reading { slots, zone, keys, whole, since_ns, answer }) => {
                 let reader = Reader { needs_view: whole, answer };
                 self.driver.handle_read(clock::now(), Read { slots, zone, keys, is_atomic: whole, since_ns, reader });

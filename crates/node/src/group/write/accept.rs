@@ -8,7 +8,7 @@ use types::{Command, Op};
 use super::Writes;
 use crate::config::Engine;
 use crate::error::WriteError;
-use crate::group::inbox::{Asker, Proposal};
+use crate::group::inbox::{Asker, Proposal, Put, Write};
 use crate::group::ledger::receipts::Answer;
 use crate::host::keys::random;
 use crate::replica::backlog::Counted;
@@ -43,15 +43,8 @@ pub struct WriteRequest {
 
 /// A command that may be proposed, with the parts that are costly to make, made outside the loop.
 pub(crate) struct Accepted {
-    pub(super) proposal: Box<Proposal>,
+    pub(super) write: Write,
     pub(super) answered: oneshot::Receiver<Result<Answer, WriteError>>,
-}
-
-impl Accepted {
-    pub(super) fn new(command: Command, submission: dace::Submission, counted: Counted) -> Self {
-        let (answer, answered) = oneshot::channel();
-        Self { proposal: Box::new(Proposal { command, submission, answer: Asker::new(answer, counted) }), answered }
-    }
 }
 
 /// Whether an operation frees space, and so is taken even when the disk is full; or says who may do what, which cannot wait.
@@ -94,8 +87,33 @@ impl Writes {
         salt.copy_from_slice(&drawn[..32]);
         journal_salt.copy_from_slice(&drawn[32..]);
         let command = Command { salt, principal, request, op, judged, logic: catalog::logic_told(has) };
-        let submission = driver::submission(&command, journal_salt).map_err(unencodable)?;
-        Ok(Accepted::new(command, submission, counted))
+        self.prepare(command, journal_salt, counted)
+    }
+
+    /// Encodes and hashes a command, unless it may share a proposal: a batch is encoded as a whole.
+    pub(super) fn prepare(
+        &self,
+        command: Command,
+        journal_salt: [u8; 32],
+        counted: Counted,
+    ) -> Result<Accepted, WriteError> {
+        let (answer, answered) = oneshot::channel();
+        let answer = Asker::new(answer, counted);
+        let len = self.forms_batches().then(|| command.encoded_len());
+        let write = if let Some(len) = len.filter(|len| driver::batching::small_put(&command, *len).is_some()) {
+            Write::Put(Box::new(Put { command, len, answer }))
+        } else {
+            let submission = driver::submission(&command, journal_salt).map_err(unencodable)?;
+            Write::Alone(Box::new(Proposal { command, submission, answer }))
+        };
+        Ok(Accepted { write, answered })
+    }
+
+    fn forms_batches(&self) -> bool {
+        let membership = self.members.current();
+        self.host.config.engine == Engine::Dace
+            && membership.members.len() > 1
+            && membership.logic >= catalog::LOGIC_WITH_BATCHES
     }
 
     /// Room for the entries of a command on their way into the ledger, or the refusal.

@@ -42,7 +42,12 @@ impl Writes {
             None
         };
         let receipt = inclusion.or(commit);
-        Ok(Written { outcome: answer.outcome().clone(), order, receipt, refused: None })
+        Ok(Written {
+            outcome: answer.outcome().clone(),
+            order,
+            receipt,
+            refused: answer.refused().cloned().map(Box::new),
+        })
     }
 
     /// Waits for what the client wants to wait for.

@@ -13,17 +13,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use types::journal::decode_proposal;
 use types::limits::MESH_REQUEST_LEN_MAX;
-use types::{Command, Op, OrderKey, Outcome, ReplicaId};
+use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId};
 
 use super::Writes;
-use super::accept::{Accepted, Wait};
+use super::accept::Wait;
 use super::ack::Written;
 use crate::error::WriteError;
+use crate::host::keys::random;
 use crate::net::Link;
 use crate::net::requests::{Request, decode, encode};
-use crate::replica::command::submission;
+use crate::replica::command::unencodable;
 
 /// Bytes of an answer: an outcome of a multi-delete is the longest.
 const ANSWER_LEN_MAX: usize = 4 << 20;
@@ -58,11 +58,9 @@ impl Writes {
     pub(super) async fn forward(
         &self,
         (home, link): (ReplicaId, Arc<dyn Link>),
-        accepted: &Accepted,
+        command: &Command,
     ) -> Result<Option<Written>, WriteError> {
-        let body = &accepted.proposal.submission.body;
-        let (_, at) = decode_proposal(body).map_err(|error| WriteError::Failed(error.to_string()))?;
-        let request = Request::Propose(ByteVec::from(body[at..].to_vec())).to_bytes();
+        let request = Request::Propose(ByteVec::from(command.to_bytes().map_err(unencodable)?)).to_bytes();
         if request.len() > MESH_REQUEST_LEN_MAX {
             return Ok(None);
         }
@@ -77,7 +75,9 @@ impl Writes {
         match decode::<Forwarded>(&answer).map_err(|error| WriteError::Failed(error.to_string()))? {
             Forwarded::Done(outcome, order, receipt) => {
                 self.host.metrics.forwarded();
-                Ok(Some(Written { outcome: *outcome, order, receipt: receipt.map(Vec::from), refused: None }))
+                let refused =
+                    (*outcome == Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(command.op.clone()));
+                Ok(Some(Written { outcome: *outcome, order, receipt: receipt.map(Vec::from), refused }))
             }
             Forwarded::Declined(reason) => {
                 tracing::debug!(%home, %reason, "the home of a key range did not accept a write");
@@ -120,8 +120,8 @@ impl Writes {
         let needed = catalog::logic_needed(&command.op).max(command.logic).max(judged);
         self.is_understood(needed).map_err(declined)?;
         let counted = self.count(&command.op).map_err(declined)?;
-        let submission = submission(&command).map_err(declined)?;
-        let answered = self.propose(Accepted::new(command, submission, counted)).map_err(declined)?;
+        let accepted = self.prepare(command, random(), counted).map_err(declined)?;
+        let answered = self.propose(accepted).map_err(declined)?;
         let unknown = |error: WriteError| match error {
             // The loop refused it before it was proposed.
             WriteError::SlowDown(_) | WriteError::NotReady(_) | WriteError::NoQuorum { .. } => declined(error),

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use autopilot::{Access, Observer};
-use types::{Op, Outcome, Refusal};
+use types::{Op, Outcome};
 
 use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
@@ -34,7 +34,6 @@ use crate::group::members::Members;
 use crate::group::readiness::PublishedReadiness;
 use crate::host::Host;
 use crate::net::Links;
-use crate::replica::apply;
 use crate::replica::overlay::Overlay;
 use accept::{Accepted, Wait, WriteRequest};
 use ack::Written;
@@ -67,22 +66,14 @@ impl Writes {
         let (wait, began) = (request.wait, Instant::now());
         self.readiness.check_soon().await?;
         let accepted = self.accept(*request)?;
-        count_write(&self.observer, &accepted.proposal.command.op);
-        let bodies = Named::of(&self.blobs, &accepted.proposal.command.op);
+        count_write(&self.observer, &accepted.write.command().op);
+        let bodies = Named::of(&self.blobs, &accepted.write.command().op);
         bodies.renew().await?;
-        // Shared with the core, not copied.
-        let body = accepted.proposal.submission.body.clone();
         let written = self.write_accepted(accepted, wait, began).await?;
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
         })?;
-        if written.outcome == Outcome::Refused(Refusal::AccessChanged) {
-            // It is read back in the rare case that somebody needs it, so that nobody keeps a copy.
-            let (_, command) =
-                apply::decode(written.order.id, &body).map_err(|error| WriteError::Failed(error.to_string()))?;
-            return Ok(Written { refused: Some(Box::new(command.op)), ..written });
-        }
         Ok(written)
     }
 
@@ -94,8 +85,8 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
-        if let Some(home) = self.home(&accepted.proposal.command)
-            && let Some(written) = Box::pin(self.forward(home, &accepted)).await?
+        if let Some(home) = self.home(accepted.write.command())
+            && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
             self.wait_for(wait, written.order).await?;
             // Who has waited for the log gets its word, and not that of the home.

@@ -13,8 +13,8 @@ impl Writes {
         &self,
         accepted: Accepted,
     ) -> Result<oneshot::Receiver<Result<Answer, WriteError>>, WriteError> {
-        let Accepted { proposal, answered } = accepted;
-        self.inbox.request(&self.host, Submitted::Write(proposal))?;
+        let Accepted { write, answered } = accepted;
+        self.inbox.request(&self.host, Submitted::Write(write))?;
         Ok(answered)
     }
 }
