@@ -172,3 +172,64 @@ pub(crate) async fn inclusion_receipt(ledger: &Ledger, order: OrderKey) -> Optio
     let inclusion = ledger.inclusion(order).ok()?;
     Receipt::new(Proof::Included(inclusion.proof)).into_bytes().ok()
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use store::state::MemState;
+    use types::command::{Batch, CreateBucket, Judged, PutObject};
+    use types::{Command, CommandId, Epoch, Incarnation, Refusal, ReplicaId, Timestamp};
+
+    use super::*;
+    use crate::replica::apply::apply;
+    use crate::replica::overlay::Overlay;
+
+    fn command(op: Op, judged: Vec<Judged>) -> Command {
+        let logic = catalog::LOGIC_VERSION;
+        Command { salt: [1; 32], principal: "tester".to_owned(), request: None, op, judged, logic }
+    }
+
+    /// An empty object, authorised against the version `access` of the rules of `photos`.
+    fn put(bucket: &str, key: &str, access: OrderKey) -> Command {
+        let digest = *blake3::hash(b"").as_bytes();
+        let put = PutObject { bucket: bucket.to_owned(), key: key.to_owned(), digest, ..PutObject::default() };
+        command(Op::PutObject(put), vec![Judged { bucket: "photos".to_owned(), access }])
+    }
+
+    #[test]
+    fn only_the_put_of_a_batch_whose_access_changed_gets_its_operation_back() {
+        let (overlay, state) = (Overlay::default(), MemState::new());
+        let execute = |at: u64, command: &Command| {
+            let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: at };
+            let executed = apply(&overlay, &state, Epoch(1), (Timestamp(at), id), command.slots(), command).unwrap();
+            Answer::new(Arc::new(AnswerBatch::new(vec![executed], None, Vec::new())), 0, None)
+        };
+        let bucket = CreateBucket { bucket: "photos".to_owned(), ..CreateBucket::default() };
+        let created = execute(1, &command(Op::CreateBucket(bucket), Vec::new()));
+        assert_eq!(*created.outcome(), Outcome::Done);
+        let (current, stale) = (created.order(), OrderKey::default());
+
+        for (at, refused) in (2..).zip(0..3_u32) {
+            let access = |item: u32| if item == refused { stale } else { current };
+            let mut puts: Vec<_> = (0..3).map(|item| put("photos", &format!("{at}/{item}"), access(item))).collect();
+            puts.push(put("missing", "cat", current));
+            let op = puts[refused as usize].op.clone();
+            let batch = execute(at, &Batch::command(puts));
+            assert_eq!(batch.executed().refused, [(refused, op.clone())]);
+            for item in 0..3 {
+                let answer = batch.of_item(item);
+                if item == refused {
+                    assert_eq!(*answer.outcome(), Outcome::Refused(Refusal::AccessChanged));
+                    assert_eq!(answer.refused(), Some(&op));
+                } else {
+                    assert!(matches!(answer.outcome(), Outcome::Written(_)), "{:?}", answer.outcome());
+                    assert_eq!(answer.refused(), None);
+                }
+            }
+            // Any other refusal is final.
+            let missing = batch.of_item(3);
+            assert_eq!(*missing.outcome(), Outcome::Refused(Refusal::NoSuchBucket));
+            assert_eq!(missing.refused(), None);
+        }
+    }
+}
