@@ -3,7 +3,7 @@
 # wide-area network, all regions loaded at once; and how long writes halt when a node is killed. Without root and TUN etcd is left
 # out (loopback.py); tools.sh says where it comes from.
 #
-#   bench/versus.sh --out results                             three networks, six systems: half an hour
+#   bench/versus.sh --out results                             four networks, six systems
 #   bench/versus.sh gcp3 --systems dace,etcd --loads writes,kill --seconds 10
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -2,7 +2,7 @@
 # Measures a cluster with a node in each region over an emulated wide-area network: latency of writes and reads in every
 # region, all regions at once, beside the physical limit. Needs root and TUN.
 #
-#   bench/wan.sh                                       three networks, about a minute and a half each
+#   bench/wan.sh                                       four networks, about a minute and a half each
 #   bench/wan.sh gcp3 aws5                             some: gcp3, gcp5, aws5, sample
 #   bench/wan.sh --faults 1 aws5                       one of the five may fail: a smaller fast quorum
 #   bench/wan.sh --leases everyone --out results     with read leases; tables, JSON and every latency are kept

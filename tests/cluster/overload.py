@@ -14,7 +14,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from receipts import ENVIRONMENT, TIMEOUT_S, running_cluster, signed, verdict, wait_until
+from receipts import (
+    ENVIRONMENT,
+    TIMEOUT_S,
+    running_cluster,
+    signed,
+    verdict,
+    wait_until,
+)
 
 ROUNDS = 3
 LOAD_SECONDS = 4

@@ -1,5 +1,5 @@
 //! One thread that groups commits: what queues up while a flush runs shares the next one, and so do those who
-//! come back soon enough after it.
+//! come back soon enough after it, unless [`WriterOptions::is_eager`] is set.
 
 use std::sync::Arc;
 use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! Step *accept*: checks that the node can take the write, and encodes it as a command within the limits.
+//! Step *accept*: checks that the node can take the write, and turns it into a command within the limits.
 
 use tokio::sync::oneshot;
 use types::command::{Judged, RequestToken};
@@ -41,7 +41,7 @@ pub struct WriteRequest {
     pub judged: Vec<Judged>,
 }
 
-/// A command that may be proposed, with the parts that are costly to make, made outside the loop.
+/// A command that may be proposed, and the channel for its answer.
 pub(crate) struct Accepted {
     pub(super) write: Write,
     pub(super) answered: oneshot::Receiver<Result<Answer, WriteError>>,

@@ -1,7 +1,7 @@
 //! The write path, one file per step:
 //!
 //! ```text
-//! accept    check readiness, free space and limits; encode the command
+//! accept    check readiness, free space and limits; encode the command, unless it may join a batch
 //! propose   pass the command to the loop (forward: to the key range's preferred coordinator)
 //! commit    wait until it is decided, durable at its quorum and executed
 //! ack       build the response and its receipt
