@@ -1,4 +1,4 @@
-//! This build opens what release b22c2d9 stored, and keeps its commands, flags, metrics and JSON fields.
+//! This build opens what each release stored, and keeps their commands, flags, metrics and JSON fields.
 //!
 //! `tests/releases/README.md` describes the data.
 
@@ -11,13 +11,16 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// A file of the release. Cargo runs tests in the crate's directory.
-fn release_file(name: &str) -> PathBuf {
-    Path::new("../../tests/releases/b22c2d9").join(name)
+/// The releases in `tests/releases`.
+const VERSIONS: [&str; 2] = ["0.1.0", "0.2.0"];
+
+/// A file of a release. Cargo runs tests in the crate's directory.
+fn release_file(version: &str, name: &str) -> PathBuf {
+    Path::new("../../tests/releases").join(version).join(name)
 }
 
-fn release_json(name: &str) -> Value {
-    serde_json::from_slice(&std::fs::read(release_file(name)).unwrap()).unwrap()
+fn release_json(version: &str, name: &str) -> Value {
+    serde_json::from_slice(&std::fs::read(release_file(version, name)).unwrap()).unwrap()
 }
 
 fn text(value: &Value) -> &str {

@@ -1,9 +1,10 @@
-//! Data directories, a backup and receipts that the release wrote.
+//! Data directories, vaults, backups and receipts that the releases wrote.
 
 use std::fs::{self, File, Permissions};
 use std::io::Read as _;
 use std::net::UdpSocket;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::Path;
 
 use client::{Client, Credentials, Request, Response};
 use http::Method;
@@ -16,8 +17,16 @@ use crate::support::{Place, Serving, client};
 const BODY_LEN_MAX: usize = 32 << 20;
 
 #[tokio::test]
-async fn a_single_node_opens_with_every_object() {
-    let release = Release::unpack("single");
+async fn a_single_node_of_0_1_0_opens_with_every_object() {
+    open_single_node(&Release::unpack("0.1.0", "single")).await;
+}
+
+#[tokio::test]
+async fn a_single_node_of_0_2_0_opens_with_every_object() {
+    open_single_node(&Release::unpack("0.2.0", "single")).await;
+}
+
+async fn open_single_node(release: &Release) {
     release.run(&["ledger", "verify", "--data", "data"]);
     let node = release.place.serve(&[]);
     release.check_objects(&node).await;
@@ -32,7 +41,7 @@ async fn a_single_node_opens_with_every_object() {
 #[tokio::test]
 #[ignore = "moves every body of the release"]
 async fn the_bodies_of_a_single_node_move_to_vaults() {
-    let release = Release::unpack("single");
+    let release = Release::unpack("0.1.0", "single");
     let node = release.place.serve(&["--repair-interval", "1s", "--repair-grace", "1s"]);
     let pair = &release.stored["access_key"];
     let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
@@ -51,8 +60,8 @@ async fn the_bodies_of_a_single_node_move_to_vaults() {
 }
 
 #[tokio::test]
-async fn a_backup_restores_with_every_object() {
-    let release = Release::unpack("single");
+async fn a_backup_file_of_0_1_0_restores_with_every_object() {
+    let release = Release::unpack("0.1.0", "single");
     fs::remove_dir_all(release.place.path("data")).unwrap();
     release.run(&["restore", "--from", "data.backup", "--data", "data"]);
     let node = release.place.serve(&[]);
@@ -62,11 +71,37 @@ async fn a_backup_restores_with_every_object() {
 }
 
 #[tokio::test]
-async fn a_killed_cluster_recovers_with_every_object_at_every_member() {
-    let release = Release::unpack("cluster");
+async fn a_backup_repository_of_0_2_0_restores_with_every_object() {
+    let mut release = Release::unpack("0.2.0", "single");
+    // The repository and its key must be enough.
+    for directory in ["data", "data-keys"] {
+        fs::remove_dir_all(release.place.path(directory)).unwrap();
+    }
+    let single = &mut release.stored["single"];
+    let backed_up = usize::try_from(single["backed_up"].as_u64().unwrap()).unwrap();
+    single["objects"].as_array_mut().unwrap().truncate(backed_up);
+    let source = ["restore", "--from", "repository", "--key-file", "backup.key", "--policy", "trusted.policy"];
+    release.run(&[&source[..], &["--data", "data", "--name", "restored", "--mesh", "127.0.0.1:9"]].concat());
+    let node = release.place.serve(&["--mesh", "127.0.0.1:0"]);
+    release.check_objects(&node).await;
+    eventually(async || release.client(&node).put_object("plain", "new", "written by this build").await).await;
+    node.stop();
+    release.run(&["ledger", "verify", "--data", "data"]);
+}
+
+#[tokio::test]
+async fn a_killed_cluster_of_0_1_0_recovers_with_every_object_at_every_member() {
+    recover_cluster(&Release::unpack("0.1.0", "cluster")).await;
+}
+
+#[tokio::test]
+async fn a_killed_cluster_of_0_2_0_recovers_with_every_object_at_every_member() {
+    recover_cluster(&Release::unpack("0.2.0", "cluster")).await;
+}
+
+async fn recover_cluster(release: &Release) {
     // The members' addresses are part of the stored data, so test runs on one machine take turns.
-    let lock = File::create(std::env::temp_dir().join("entangle-release-ports.lock")).unwrap();
-    lock.lock().unwrap();
+    let _lock = lock("ports");
     let addresses: Vec<_> =
         list(&release.stored["mesh_ports"]).iter().map(|port| format!("127.0.0.1:{port}")).collect();
     for address in &addresses {
@@ -87,22 +122,36 @@ async fn a_killed_cluster_recovers_with_every_object_at_every_member() {
     }
 }
 
-/// One part of the release's archive, unpacked.
+/// One part of a release's archive, unpacked.
 struct Release {
     place: Place,
     stored: Value,
     part: &'static str,
+    /// Held while this test uses the part's directory vaults, whose path is in the stored data.
+    _vaults_lock: Option<File>,
 }
 
 impl Release {
-    fn unpack(part: &'static str) -> Self {
-        let place = Place::new();
-        let file = File::open(release_file("stored.tar.xz")).unwrap();
+    fn unpack(version: &str, part: &'static str) -> Self {
+        let (place, stored) = (Place::new(), release_json(version, "stored.json"));
+        let vaults = stored["vaults"].as_str().map(Path::new);
+        let vaults_lock = vaults.map(|vaults| {
+            let lock = lock(part);
+            for name in ["a", "b", "c"] {
+                // An earlier test may have left its writes.
+                let _ = fs::remove_dir_all(vaults.join(format!("{part}-{name}")));
+            }
+            lock
+        });
+        let file = File::open(release_file(version, "stored.tar.xz")).unwrap();
         let mut archive = tar::Archive::new(liblzma::read::XzDecoder::new(file));
-        let is_wanted = |entry: &tar::Entry<'_, _>| entry.path().unwrap().starts_with(part);
-        let entries = archive.entries().unwrap().map(Result::unwrap);
-        for mut entry in entries.skip_while(|entry| !is_wanted(entry)).take_while(is_wanted) {
-            let path = place.path(entry.path().unwrap().strip_prefix(part).unwrap().to_str().unwrap());
+        for mut entry in archive.entries().unwrap().map(Result::unwrap) {
+            let name = entry.path().unwrap().to_str().unwrap().to_owned();
+            let path = match name.split_once('/') {
+                Some((top, rest)) if top == part => place.path(rest),
+                Some(("vaults", rest)) if rest.starts_with(part) => vaults.unwrap().join(rest),
+                _ => continue,
+            };
             if entry.header().entry_type().is_dir() {
                 fs::create_dir_all(&path).unwrap();
             } else {
@@ -110,7 +159,7 @@ impl Release {
             }
             fs::set_permissions(&path, Permissions::from_mode(entry.header().mode().unwrap())).unwrap();
         }
-        Self { place, stored: release_json("stored.json"), part }
+        Self { place, stored, part, _vaults_lock: vaults_lock }
     }
 
     /// Runs a command that must succeed.
@@ -152,7 +201,24 @@ impl Release {
             }
         }
         let second = client_with(node, &self.stored[self.part]["second_key"]);
-        eventually(async || second.read_object("plain", "last", BODY_LEN_MAX).await).await;
+        eventually(async || second.read_object("plain", "size/1", BODY_LEN_MAX).await).await;
+        if let Some(pair) = self.stored[self.part].get("limited_key") {
+            self.check_limits(node, &client_with(node, pair)).await;
+        }
+    }
+
+    /// The limited key has not become an administrator, and the role and the quota are still there.
+    async fn check_limits(&self, node: &Serving, limited: &Client) {
+        let status =
+            async |method: Method, path: &str| send(limited, || Request::new(method.clone(), path)).await.status;
+        assert_eq!(status(Method::GET, "/plain/size/1").await, 200);
+        assert_eq!(status(Method::PUT, "/another-bucket").await, 403);
+        let pair = &self.stored["access_key"];
+        let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
+        let listed = |what| self.place.run(&[&["--json", what, "list"], &remote[..]].concat()).json();
+        assert_eq!(list(&listed("roles")["roles"]).len(), 1);
+        let buckets = listed("bucket");
+        assert!(list(&buckets["buckets"]).iter().any(|bucket| bucket["quota"].is_object()), "{buckets}");
     }
 
     /// The multipart upload that the release began can be completed, and a new object can be written.
@@ -188,6 +254,13 @@ impl Release {
             &[&["ledger", "verify", "--policy", "trusted.policy", "--endpoint", node.endpoint()], &key[..]].concat(),
         );
     }
+}
+
+/// Makes the tests on this machine take turns at something that the stored data names.
+fn lock(name: &str) -> File {
+    let file = File::create(std::env::temp_dir().join(format!("entangle-release-{name}.lock"))).unwrap();
+    file.lock().unwrap();
+    file
 }
 
 fn client_with(node: &Serving, pair: &Value) -> Client {
