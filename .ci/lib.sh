@@ -12,11 +12,6 @@ tools=${ENTANGLE_TOOLS_DIR:-$HOME/.cache/entangle-tools}
 unset ENTANGLE_TARGET_DIR ENTANGLE_TOOLS_DIR
 # Test clients have explicit credentials and must never ask a cloud metadata service.
 export AWS_EC2_METADATA_DISABLED=true
-# Other projects' test vectors (docs/testing.md).
-if [[ -z ${TEST_VECTORS_DIR:-} && -d ../shared/data ]]; then
-    TEST_VECTORS_DIR=$(cd ../shared/data && pwd)
-    export TEST_VECTORS_DIR
-fi
 
 debug=$CARGO_TARGET_DIR/debug
 release=$CARGO_TARGET_DIR/release

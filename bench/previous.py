@@ -1,7 +1,7 @@
 """Compares the current build with the previous release. Called by previous.sh.
 
 `saturation` loads three local nodes with native 1 KiB writes, beside Raft and etcd. `wan` measures S3 PUTs of 1 KiB
-in three emulated GCP regions, at low and at high load. The current build generates all load, and runs without autopilot.
+in three emulated GCP regions, at low and at high load. The current build generates all load, and both run without autopilot.
 """
 
 import argparse
@@ -32,17 +32,12 @@ class PreviousLocal(saturation.Dace):
         super().run(at, [self.program, *command[1:]], **variables)
 
     def ask(self, *command: Any) -> str:
-        # The previous release has no autopilot to turn off.
-        if command[0] == "autopilot":
-            return ""
         environment = peers.ENVIRONMENT | peers.CREDENTIALS
         return subprocess.run([self.program, *command], env=environment, capture_output=True, text=True, check=True).stdout
 
 
 class PreviousRegional(wan.Entangle):
     """A node of the previous release in each region."""
-
-    autopilot = ""
 
     def start(self) -> None:
         super().start()

@@ -8,7 +8,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-PREVIOUS=b22c2d9
+PREVIOUS=$(<tests/releases/0.2.0/commit)
 
 source bench/tools.sh
 find_etcd

@@ -4,7 +4,7 @@
 # it first checks that build's verifier against new receipts (receipts.py). Needs Python 3, but not root.
 #
 #   tests/cluster/rolling.sh                        from the oldest build that speaks the present protocol between nodes
-#   tests/cluster/rolling.sh v0.3.0 --rounds 5      from that revision; options: rolling --help
+#   tests/cluster/rolling.sh 0.2.0 --rounds 5       from that release or revision; options: rolling --help
 #   tests/cluster/rolling.sh none                   no upgrade
 #   OLD_BINARY=./entangle tests/cluster/rolling.sh  from a build that is there
 #   OLD_TARGET_DIR=/big/target tests/cluster/rolling.sh     where it is built; the default is a folder in the target folder
@@ -25,6 +25,7 @@ if [[ -n "${OLD_BINARY:-}" ]]; then
   old=(--old "$OLD_BINARY")
 elif [[ "$revision" != none ]]; then
   revision="${revision:-$OLDEST}"
+  if [[ -f "tests/releases/$revision/commit" ]]; then revision="$(<"tests/releases/$revision/commit")"; fi
   revision="$(git rev-parse --short=12 "$revision^{commit}")"
   build="${OLD_TARGET_DIR:-$target/old}"
   program="$build/entangle-$revision"
