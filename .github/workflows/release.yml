@@ -13,10 +13,21 @@ jobs:
     uses: ./.github/workflows/ci.yml
 
   packages:
-    # The binary needs a C library at least as new as the builder's, so build on an old one.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
+    # The binary needs a C library at least as new as the builder's, so build on an old one: glibc 2.35.
+    container: ubuntu:22.04
     timeout-minutes: 150
     steps:
+      - name: Install the build tools
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends build-essential ca-certificates curl dpkg-dev git python3 xz-utils
+          curl --proto '=https' --tlsv1.2 --silent --show-error --fail https://sh.rustup.rs | sh -s -- -y --default-toolchain none
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+          # The workspace belongs to the runner's user, and the container runs as root.
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
