@@ -1,0 +1,139 @@
+"""Measures the README's performance table: Entangle through S3 with default settings, beside etcd.
+
+Called by headline.sh. The two systems alternate, and each round starts new clusters. Objects have 1 KiB.
+"""
+
+import argparse
+import functools
+import os
+import pathlib
+import signal
+import statistics
+import sys
+import tempfile
+from collections.abc import Callable
+from typing import Any
+
+import peers
+import rounds
+import saturation
+import systems
+import versus
+import wan
+
+ENTANGLE, ETCD = "Entangle", "etcd"
+# Writes a second of all regions together.
+LOW_RATE, HIGH_RATE = 60, 800
+CLIENTS = 256
+# The rows of the table: the title and the number format of each figure.
+ROWS = {
+    "gcp3 low": (f"Write latency, three regions, {LOW_RATE} writes a second, ms", ".0f"),
+    "aws5 low": (f"Write latency, five regions, {LOW_RATE} writes a second, ms", ".0f"),
+    "aws5 high": (f"Write latency, five regions, {HIGH_RATE} writes a second, ms", ".0f"),
+    "gcp3 pause": ("Longest pause in writes after a node is killed, three regions, s", ".1f"),
+    "put": (f"Writes a second, three local nodes, {CLIENTS} clients", ",.0f"),
+    "get": (f"Linearizable reads a second, three local nodes, {CLIENTS} clients", ",.0f"),
+}
+
+
+class Regional(wan.Entangle):
+    """A member in each region, with the autopilot in its default mode."""
+
+    autopilot = ""
+
+
+class Local(saturation.Dace):
+    """Three members on the loopback interface, with the autopilot in its default mode."""
+
+    def ask(self, *command: Any) -> str:
+        # The base class turns the autopilot off.
+        return "" if command[0] == "autopilot" else super().ask(*command)
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    options = arguments()
+    try:
+        wan.needs(options.wan)
+    except wan.Unmet as unmet:
+        raise SystemExit(f"headline: {unmet}") from None
+    peers.BINARIES, saturation.Etcd.program = options.binaries, options.etcd / "etcd"
+    notes = [wan.file_system(options.folder), wan.version(options.binaries / "entangle"), wan.version(saturation.Etcd.program)]
+    heading = wan.heading(wan.machine() | {"command": " ".join(["bench/headline.sh", *sys.argv[3:]]), "peers": notes})
+    missing: list[str] = []
+    found = rounds.alternate([ENTANGLE, ETCD], options.rounds, functools.partial(measure, options=options), missing)
+    if missing:
+        raise SystemExit("\n".join(missing))
+    print(f"# The README's table\n\n{heading}")
+    print(f"Medians and ranges of {options.rounds} rounds of {options.seconds:g} s. Ratios are per round.\n")
+    show(found[ENTANGLE], found[ETCD])
+
+
+def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
+    """Returns one round of all figures for one system."""
+    three = in_regions(name, "gcp3", options, lambda system: latency(system, "low", LOW_RATE) | pause(system))
+    five = in_regions(name, "aws5", options, lambda system: latency(system, "low", LOW_RATE) | latency(system, "high", HIGH_RATE))
+    return three | five | throughput(name, options)
+
+
+def in_regions(name: str, network: str, options: argparse.Namespace, act: Callable[[Any], rounds.Figures]) -> rounds.Figures:
+    file, regions = wan.SETS[network]
+    kind = Regional if name == ENTANGLE else systems.Etcd
+    with tempfile.TemporaryDirectory(prefix="entangle-headline-", dir=options.folder) as directory:
+        options.out = pathlib.Path(directory)
+        with wan.Wan(options.wan, wan.matrix(file), regions, options.out) as emulated:
+            figures = wan.measured(kind(emulated, options.binaries, options.out, options), options.out, act)
+    return {f"{network} {figure}": value for figure, value in figures.items()}
+
+
+def latency(system: Any, load: str, rate: float) -> rounds.Figures:
+    """Returns the mean of the regions' median write latencies, with all regions writing at once."""
+    os.sync()
+    regional_rate = rate / len(system.wan.regions)
+    reports = wan.everywhere(system, "put", size="1KiB", rate=regional_rate, clients=128, warm_up=2, seconds=system.options.seconds)
+    figures = rounds.regional(reports)
+    return {load: figures["p50_ms"], f"{load} failed": figures["failed"]}
+
+
+def pause(system: Any) -> rounds.Figures:
+    """Kills the node in the best-connected region, which is etcd's leader."""
+    killed = versus.fail_over(system, systems.best_leader(system.wan), system.options)
+    return {"pause": max(killed["gap_ms"].values()) / 1000, "pause failed": killed["failed"]}
+
+
+def throughput(name: str, options: argparse.Namespace) -> rounds.Figures:
+    kind, api = (Local, "s3") if name == ENTANGLE else (saturation.Etcd, "etcd")
+    figures: rounds.Figures = {}
+    with rounds.local_cluster(kind, saturation.NODES, options.folder) as store:
+        for op in ("put", "get"):
+            found = saturation.load(store, api, op, options)
+            figures |= {op: found["per_second"], f"{op} failed": found["failed"]}
+    return figures
+
+
+def show(ours: rounds.Runs, etcd: rounds.Runs) -> None:
+    """Prints the medians, as the README has them, and then the ranges and the failed requests."""
+    medians, details = [], []
+    for figure, (title, style) in ROWS.items():
+        ratio = statistics.median(ours[number][figure] / etcd[number][figure] for number in ours)
+        medians.append([title, rounds.median(ours, figure, style), rounds.median(etcd, figure, style), f"{ratio:.2f}"])
+        spreads = [rounds.spread(ours, figure, style), rounds.spread(etcd, figure, style), rounds.ratio(ours, etcd, figure)]
+        details.append([title, *spreads, *(rounds.total(runs, f"{figure} failed") for runs in (ours, etcd))])
+    wan.table(sys.stdout, ["", ENTANGLE, ETCD, "Ratio"], medians)
+    wan.table(sys.stdout, ["", ENTANGLE, ETCD, "Ratio", f"Failed: {ENTANGLE}", f"Failed: {ETCD}"], details)
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="bench/headline.sh", description=__doc__)
+    for name in ("binaries", "etcd"):
+        parser.add_argument(name, type=lambda text: pathlib.Path(text).resolve(), help=argparse.SUPPRESS)
+    parser.add_argument("--wan", default=os.environ.get("ENTANGLE_WAN"), metavar="PROGRAM", help="the emulator")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=6, help="of each measurement")
+    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=wan.FOLDER, help="where the nodes keep their data")
+    parser.set_defaults(clients=CLIENTS, faults=None, leases=None, flush_ms=0)
+    return parser.parse_args()
+
+
+if __name__ == "__main__":
+    main()
