@@ -10,20 +10,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::ReplicaId;
 use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_WELCOME_LEN_MAX};
 
-use super::config::{Admitted, Newcomer, Versions};
-use super::endpoint::{NoLink, Shared};
+use super::config::{Admitted, Config, Newcomer};
 use super::event::Event;
 use super::frame::Kind;
 use super::greeting::{Hello, Welcome};
 use super::identity::{self, Authority, JOIN_PROTOCOL, JoinAnswer, JoinRequest, MESH_PROTOCOL};
 use super::keying::{Session, Terms};
 use super::link::Link;
-use super::refusal::{Refusal, RefusalKind};
+use super::link_state::LinkState;
+use super::peers::NoLink;
+use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::registry::Greeting;
 use super::relay;
 use super::run::Beginning;
+use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
-use super::transport;
+use super::version::Versions;
+use super::{gateway, transport};
 
 /// Room for handshakes. Those with addresses at which peers are expected have room of their own, which strangers cannot
 /// take: above a few at once, an address must have shown that it receives before it gets any.
@@ -82,7 +85,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 fn is_expected(shared: &Shared, address: SocketAddr) -> bool {
-    relay::peer_at(address).is_some() || shared.is_expected(address.ip())
+    relay::peer_at(address).is_some() || shared.peers.is_expected(address.ip())
 }
 
 /// How long the library remembers a connection that is closed: three probe time-outs of a path whose delay it does not know
@@ -94,7 +97,7 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
     let work = async {
         let mut is_link = false;
         let accepted = if is_expected(&shared, address) {
-            incoming.accept_with(shared.server_config_for_members())
+            incoming.accept_with(shared.credentials.server_config_for_members())
         } else {
             incoming.accept()
         };
@@ -107,7 +110,9 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
                 let refused = match transport::protocol(&connection).as_deref() {
                     Some(MESH_PROTOCOL) => meet(&shared, &connection, address).await,
                     Some(identity::GATEWAY_PROTOCOL) => {
-                        super::gateway::accept(&shared, &connection).await.map_err(|refusal| (None, refusal))
+                        gateway::accept(&shared.credentials, shared.config.gateways.as_ref(), &connection)
+                            .await
+                            .map_err(|refusal| (None, refusal))
                     }
                     Some(JOIN_PROTOCOL) => take_in(&shared, &connection, address).await,
                     _ => Err((None, Refusal::ours(RefusalKind::Version, "no protocol was agreed on"))),
@@ -115,7 +120,7 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
                 is_link = refused.is_ok();
                 if let Err((peer, refusal)) = refused {
                     if !refusal.by_peer {
-                        connection.close(refusal.kind.wire_code(), transport::cut(&refusal.reason).as_bytes());
+                        connection.close(refusal.kind.wire_code(), truncate_reason(&refusal.reason).as_bytes());
                     }
                     shared.refused(peer, address, refusal);
                 }
@@ -149,7 +154,7 @@ type SentAway = (Option<ReplicaId>, Refusal);
 
 /// A member: hears its greeting, and makes the connection a link.
 async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: SocketAddr) -> Result<(), SentAway> {
-    let own = shared.identity();
+    let own = shared.credentials.identity();
     let shown = transport::peer_certificate(connection)
         .ok_or_else(|| (None, Refusal::ours(RefusalKind::Certificate, "no certificate was presented")))?;
     let member = identity::member(&own, &shown, &shared.config.clock)
@@ -179,9 +184,10 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
     let theirs = Terms::decode(version, &bytes[Hello::LEN..])
         .ok_or_else(|| refuse(RefusalKind::Garbage, "a greeting with invalid QKD terms".to_owned()))?;
     let keys = Session::new(peer, &terms, theirs);
-    let (link, queue) = Link::new(connection.clone(), member, (hello.link, version), keys, &shared.config);
+    let (state, queue) = LinkState::new(connection.clone(), member, (hello.link, version), keys, &shared.config);
+    let link = Link::new(state);
     let greeting = Greeting { instance: hello.instance, link: hello.link, ended: hello.ended };
-    let before = shared.greeted(&link, greeting).map_err(|no_link| match no_link {
+    let before = shared.peers.greeted(&link, greeting).map_err(|no_link| match no_link {
         NoLink::Duplicate => refuse(RefusalKind::Duplicate, RefusalKind::Duplicate.to_string()),
         NoLink::NotAPeer => {
             let reason = format!("replica {peer} is not among the peers of replica {}", own.replica());
@@ -205,38 +211,35 @@ fn check(hello: &Hello, ours: Versions) -> Result<u16, String> {
     })
 }
 
-impl Shared {
-    /// Lets a newcomer in, or says why not.
-    fn admit(
-        &self,
-        authority: &Authority,
-        request: &JoinRequest,
-        key: identity::PublicKey,
-        address: SocketAddr,
-    ) -> Result<(CertificateDer<'static>, Admitted), (RefusalKind, String)> {
-        let now_s = self.config.clock.now_s();
-        let (token, expires_s) = authority.know(&request.ticket, &request.name, now_s)?;
-        let Some(porter) = &self.config.porter else {
-            return Err((RefusalKind::NoAuthority, "this node does not admit new nodes".to_owned()));
-        };
-        let (name, introduction) = (request.name.clone(), request.introduction.clone());
-        let newcomer =
-            Newcomer { token, expires_s, key: key.0, authority: authority.pin(), name, address, introduction };
-        let admitted = porter.judge(&newcomer)?;
-        if admitted.welcome.len() > MESH_WELCOME_LEN_MAX {
-            tracing::error!(len = admitted.welcome.len(), "the response to a joining node is too long");
-            return Err((RefusalKind::Other, "an internal failure".to_owned()));
-        }
-        let certificate = authority.admit(key, admitted.replica, &request.name, now_s)?;
-        Ok((certificate, admitted))
+/// Checks the token of a joining node and issues its certificate. Blocks.
+fn admit(
+    config: &Config,
+    authority: &Authority,
+    request: &JoinRequest,
+    key: identity::PublicKey,
+    address: SocketAddr,
+) -> Result<(CertificateDer<'static>, Admitted), (RefusalKind, String)> {
+    let now_s = config.clock.now_s();
+    let (token, expires_s) = authority.know(&request.ticket, &request.name, now_s)?;
+    let Some(porter) = &config.porter else {
+        return Err((RefusalKind::NoAuthority, "this node does not admit new nodes".to_owned()));
+    };
+    let (name, introduction) = (request.name.clone(), request.introduction.clone());
+    let newcomer = Newcomer { token, expires_s, key: key.0, authority: authority.pin(), name, address, introduction };
+    let admitted = porter.judge(&newcomer)?;
+    if admitted.welcome.len() > MESH_WELCOME_LEN_MAX {
+        tracing::error!(len = admitted.welcome.len(), "the response to a joining node is too long");
+        return Err((RefusalKind::Other, "an internal failure".to_owned()));
     }
+    let certificate = authority.admit(key, admitted.replica, &request.name, now_s)?;
+    Ok((certificate, admitted))
 }
 
 /// A newcomer: its token, its certificate.
 async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: SocketAddr) -> Result<(), SentAway> {
     let refuse = |kind, reason: String| (None, Refusal::ours(kind, reason));
     let broken = |error: StreamError| refuse(RefusalKind::Garbage, error.to_string());
-    let authority = shared.authority();
+    let authority = shared.credentials.authority();
     let authority = authority.ok_or_else(|| refuse(RefusalKind::NoAuthority, RefusalKind::NoAuthority.to_string()))?;
     let key = identity::newcomer_key(connection)
         .ok_or_else(|| refuse(RefusalKind::Certificate, "a joining node needs an Ed25519 key".to_owned()))?;
@@ -252,7 +255,7 @@ async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: 
     } else {
         // the disk is asked: not on a thread that serves the network
         let (shared, request) = (shared.clone(), request.clone());
-        tokio::task::spawn_blocking(move || shared.admit(&authority, &request, key, address))
+        tokio::task::spawn_blocking(move || admit(&shared.config, &authority, &request, key, address))
             .await
             .unwrap_or_else(|_| Err((RefusalKind::Other, "an internal failure".to_owned())))
     };
@@ -260,7 +263,7 @@ async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: 
         Ok((certificate, Admitted { replica, welcome })) => {
             let answer = JoinAnswer::Admitted {
                 certificate: Bytes::copy_from_slice(&certificate),
-                authority: Bytes::copy_from_slice(shared.identity().authority()),
+                authority: Bytes::copy_from_slice(shared.credentials.identity().authority()),
                 welcome,
             };
             (answer, Ok(replica))
@@ -274,7 +277,7 @@ async fn take_in(shared: &Arc<Shared>, connection: &quinn::Connection, address: 
         // told apart from this connection, whose time is short, whatever the user is doing
         let event = Event::Joined { replica, name, address, introduction };
         let teller = shared.clone();
-        shared.tasks.spawn(async move { teller.tell(event).await });
+        shared.tasks.spawn(async move { teller.emit(event).await });
     }
     sent.map_err(broken)?;
     // the newcomer closes when it has read the answer

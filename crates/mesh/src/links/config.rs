@@ -3,49 +3,17 @@
 use core::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use types::ReplicaId;
 
+use super::clock::Clock;
 use super::identity::Authority;
 use super::keying::Qkd;
 use super::refusal::RefusalKind;
+use super::version::Versions;
 use crate::routing::Timing;
-
-/// The first protocol version with envelopes and the control stream.
-pub(super) const ROUTING_VERSION: u16 = 2;
-
-/// The wall clock that certificates and tokens are judged by. Nothing else in the mesh reads it: waiting is done by a
-/// clock that no one sets.
-#[derive(Clone)]
-pub struct Clock(Arc<dyn Fn() -> u64 + Send + Sync>);
-
-impl Clock {
-    /// The clock of the system.
-    #[must_use]
-    pub fn system() -> Self {
-        Self::from_fn(|| SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
-    }
-
-    /// A clock that shows what `now_s` returns: seconds since the Unix epoch.
-    #[must_use]
-    pub fn from_fn(now_s: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        Self(Arc::new(now_s))
-    }
-
-    /// Seconds since the Unix epoch.
-    #[must_use]
-    pub fn now_s(&self) -> u64 {
-        (self.0)()
-    }
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Clock(..)")
-    }
-}
 
 /// A newcomer whose token is this cluster's and has not expired.
 #[derive(Debug, Clone)]
@@ -102,34 +70,6 @@ impl Porter {
 impl fmt::Debug for Porter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Porter(..)")
-    }
-}
-
-/// The versions of the mesh protocol that a build speaks. Two nodes use the highest that both speak; where there is none,
-/// each is told so.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Versions {
-    /// The oldest.
-    pub min: u16,
-    /// The newest.
-    pub max: u16,
-}
-
-impl Versions {
-    /// What this build speaks.
-    pub const CURRENT: Self = Self { min: 1, max: 2 };
-
-    /// The version that two nodes use, if there is one.
-    #[must_use]
-    pub fn common(self, other: Self) -> Option<u16> {
-        let best = self.max.min(other.max);
-        (best >= self.min.max(other.min)).then_some(best)
-    }
-}
-
-impl fmt::Display for Versions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.min == self.max { write!(f, "{}", self.min) } else { write!(f, "{} to {}", self.min, self.max) }
     }
 }
 

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 use types::ReplicaId;
 
-use super::endpoint::{NoLink, Shared};
-use super::event::DownReason;
 use super::frame::{FrameError, Kind};
 use super::greeting::{Hello, Welcome};
 use super::identity::{self, MESH_PROTOCOL, Member, random, replica_name};
 use super::keying::{Session, Terms};
 use super::link::Link;
-use super::refusal::{Refusal, RefusalKind};
+use super::link_state::{DownReason, LinkState};
+use super::peers::{DialSignals, NoLink};
+use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::relay;
 use super::run::{Beginning, REASON_WAIT};
+use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
 use super::transport;
 
@@ -33,11 +33,11 @@ enum DialError {
 }
 
 /// Keeps a link to `peer` until it is removed.
-pub(super) async fn run(shared: Arc<Shared>, peer: ReplicaId, removed: CancellationToken, wake: Arc<Notify>) {
+pub(super) async fn run(shared: Arc<Shared>, peer: ReplicaId, signals: DialSignals) {
     tokio::select! {
         biased;
-        () = removed.cancelled() => {}
-        () = keep(&shared, peer, &wake) => {}
+        () = signals.removed.cancelled() => {}
+        () = keep(&shared, peer, &signals.wake) => {}
     }
 }
 
@@ -45,7 +45,7 @@ async fn keep(shared: &Arc<Shared>, peer: ReplicaId, wake: &Notify) {
     let config = &shared.config;
     let mut pause = config.redial_after;
     loop {
-        if let Some(link) = shared.link(peer) {
+        if let Some(link) = shared.peers.link(peer) {
             let direct = link.inner.down.run_until_cancelled(reach_directly(shared, &link)).await;
             if let Some(connection) = direct {
                 link.inner.close(DownReason::Replaced);
@@ -85,7 +85,7 @@ async fn reach_directly(shared: &Shared, link: &Link) -> quinn::Connection {
         if !shared.router.may_switch(peer) {
             continue;
         }
-        for address in shared.addresses(peer) {
+        for address in shared.peers.addresses(peer) {
             for resolved in tokio::net::lookup_host(&address).await.into_iter().flatten() {
                 if let Ok(Ok(connection)) =
                     tokio::time::timeout(config.dial_timeout, connect(shared, peer, resolved)).await
@@ -100,26 +100,28 @@ async fn reach_directly(shared: &Shared, link: &Link) -> quinn::Connection {
 /// Tries all addresses in turn, then the selected relay; whether there is a link now.
 async fn dial_all(shared: &Arc<Shared>, peer: ReplicaId) -> bool {
     let dial = |address| async move { open(shared, peer, connect(shared, peer, address).await?).await };
-    let addresses = shared.addresses(peer);
+    let addresses = shared.peers.addresses(peer);
     if addresses.is_empty() {
-        shared.trouble(peer, "no address is known".to_owned());
+        shared.peers.record_failure(peer, "no address is known".to_owned());
     }
     for address in addresses {
         let resolved: Vec<SocketAddr> = match tokio::net::lookup_host(&address).await {
             Ok(resolved) => resolved.collect(),
             Err(error) => {
-                shared.trouble(peer, format!("{address}: {error}"));
+                shared.peers.record_failure(peer, format!("{address}: {error}"));
                 continue;
             }
         };
         for resolved in resolved {
-            shared.expect(peer, resolved.ip());
+            shared.peers.expect_from(peer, resolved.ip());
             if let Some(is_linked) = attempt(shared, peer, &address, resolved, dial(resolved)).await {
                 return is_linked;
             }
         }
     }
-    let Some(relay) = shared.router.route(peer).relay().filter(|_| shared.link(peer).is_none()) else { return false };
+    let Some(relay) = shared.router.route(peer).relay().filter(|_| shared.peers.link(peer).is_none()) else {
+        return false;
+    };
     // The library maps the address if the socket is IPv6.
     let address = relay::virtual_address(peer, false);
     attempt(shared, peer, &format!("through relay {relay}"), address, dial(address)).await.unwrap_or(false)
@@ -134,23 +136,23 @@ async fn attempt(
     dial: impl Future<Output = Result<(), DialError>>,
 ) -> Option<bool> {
     let dialled = tokio::time::timeout(shared.config.dial_timeout, dial).await;
-    shared.greeting_failed(peer);
+    shared.peers.greeting_failed(peer);
     match dialled {
         Ok(Ok(())) => return Some(true),
-        Ok(Err(DialError::Needless)) => return Some(shared.link(peer).is_some()),
+        Ok(Err(DialError::Needless)) => return Some(shared.peers.link(peer).is_some()),
         Ok(Err(DialError::Refused(refusal))) => shared.refused(Some(peer), address, refusal),
-        Ok(Err(DialError::Unreachable(reason))) => shared.trouble(peer, format!("{label}: {reason}")),
-        Err(_) => shared.trouble(peer, format!("{label}: no response")),
+        Ok(Err(DialError::Unreachable(reason))) => shared.peers.record_failure(peer, format!("{label}: {reason}")),
+        Err(_) => shared.peers.record_failure(peer, format!("{label}: no response")),
     }
     None
 }
 
 /// The TLS handshake.
 async fn connect(shared: &Shared, peer: ReplicaId, address: SocketAddr) -> Result<quinn::Connection, DialError> {
-    let name = replica_name(shared.identity().cluster(), peer);
+    let name = replica_name(shared.credentials.identity().cluster(), peer);
     shared
         .quinn
-        .connect_with(shared.client_config(), address, &name)
+        .connect_with(shared.credentials.client_config(), address, &name)
         .map_err(|error| DialError::Unreachable(error.to_string()))?
         .await
         .map_err(|error| DialError::from(&error))
@@ -158,9 +160,9 @@ async fn connect(shared: &Shared, peer: ReplicaId, address: SocketAddr) -> Resul
 
 /// Greets the peer on a new connection, and makes that connection the link.
 async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connection) -> Result<(), DialError> {
-    let (own, address) = (shared.identity(), connection.remote_address());
+    let (own, address) = (shared.credentials.identity(), connection.remote_address());
     let member = judge(shared, &connection)?;
-    let ended = shared.greet(peer).map_err(|_| {
+    let ended = shared.peers.begin_greeting(peer).map_err(|_| {
         connection.close(RefusalKind::Duplicate.wire_code(), b"");
         DialError::Needless
     })?;
@@ -185,8 +187,10 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
         return Err(DialError::Refused(refusal));
     }
     let keys = Session::new(peer, &terms, theirs);
-    let (link, queue) = Link::new(connection.clone(), member, (hello.link, welcome.version), keys, &shared.config);
-    match shared.answered(&link, welcome.instance) {
+    let (state, queue) =
+        LinkState::new(connection.clone(), member, (hello.link, welcome.version), keys, &shared.config);
+    let link = Link::new(state);
+    match shared.peers.greeting_accepted(&link, welcome.instance) {
         Ok(before) => {
             tracing::info!(%peer, %address, version = welcome.version, "link up, dialled");
             let beginning = Beginning { shared: shared.clone(), link, queue, welcome: None, before };
@@ -204,7 +208,7 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
 fn judge(shared: &Shared, connection: &quinn::Connection) -> Result<Member, DialError> {
     let refused = |kind, reason: String| {
         let refusal = Refusal::ours(kind, reason);
-        connection.close(refusal.kind.wire_code(), transport::cut(&refusal.reason).as_bytes());
+        connection.close(refusal.kind.wire_code(), truncate_reason(&refusal.reason).as_bytes());
         DialError::Refused(refusal)
     };
     if transport::protocol(connection).as_deref() != Some(MESH_PROTOCOL) {
@@ -212,7 +216,7 @@ fn judge(shared: &Shared, connection: &quinn::Connection) -> Result<Member, Dial
     }
     let shown = transport::peer_certificate(connection)
         .ok_or_else(|| refused(RefusalKind::Certificate, "no certificate was presented".to_owned()))?;
-    identity::member(&shared.identity(), &shown, &shared.config.clock)
+    identity::member(&shared.credentials.identity(), &shown, &shared.config.clock)
         .map_err(|fault| refused(RefusalKind::Certificate, fault.to_string()))
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use types::ReplicaId;
 
 use super::link::Link;
+use super::link_state::DownReason;
 use super::refusal::Refusal;
 use super::request::Responder;
 
@@ -80,27 +81,6 @@ pub enum Event {
         /// When the new one expires, in seconds since the Unix epoch.
         expires_s: u64,
     },
-}
-
-/// Why a link went down.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum DownReason {
-    /// Nothing came for the idle time-out, or the peer lost its memory of the connection.
-    #[error("the peer stopped responding: {0}")]
-    Lost(String),
-    /// One side closed it, for a reason.
-    #[error(transparent)]
-    Refused(Refusal),
-    /// A new connection took its place: the peer was restarted, or both had dialled.
-    #[error("a new connection replaced it")]
-    Replaced,
-    /// The peer is no longer among those of [`super::Endpoint::set_peers`].
-    #[error("it is no longer a peer")]
-    Removed,
-    /// This endpoint was closed.
-    #[error("this endpoint was closed")]
-    Closed,
 }
 
 /// Bytes that arrived. While they live they count against what the peer may have unread here: hold on to them, and the peer

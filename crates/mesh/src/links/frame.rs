@@ -6,8 +6,10 @@ use types::limits::{
     MESH_REASON_LEN_MAX, MESH_URGENT_LEN_MAX, MESH_WELCOME_LEN_MAX,
 };
 
-use super::keying::SEAL_LEN;
 use crate::routing::Announcement;
+
+/// Bytes that sealing adds to a payload: a nonce and a tag.
+pub(super) const SEAL_LEN: usize = 12 + 16;
 
 /// Version of the frame header.
 const VERSION: u8 = 1;

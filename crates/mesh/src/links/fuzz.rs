@@ -9,10 +9,10 @@ use bytes::{Bytes, BytesMut};
 
 #[cfg(test)]
 use super::frame::{self, Kind};
-use super::frame::{FrameError, Header, Reader, Source};
+use super::frame::{FrameError, Header, Reader, SEAL_LEN, Source};
 use super::greeting::{Hello, Welcome};
 use super::identity::{JoinAnswer, JoinRequest, Token};
-use super::keying::{Message, SEAL_LEN, Seal, Terms};
+use super::keying::{Message, Seal, Terms};
 use super::probe::Datagram;
 use super::relay::{self, Body, Envelope, Reassembly};
 use crate::routing::Announcement;

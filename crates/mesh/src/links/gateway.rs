@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use quinn::{VarInt, WriteError};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
-use super::config::Clock;
-use super::endpoint::Shared;
+use super::clock::Clock;
+use super::credentials::Credentials;
 use super::identity::{self, Ticket, Token};
-use super::refusal::{Refusal, RefusalKind};
+use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::transport;
 
 /// Streams that a gateway may have open to one member.
@@ -80,7 +81,7 @@ impl GatewayLink {
 
     /// Closes the connection with all its streams, and tells the other end why.
     pub fn close(&self, kind: RefusalKind, reason: &str) {
-        self.0.close(kind.wire_code(), transport::cut(reason).as_bytes());
+        self.0.close(kind.wire_code(), truncate_reason(reason).as_bytes());
     }
 
     /// Waits until the connection is closed, and returns the reason.
@@ -102,7 +103,7 @@ pub struct Accepted {
 /// A gateway token that was valid when its gateway connected.
 pub struct Pass {
     ticket: Ticket,
-    endpoint: Weak<Shared>,
+    credentials: Weak<Credentials>,
 }
 
 impl Pass {
@@ -114,21 +115,25 @@ impl Pass {
 
     /// Checks that the token has not expired, and that the cluster still has the CA that issued it.
     pub fn check(&self) -> Result<(), RefusalKind> {
-        let shared = self.endpoint.upgrade().ok_or(RefusalKind::Closing)?;
-        let authority = shared.authority().ok_or(RefusalKind::NoAuthority)?;
-        authority.check_gateway(&self.ticket, shared.config.clock.now_s())
+        let credentials = self.credentials.upgrade().ok_or(RefusalKind::Closing)?;
+        let authority = credentials.authority().ok_or(RefusalKind::NoAuthority)?;
+        authority.check_gateway(&self.ticket, credentials.clock.now_s())
     }
 }
 
 /// Checks the token of a gateway, and hands its connection to the endpoint's user.
-pub(super) async fn accept(shared: &Arc<Shared>, connection: &quinn::Connection) -> Result<(), Refusal> {
+pub(super) async fn accept(
+    credentials: &Arc<Credentials>,
+    gateways: Option<&mpsc::Sender<Accepted>>,
+    connection: &quinn::Connection,
+) -> Result<(), Refusal> {
     let refuse = |kind: RefusalKind| Refusal::ours(kind, kind.to_string());
-    let gateways = shared.config.gateways.as_ref().ok_or_else(|| refuse(RefusalKind::Version))?;
+    let gateways = gateways.ok_or_else(|| refuse(RefusalKind::Version))?;
     let link = GatewayLink(connection.clone());
     let mut control = link.accept().await.map_err(|_| refuse(RefusalKind::Garbage))?;
     let mut ticket = Zeroizing::new([0; Ticket::LEN]);
     control.receive.read_exact(ticket.as_mut_slice()).await.map_err(|_| refuse(RefusalKind::Garbage))?;
-    let pass = Pass { ticket: Ticket::from_bytes(ticket), endpoint: Arc::downgrade(shared) };
+    let pass = Pass { ticket: Ticket::from_bytes(ticket), credentials: Arc::downgrade(credentials) };
     pass.check().map_err(refuse)?;
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(STREAMS_MAX));
     gateways.try_send(Accepted { link, control, pass }).map_err(|_| refuse(RefusalKind::Busy))

@@ -3,7 +3,7 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use types::{ClusterId, ReplicaId};
 
-use super::config::Versions;
+use super::version::Versions;
 
 /// What a dialler says first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,32 +2,22 @@
 
 use core::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::OwnedSemaphorePermit;
 use types::ReplicaId;
 use types::limits::{
-    MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX,
-    MESH_PUSH_LEN_MAX, MESH_REQUEST_LEN_MAX, MESH_REQUESTS_MAX, MESH_URGENT_LEN_MAX,
+    MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_PUSH_LEN_MAX, MESH_REQUEST_LEN_MAX,
+    MESH_URGENT_LEN_MAX,
 };
 
-use super::config::{Clock, Config};
-use super::event::DownReason;
 use super::frame::Kind;
-use super::identity::{Member, key_exchange_name};
-use super::keying::Session;
-use super::probe::{Observation, Record};
-use super::refusal::{Refusal, RefusalKind};
-use super::relay;
+use super::identity::key_exchange_name;
+use super::link_state::{LinkState, Queued, SendError};
+use super::probe::Observation;
 use super::request::{RequestError, Response};
 use super::stream::{Outgoing, StreamError};
-use super::transport;
-use super::urgent::UrgentQueue;
 
 /// Seconds of a day.
 const DAY_S: i64 = 24 * 60 * 60;
@@ -41,102 +31,12 @@ pub(super) const BULK_PRIORITY: i32 = 0;
 /// A link to a peer, while it is up. Clones are the same link.
 #[derive(Clone)]
 pub struct Link {
-    pub(super) inner: Arc<Inner>,
-}
-
-/// A frame that waits for the journal stream, and the room that it takes.
-pub(super) struct Queued {
-    pub(super) bytes: Bytes,
-    pub(super) room: OwnedSemaphorePermit,
-}
-
-/// What a link is made of.
-pub(super) struct Inner {
-    pub(super) peer: ReplicaId,
-    pub(super) id: u64,
-    pub(super) version: u16,
-    /// Whether the connection was dialled through a relay. Such a connection never takes the direct path.
-    pub(super) is_virtual: bool,
-    pub(super) urgent: UrgentQueue,
-    /// What waits for the control stream.
-    pub(super) control: UrgentQueue,
-    pub(super) keys: Session,
-    pub(super) record: Mutex<Record>,
-    pub(super) certificate_expires_s: AtomicU64,
-    /// The last certificate that the peer has shown since the handshake.
-    pub(super) newest_certificate: Mutex<Option<rustls_pki_types::CertificateDer<'static>>>,
-    /// The endpoint's trust version under which the peer was last checked.
-    pub(super) trust_version: AtomicU64,
-    /// Cancelled when the link is down and its place in the registry is free.
-    pub(super) down: CancellationToken,
-    /// Cancelled when the last event of the link was given to the user.
-    pub(super) finished: CancellationToken,
-    /// The connection, and what it counted; once it is down only the latter, so that a link that someone still has in hand
-    /// does not keep the socket open.
-    connection: RwLock<Option<quinn::Connection>>,
-    last_stats: Mutex<quinn::ConnectionStats>,
-    pub(super) name: String,
-    journal: mpsc::Sender<Queued>,
-    journal_room: Arc<Semaphore>,
-    requests: Arc<Semaphore>,
-    brief_requests: Arc<Semaphore>,
-    began: Instant,
-    cause: Mutex<Option<DownReason>>,
-    clock: Clock,
-}
-
-/// Why something was not sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
-    /// The link is down: wait for the next one. Of an answer: or the peer has lost interest.
-    #[error("the link is down")]
-    Down,
-    /// More bytes than this class carries at once.
-    #[error("the message is too long: {len} bytes, of {max} at most")]
-    TooLong {
-        /// Its length.
-        len: usize,
-        /// What `types::limits` allows.
-        max: usize,
-    },
+    pub(super) inner: Arc<LinkState>,
 }
 
 impl Link {
-    /// A link over this connection, and the queue that its journal stream is fed from.
-    pub(super) fn new(
-        connection: quinn::Connection,
-        member: Member,
-        (id, version): (u64, u16),
-        keys: Session,
-        config: &Config,
-    ) -> (Self, mpsc::Receiver<Queued>) {
-        let (journal, queue) = mpsc::channel(MESH_JOURNAL_QUEUE_MAX);
-        let inner = Inner {
-            peer: member.replica,
-            id,
-            version,
-            is_virtual: relay::peer_at(connection.remote_address()).is_some(),
-            control: UrgentQueue::default(),
-            connection: RwLock::new(Some(connection)),
-            last_stats: Mutex::default(),
-            urgent: UrgentQueue::default(),
-            keys,
-            record: Mutex::new(Record::new(config.probe_interval, Duration::ZERO)),
-            certificate_expires_s: AtomicU64::new(member.expires_s),
-            newest_certificate: Mutex::default(),
-            trust_version: AtomicU64::new(0),
-            down: CancellationToken::new(),
-            finished: CancellationToken::new(),
-            name: member.name,
-            journal,
-            journal_room: Arc::new(Semaphore::new(MESH_JOURNAL_QUEUE_LEN_MAX)),
-            requests: Arc::new(Semaphore::new(MESH_REQUESTS_MAX as usize)),
-            brief_requests: Arc::new(Semaphore::new(MESH_BRIEF_REQUESTS_MAX as usize)),
-            began: Instant::now(),
-            cause: Mutex::new(None),
-            clock: config.clock.clone(),
-        };
-        (Self { inner: Arc::new(inner) }, queue)
+    pub(super) fn new(state: LinkState) -> Self {
+        Self { inner: Arc::new(state) }
     }
 
     /// The peer.
@@ -155,6 +55,11 @@ impl Link {
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.inner.connection().is_ok_and(|connection| connection.close_reason().is_none())
+    }
+
+    /// Whether the link may carry payload, which it may not while it waits for a QKD key.
+    pub(super) fn is_ready(&self) -> bool {
+        self.inner.keys.ready.is_cancelled()
     }
 
     /// Sends a small message ahead of everything else. Never waits: where too many wait already, the oldest is dropped, and
@@ -196,8 +101,8 @@ impl Link {
         // a frame that is longer than the whole room takes all of it, and so waits alone
         let want = u32::try_from(bytes.len().min(MESH_JOURNAL_QUEUE_LEN_MAX)).expect("the room is far below 4 GiB");
         let queued = async {
-            let room = inner.journal_room.clone().acquire_many_owned(want).await.map_err(|_| SendError::Down)?;
-            inner.journal.send(Queued { bytes, room }).await.map_err(|_| SendError::Down)
+            let permit = inner.journal_capacity.clone().acquire_many_owned(want).await.map_err(|_| SendError::Down)?;
+            inner.journal.send(Queued { bytes, permit }).await.map_err(|_| SendError::Down)
         };
         tokio::select! {
             biased;
@@ -251,14 +156,14 @@ impl Link {
         let mut send = Outgoing::of_link(send, BULK_PRIORITY, &self.inner.keys);
         send.write(Kind::Request, bytes).await?;
         send.finish()?;
-        Ok(Response::new(self.clone(), receive, slot))
+        Ok(Response::new(self.inner.clone(), receive, slot))
     }
 
     /// How the link does.
     #[must_use]
     pub fn observation(&self) -> Observation {
         let inner = &self.inner;
-        let stats = inner.connection().map_or_else(|_| *inner.last_stats.lock(), |connection| connection.stats());
+        let stats = inner.stats();
         let (urgent_waiting, urgent_dropped) = inner.urgent.counts();
         let now = inner.now();
         let record = inner.record.lock();
@@ -279,63 +184,11 @@ impl Link {
             congestion_window: stats.path.cwnd,
             urgent_dropped,
             urgent_waiting,
-            journal_waiting_len: MESH_JOURNAL_QUEUE_LEN_MAX - inner.journal_room.available_permits(),
+            journal_waiting_len: MESH_JOURNAL_QUEUE_LEN_MAX - inner.journal_capacity.available_permits(),
             suspicion: record.phi(now),
             key_exchange: key_exchange_name(),
             certificate_expires_s,
             certificate_days_left: i64::try_from(days_left).unwrap_or(i64::MAX),
-        }
-    }
-}
-
-impl Inner {
-    /// The connection, while it is there.
-    pub(super) fn connection(&self) -> Result<quinn::Connection, SendError> {
-        self.connection.read().clone().ok_or(SendError::Down)
-    }
-
-    /// Lets go of a connection that is closed.
-    pub(super) fn release(&self) {
-        if let Some(connection) = self.connection.write().take() {
-            *self.last_stats.lock() = connection.stats();
-        }
-    }
-
-    /// Time since the link came up.
-    pub(super) fn now(&self) -> Duration {
-        self.began.elapsed()
-    }
-
-    /// Closes the connection, and says why to the peer and, through `Down`, to our user. The first cause counts.
-    pub(super) fn close(&self, cause: DownReason) {
-        let (kind, reason) = match &cause {
-            DownReason::Refused(refusal) => (refusal.kind, refusal.reason.clone()),
-            DownReason::Replaced => (RefusalKind::Duplicate, cause.to_string()),
-            DownReason::Removed => (RefusalKind::NotAPeer, "no longer a peer".to_owned()),
-            DownReason::Closed | DownReason::Lost(_) => (RefusalKind::Closing, RefusalKind::Closing.to_string()),
-        };
-        self.cause.lock().get_or_insert(cause);
-        if let Ok(connection) = self.connection() {
-            connection.close(kind.wire_code(), transport::cut(&reason).as_bytes());
-        }
-    }
-
-    /// The peer sent what the protocol does not allow.
-    pub(super) fn refuse_garbage(&self, what: &dyn fmt::Display) {
-        tracing::warn!(peer = %self.peer, %what, "a link is closed");
-        self.close(DownReason::Refused(Refusal::ours(RefusalKind::Garbage, what.to_string())));
-    }
-
-    /// Why the link is down, once this connection of it is closed.
-    pub(super) fn cause(&self, connection: &quinn::Connection) -> DownReason {
-        if let Some(cause) = self.cause.lock().clone() {
-            return cause;
-        }
-        let Some(error) = connection.close_reason() else { return DownReason::Closed };
-        match Refusal::from_connection(&error) {
-            Some(refusal) if refusal.kind == RefusalKind::Duplicate => DownReason::Replaced,
-            Some(refusal) => DownReason::Refused(refusal),
-            None => DownReason::Lost(error.to_string()),
         }
     }
 }

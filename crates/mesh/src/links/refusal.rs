@@ -4,6 +4,7 @@
 use core::fmt;
 
 use quinn::{ConnectionError, VarInt};
+use types::limits::MESH_REASON_LEN_MAX;
 
 /// Codes of QUIC from here on carry a TLS alert in the low byte (RFC 9001, section 4.8).
 const CRYPTO_ERROR: u64 = 0x100;
@@ -195,6 +196,11 @@ impl fmt::Display for Refusal {
 }
 
 impl std::error::Error for Refusal {}
+
+/// Shortens a reason to the length that a frame carries.
+pub(super) fn truncate_reason(reason: &str) -> &str {
+    &reason[..reason.floor_char_boundary(MESH_REASON_LEN_MAX)]
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -7,12 +7,14 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
 
-use super::endpoint::Shared;
-use super::event::{DownReason, Event};
+use super::credentials::Credentials;
+use super::event::Event;
 use super::frame::Kind;
 use super::identity::Identity;
-use super::link::{Inner, Link};
-use super::refusal::{Refusal, RefusalKind};
+use super::link::Link;
+use super::link_state::{DownReason, LinkState};
+use super::refusal::{Refusal, RefusalKind, truncate_reason};
+use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
 use super::transport;
 
@@ -26,7 +28,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = shared.closing.cancelled() => return,
             _ = look.tick() => {}
         }
-        let own = shared.identity();
+        let own = shared.credentials.identity();
         if own.is_due(shared.config.clock.now_s()) {
             tokio::select! {
                 biased;
@@ -38,7 +40,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 async fn renew(shared: &Arc<Shared>, own: &Identity) {
-    let renewed = match shared.authority() {
+    let renewed = match shared.credentials.authority() {
         Some(authority) => {
             authority.renew(own.member(), shared.config.clock.now_s()).map_err(|error| error.to_string())
         }
@@ -49,9 +51,11 @@ async fn renew(shared: &Arc<Shared>, own: &Identity) {
         Ok(certificate) => {
             let shared = shared.clone();
             let keep = move || {
-                let _changing = shared.changing_identity.lock();
-                let identity = shared.identity().renewed(certificate).map_err(|error| error.to_string())?;
-                shared.replace_identity(identity.clone(), shared.authority()).map_err(|error| error.to_string())?;
+                let _changing = shared.credentials.changing.lock();
+                let identity = shared.credentials.identity().renewed(certificate).map_err(|error| error.to_string())?;
+                shared
+                    .replace_identity(identity.clone(), shared.credentials.authority())
+                    .map_err(|error| error.to_string())?;
                 Ok(identity)
             };
             tokio::task::spawn_blocking(keep).await.unwrap_or_else(|error| Err(error.to_string()))
@@ -62,10 +66,10 @@ async fn renew(shared: &Arc<Shared>, own: &Identity) {
         Ok(identity) => {
             tracing::info!(expires_s = identity.expires_s(), "this node's certificate was renewed");
             let certificate = Bytes::copy_from_slice(&identity.chain()[0]);
-            for link in shared.links() {
+            for link in shared.peers.links() {
                 link.inner.urgent.push(Kind::Certificate, None, certificate.clone());
             }
-            shared.tell(Event::Renewed { expires_s: identity.expires_s() }).await;
+            shared.emit(Event::Renewed { expires_s: identity.expires_s() }).await;
         }
         Err(reason) => tracing::warn!(reason, expires_s = own.expires_s(), "this node's certificate was not renewed"),
     }
@@ -74,7 +78,7 @@ async fn renew(shared: &Arc<Shared>, own: &Identity) {
 /// Asks one peer after the other.
 async fn ask_peers(shared: &Shared) -> Result<CertificateDer<'static>, String> {
     let mut reasons = Vec::new();
-    for link in shared.links() {
+    for link in shared.peers.links() {
         match tokio::time::timeout(shared.config.handshake_timeout, ask(&link)).await {
             Ok(Ok(certificate)) => return Ok(certificate),
             Ok(Err(reason)) => reasons.push(format!("replica {}: {reason}", link.peer())),
@@ -99,43 +103,40 @@ async fn ask(link: &Link) -> Result<CertificateDer<'static>, String> {
     }
 }
 
-impl Shared {
-    /// After a CA rotation: shows the peer this node's certificate, and closes the link unless an accepted CA has certified the peer.
-    pub(super) fn check_trust(&self, inner: &Inner) {
-        let version = self.trust_version.load(Ordering::SeqCst);
-        if inner.trust_version.swap(version, Ordering::Relaxed) == version {
-            return;
-        }
-        let own = self.identity();
-        let first = || transport::peer_certificate(&inner.connection().ok()?);
-        let shown = inner.newest_certificate.lock().clone().or_else(first);
-        if shown.is_some_and(|shown| super::identity::member_of_link(&own, &shown).is_ok()) {
-            inner.urgent.push(Kind::Certificate, None, Bytes::copy_from_slice(&own.chain()[0]));
-        } else {
-            let reason = "the peer's certificate is of a CA that was replaced".to_owned();
-            inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Certificate, reason)));
-        }
+/// After a CA rotation: shows the peer this node's certificate, and closes the link unless an accepted CA has certified the peer.
+pub(super) fn check_trust(credentials: &Credentials, inner: &LinkState) {
+    let version = credentials.trust_version.load(Ordering::SeqCst);
+    if inner.trust_version.swap(version, Ordering::Relaxed) == version {
+        return;
     }
+    let own = credentials.identity();
+    let first = || transport::peer_certificate(&inner.connection().ok()?);
+    let shown = inner.newest_certificate.lock().clone().or_else(first);
+    if shown.is_some_and(|shown| super::identity::member_of_link(&own, &shown).is_ok()) {
+        inner.urgent.push(Kind::Certificate, None, Bytes::copy_from_slice(&own.chain()[0]));
+    } else {
+        let reason = "the peer's certificate is of a CA that was replaced".to_owned();
+        inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Certificate, reason)));
+    }
+}
 
-    /// A peer asks for a new certificate: for the key that it proved in the handshake, and the names that it has. Or says
-    /// why it gets none.
-    pub(super) fn renew_for(&self, inner: &Inner) -> Result<Bytes, Bytes> {
-        let refuse = |reason: &str| Bytes::copy_from_slice(transport::cut(reason).as_bytes());
-        let Some(authority) = self.authority() else {
-            return Err(refuse("this node does not have the cluster's CA"));
-        };
-        let now_s = self.config.clock.now_s();
-        let connection = inner.connection().map_err(|error| refuse(&error.to_string()))?;
-        let shown = transport::peer_certificate(&connection).ok_or_else(|| refuse("no certificate was presented"))?;
-        // what was shown in the handshake may have been renewed since, and have expired: the link knows
-        if now_s > inner.certificate_expires_s.load(Ordering::Relaxed) {
-            return Err(refuse("the certificate has expired: join again"));
-        }
-        // A certificate of the CA that a rotation replaces must not be exchanged for one of the new CA.
-        let own = self.identity().also_accepting(None);
-        let member = super::identity::member_of_link(&own, &shown).map_err(|fault| refuse(&fault.to_string()))?;
-        let renewed = authority.renew(&member, now_s).map_err(|error| refuse(&error.to_string()))?;
-        tracing::info!(peer = %inner.peer, "a peer's certificate was renewed");
-        Ok(Bytes::copy_from_slice(&renewed))
+/// Issues a new certificate for the key and names that a peer proved in the handshake, or returns the reason for refusing.
+pub(super) fn issue_for_peer(credentials: &Credentials, inner: &LinkState) -> Result<Bytes, Bytes> {
+    let refuse = |reason: &str| Bytes::copy_from_slice(truncate_reason(reason).as_bytes());
+    let Some(authority) = credentials.authority() else {
+        return Err(refuse("this node does not have the cluster's CA"));
+    };
+    let now_s = credentials.clock.now_s();
+    let connection = inner.connection().map_err(|error| refuse(&error.to_string()))?;
+    let shown = transport::peer_certificate(&connection).ok_or_else(|| refuse("no certificate was presented"))?;
+    // what was shown in the handshake may have been renewed since, and have expired: the link knows
+    if now_s > inner.certificate_expires_s.load(Ordering::Relaxed) {
+        return Err(refuse("the certificate has expired: join again"));
     }
+    // A certificate of the CA that a rotation replaces must not be exchanged for one of the new CA.
+    let own = credentials.identity().also_accepting(None);
+    let member = super::identity::member_of_link(&own, &shown).map_err(|fault| refuse(&fault.to_string()))?;
+    let renewed = authority.renew(&member, now_s).map_err(|error| refuse(&error.to_string()))?;
+    tracing::info!(peer = %inner.peer, "a peer's certificate was renewed");
+    Ok(Bytes::copy_from_slice(&renewed))
 }

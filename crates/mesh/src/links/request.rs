@@ -1,15 +1,16 @@
 //! Requests: a question, and an answer of any length, each pair on a stream of its own.
 
 use core::fmt;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::OwnedSemaphorePermit;
 use types::limits::MESH_ANSWER_FRAME_LEN_MAX;
 
 use super::frame::{Kind, Reader};
-use super::link::{Link, SendError};
+use super::link_state::{LinkState, SendError};
+use super::refusal::truncate_reason;
 use super::stream::{Incoming, Outgoing, StreamError, link_frames};
-use super::transport;
 
 /// Why a request got no answer, or not all of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,15 +34,15 @@ pub enum RequestError {
 
 /// An answer as it comes in. Dropped before its end, it tells the peer to stop.
 pub struct Response {
-    link: Link,
+    link: Arc<LinkState>,
     stream: Reader<Incoming>,
     ended: bool,
     _slot: OwnedSemaphorePermit,
 }
 
 impl Response {
-    pub(super) fn new(link: Link, stream: quinn::RecvStream, slot: OwnedSemaphorePermit) -> Self {
-        Self { stream: link_frames(stream, &link.inner.keys), link, ended: false, _slot: slot }
+    pub(super) fn new(link: Arc<LinkState>, stream: quinn::RecvStream, slot: OwnedSemaphorePermit) -> Self {
+        Self { stream: link_frames(stream, &link.keys), link, ended: false, _slot: slot }
     }
 
     /// The next piece, of up to [`types::limits::MESH_ANSWER_FRAME_LEN_MAX`] bytes; `None` at the end. An answer is
@@ -63,7 +64,7 @@ impl Response {
                 Ok(None)
             }
             Err(StreamError::Frame(garbage)) => {
-                self.link.inner.refuse_garbage(&garbage);
+                self.link.refuse_garbage(&garbage);
                 Err(RequestError::BrokenOff)
             }
             Err(StreamError::GivenUp | StreamError::Connection(_)) => Err(RequestError::BrokenOff),
@@ -88,7 +89,7 @@ impl Response {
 
 impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Response(from {})", self.link.peer())
+        write!(f, "Response(from {})", self.link.peer)
     }
 }
 
@@ -129,7 +130,7 @@ impl Responder {
     /// # Errors
     /// As [`Responder::send`].
     pub async fn fail(self, reason: &str) -> Result<(), SendError> {
-        self.end(Kind::AnswerFailed, Bytes::copy_from_slice(transport::cut(reason).as_bytes())).await
+        self.end(Kind::AnswerFailed, Bytes::copy_from_slice(truncate_reason(reason).as_bytes())).await
     }
 
     async fn end(mut self, kind: Kind, payload: Bytes) -> Result<(), SendError> {

@@ -11,10 +11,12 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use types::ReplicaId;
 
-use super::config::{Config, ROUTING_VERSION};
+use super::config::Config;
 use super::frame::Kind;
-use super::link::{Inner, Link};
+use super::link::Link;
+use super::link_state::LinkState;
 use super::relay::{Hop, HopKeys, RelayCounters, RelaySocket};
+use super::version::ROUTING_VERSION;
 use crate::routing::{
     Announcement, LinkReport, Measurement, PathMonitor, Reason, Route, RouteChange, Table, Timing, Topology,
 };
@@ -99,7 +101,7 @@ impl Router {
     }
 
     /// Stops routing a link that has ended, unless another has replaced it.
-    pub(super) fn detach(&self, link: &Inner) {
+    pub(super) fn detach(&self, link: &LinkState) {
         let mut state = self.state.lock();
         if state.is_current(link) {
             state.links.remove(&link.peer);
@@ -109,7 +111,7 @@ impl Router {
     }
 
     /// Handles an announcement that arrived on `link`.
-    pub(super) fn announced(&self, link: &Inner, bytes: &[u8]) {
+    pub(super) fn announced(&self, link: &LinkState, bytes: &[u8]) {
         let Some(announcement) = Announcement::decode(bytes) else {
             self.socket.switch.counters.lock().malformed_announcements += 1;
             return;
@@ -144,7 +146,7 @@ impl Router {
         topology
     }
 
-    fn hop(&self, link: &Inner, now: Duration) -> Option<Hop> {
+    fn hop(&self, link: &LinkState, now: Duration) -> Option<Hop> {
         let connection = link.connection().ok().filter(|_| link.version >= ROUTING_VERSION && !link.is_virtual)?;
         let keys = HopKeys::export(&connection, self.own, link.peer)?;
         let monitor = PathMonitor::new(self.probe_interval, self.timing.failure_timeout, connection.rtt(), now);
@@ -206,7 +208,7 @@ impl Router {
 }
 
 impl State {
-    fn is_current(&self, link: &Inner) -> bool {
+    fn is_current(&self, link: &LinkState) -> bool {
         self.links.get(&link.peer).is_some_and(|routed| routed.link.inner.id == link.id)
     }
 }

@@ -12,17 +12,19 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use types::limits::{MESH_RECEIVED_LEN_MAX, MESH_RECEIVED_MAX};
 
-use super::config::ROUTING_VERSION;
-use super::endpoint::Shared;
-use super::event::{DownReason, Event, Received};
+use super::event::{Event, Received};
 use super::frame::{FrameError, Kind};
 use super::identity;
-use super::keying::{self, Message};
-use super::link::{BULK_PRIORITY, Inner, JOURNAL_PRIORITY, Link, Queued, URGENT_PRIORITY};
+use super::keying::Message;
+use super::link::{BULK_PRIORITY, JOURNAL_PRIORITY, Link, URGENT_PRIORITY};
+use super::link_state::{DownReason, LinkState, Queued};
 use super::probe::Datagram;
 use super::refusal::{Refusal, RefusalKind};
 use super::request::Responder;
+use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, link_frames};
+use super::version::ROUTING_VERSION;
+use super::{key_exchange, renew};
 
 /// A link that begins, and what its life needs.
 pub(super) struct Beginning {
@@ -50,7 +52,8 @@ impl Beginning {
         }
         tasks.spawn(write_urgent(connection.clone(), inner.clone()));
         tasks.spawn(write_journal(connection.clone(), inner.clone(), queue));
-        let exchange = keying::run(inner.clone(), shared.identity().replica(), shared.config.qkd.clone());
+        let exchange =
+            key_exchange::run(inner.clone(), shared.credentials.identity().replica(), shared.config.qkd.clone());
         tasks.spawn(async move {
             exchange.await;
             Ok(())
@@ -71,7 +74,7 @@ impl Beginning {
                     () = link.inner.keys.ready.cancelled() => {}
                     () = link.inner.down.cancelled() => return,
                 }
-                shared.tell(Event::Up { peer: link.peer(), link }).await;
+                shared.emit(Event::Up { peer: link.peer(), link }).await;
                 told.cancel();
             }
         };
@@ -94,7 +97,7 @@ impl Beginning {
         let is_told = life.told.is_cancelled();
         drop((life, connection));
         inner.release();
-        shared.ended(&inner, &reason);
+        shared.peers.link_ended(&inner, &reason);
         if !is_told {
             telling.await;
         }
@@ -104,7 +107,7 @@ impl Beginning {
             tracing::info!(peer = %inner.peer, %reason, "link down");
         }
         if told.is_cancelled() {
-            shared.tell(Event::Down { peer: inner.peer, reason }).await;
+            shared.emit(Event::Down { peer: inner.peer, reason }).await;
         }
         inner.finished.cancel();
     }
@@ -120,7 +123,7 @@ struct Opened {
 
 struct Life {
     shared: Arc<Shared>,
-    inner: Arc<Inner>,
+    inner: Arc<LinkState>,
     connection: quinn::Connection,
     tasks: JoinSet<Result<(), StreamError>>,
     /// The user knows of the link: its messages may be given to it.
@@ -192,7 +195,7 @@ impl Life {
 
     fn probe(&self) {
         let inner = &self.inner;
-        self.shared.check_trust(inner);
+        renew::check_trust(&self.shared.credentials, inner);
         let expires_s = inner.certificate_expires_s.load(Ordering::Relaxed);
         let now_s = self.shared.config.clock.now_s();
         if now_s > expires_s {
@@ -213,7 +216,7 @@ impl Life {
     }
 }
 
-async fn write_urgent(connection: quinn::Connection, inner: Arc<Inner>) -> Result<(), StreamError> {
+async fn write_urgent(connection: quinn::Connection, inner: Arc<LinkState>) -> Result<(), StreamError> {
     let mut stream = Outgoing::of_link(connection.open_uni().await?, URGENT_PRIORITY, &inner.keys);
     loop {
         let (kind, bytes) = inner.urgent.pop().await;
@@ -221,7 +224,7 @@ async fn write_urgent(connection: quinn::Connection, inner: Arc<Inner>) -> Resul
     }
 }
 
-async fn write_control(connection: quinn::Connection, inner: Arc<Inner>) -> Result<(), StreamError> {
+async fn write_control(connection: quinn::Connection, inner: Arc<LinkState>) -> Result<(), StreamError> {
     let mut stream = Outgoing::of_link(connection.open_uni().await?, URGENT_PRIORITY, &inner.keys);
     loop {
         let (kind, bytes) = inner.control.pop().await;
@@ -231,13 +234,13 @@ async fn write_control(connection: quinn::Connection, inner: Arc<Inner>) -> Resu
 
 async fn write_journal(
     connection: quinn::Connection,
-    inner: Arc<Inner>,
+    inner: Arc<LinkState>,
     mut queue: mpsc::Receiver<Queued>,
 ) -> Result<(), StreamError> {
     let mut stream = Outgoing::of_link(connection.open_uni().await?, JOURNAL_PRIORITY, &inner.keys);
-    while let Some(Queued { bytes, room }) = queue.recv().await {
+    while let Some(Queued { bytes, permit }) = queue.recv().await {
         stream.write(Kind::Journal, bytes).await?;
-        drop(room);
+        drop(permit);
     }
     Ok(())
 }
@@ -245,7 +248,7 @@ async fn write_journal(
 /// What reads one stream that the peer opened.
 struct Receiver {
     shared: Arc<Shared>,
-    inner: Arc<Inner>,
+    inner: Arc<LinkState>,
     told: CancellationToken,
     has: Arc<Opened>,
 }
@@ -293,7 +296,7 @@ impl Receiver {
                 Kind::Journal => Event::Journal { peer, bytes: Received::new(bytes, permit) },
                 _ => Event::Urgent { peer, bytes: Received::new(bytes, permit) },
             };
-            self.shared.tell(event).await;
+            self.shared.emit(event).await;
         }
         Ok(())
     }
@@ -303,7 +306,7 @@ impl Receiver {
         let content = || StreamError::Frame(FrameError::Content(Kind::Certificate));
         let connection = self.inner.connection().map_err(|_| StreamError::GivenUp)?;
         let shown = super::transport::peer_certificate(&connection).ok_or_else(content)?;
-        let own = self.shared.identity();
+        let own = self.shared.credentials.identity();
         let certificate = CertificateDer::from(bytes.to_vec());
         let renewed = identity::member(&own, &certificate, &self.shared.config.clock).map_err(|_| content())?;
         let same = identity::key_of(&shown) == Some(renewed.key) && renewed.replica == self.inner.peer;
@@ -320,7 +323,7 @@ impl Receiver {
         let (kind, bytes) = link_frames(receive, &self.inner.keys).expect(&[Kind::Request, Kind::Renew]).await?;
         if kind == Kind::Renew {
             let mut stream = Outgoing::new(send);
-            let renewed = self.shared.renew_for(&self.inner);
+            let renewed = renew::issue_for_peer(&self.shared.credentials, &self.inner);
             return match renewed {
                 Ok(certificate) => stream.write(Kind::Renewed, certificate).await,
                 Err(reason) => stream.write(Kind::AnswerFailed, reason).await,
@@ -328,7 +331,7 @@ impl Receiver {
         }
         self.told.cancelled().await;
         let responder = Responder::new(Outgoing::of_link(send, BULK_PRIORITY, &self.inner.keys));
-        self.shared.tell(Event::Request { peer: self.inner.peer, bytes, responder }).await;
+        self.shared.emit(Event::Request { peer: self.inner.peer, bytes, responder }).await;
         Ok(())
     }
 }

@@ -12,8 +12,8 @@ use quinn::{
 };
 use rustls_pki_types::CertificateDer;
 use types::limits::{
-    MESH_BRIEF_REQUESTS_MAX, MESH_INCOMING_LEN_MAX, MESH_INCOMING_MAX, MESH_INCOMING_TOTAL_LEN_MAX,
-    MESH_REASON_LEN_MAX, MESH_REQUESTS_MAX, MESH_STREAM_WINDOW_LEN,
+    MESH_BRIEF_REQUESTS_MAX, MESH_INCOMING_LEN_MAX, MESH_INCOMING_MAX, MESH_INCOMING_TOTAL_LEN_MAX, MESH_REQUESTS_MAX,
+    MESH_STREAM_WINDOW_LEN,
 };
 
 /// Streams in one direction that a peer may open: urgent, journal and control.
@@ -175,9 +175,4 @@ pub(super) fn peer_certificate(connection: &quinn::Connection) -> Option<Certifi
 /// The protocol that was agreed on.
 pub(super) fn protocol(connection: &quinn::Connection) -> Option<Vec<u8>> {
     connection.handshake_data()?.downcast::<quinn::crypto::rustls::HandshakeData>().ok()?.protocol
-}
-
-/// A reason, cut to what a closing frame carries.
-pub(super) fn cut(reason: &str) -> &str {
-    &reason[..reason.floor_char_boundary(MESH_REASON_LEN_MAX)]
 }

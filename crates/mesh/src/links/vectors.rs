@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use types::{ClusterId, ReplicaId};
 
-use super::config::Versions;
 use super::frame::{self, Kind};
 use super::greeting::{Hello, Welcome};
 use super::identity::{self, JoinRequest};
@@ -14,6 +13,7 @@ use super::keying::{Context, Message, Policy, Seal, Secrets, Terms};
 use super::probe::Datagram;
 use super::refusal::RefusalKind;
 use super::relay::{self, Body, Piece};
+use super::version::Versions;
 use crate::routing::{Announcement, KeyFault, KeyState, LinkReport, Measurement, Reason, Route};
 
 const DOCUMENT: &str = include_str!("../../../../docs/formats/mesh.md");

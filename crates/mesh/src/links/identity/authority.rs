@@ -15,7 +15,7 @@ use super::names::Subject;
 use super::node::Identity;
 use super::token::{Role, Ticket, Token, check_address, gateway_proof_key, proof_key};
 use super::{Grant, IdentityError, files};
-use crate::links::config::Clock;
+use crate::links::clock::Clock;
 use crate::links::refusal::RefusalKind;
 
 /// File of the authority's key.

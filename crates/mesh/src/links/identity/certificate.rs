@@ -13,7 +13,8 @@ use types::{ClusterId, ReplicaId};
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::keypair::{Key, PublicKey, random};
-use super::{IdentityError, der, names};
+use super::validity::validity;
+use super::{IdentityError, names};
 
 /// Certificates are valid from so long before they are made, in seconds: clocks differ. One day.
 const BACKDATE_S: u64 = 24 * 60 * 60;
@@ -86,7 +87,7 @@ pub(in crate::links) fn judge(
         Some(names::Subject::Newcomer { .. }) => return Err(CertificateFault::Newcomer),
         None => return Err(unknown("its names are not those of a node")),
     };
-    let (valid_from_s, expires_s) = der::validity(certificate).ok_or_else(|| unknown("its validity cannot be read"))?;
+    let (valid_from_s, expires_s) = validity(certificate).ok_or_else(|| unknown("its validity cannot be read"))?;
     let key =
         PublicKey::from_spki(&entity.subject_public_key_info()).ok_or_else(|| unknown("its key is not Ed25519"))?;
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
@@ -106,7 +107,7 @@ pub(in crate::links) fn judge(
 
 /// From when on a certificate is valid.
 pub(super) fn valid_from(certificate: &CertificateDer<'_>) -> Option<u64> {
-    der::validity(certificate).map(|(valid_from_s, _)| valid_from_s)
+    validity(certificate).map(|(valid_from_s, _)| valid_from_s)
 }
 
 /// The cluster that an authority's certificate names.
@@ -117,7 +118,7 @@ pub(super) fn authority_cluster(certificate: &CertificateDer<'_>) -> Option<Clus
 /// Reads all that we read of a certificate before it is verified: for fuzzing.
 pub(in crate::links) fn read_certificate(bytes: &[u8]) {
     let certificate = CertificateDer::from(bytes);
-    let _ = (key_of(&certificate), claims(&certificate), authority_cluster(&certificate), der::validity(bytes));
+    let _ = (key_of(&certificate), claims(&certificate), authority_cluster(&certificate), validity(bytes));
     if let Some(authority) = anchor(&certificate) {
         let _ = judge(&certificate, &authority, ClusterId::default(), 0, KeyUsage::client_auth());
     }

@@ -12,11 +12,12 @@ use super::keypair::{Key, PublicKey};
 use super::node::Identity;
 use super::token::{Ticket, Token};
 use super::{IdentityError, JoinError, Welcome, certificate, names, tls};
-use crate::links::config::{Clock, Versions};
+use crate::links::clock::Clock;
 use crate::links::frame::Kind;
-use crate::links::refusal::{Refusal, RefusalKind};
+use crate::links::refusal::{Refusal, RefusalKind, truncate_reason};
 use crate::links::stream::{Outgoing, frames};
 use crate::links::transport;
+use crate::links::version::Versions;
 
 /// How long one address may take to let a newcomer in.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,7 +82,7 @@ impl JoinAnswer {
             }
             Self::Refused(kind, reason) => {
                 out.put_u16(u16::try_from(kind.code()).expect("codes are small"));
-                out.put_slice(transport::cut(reason).as_bytes());
+                out.put_slice(truncate_reason(reason).as_bytes());
             }
         }
         out.freeze()

@@ -3,7 +3,6 @@
 
 mod authority;
 mod certificate;
-mod der;
 mod files;
 mod join;
 mod keypair;
@@ -12,6 +11,7 @@ mod node;
 mod rotate;
 mod tls;
 mod token;
+mod validity;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,12 +21,12 @@ use bytes::Bytes;
 use super::refusal::Refusal;
 
 pub use authority::Authority;
-pub use der::validity;
 pub use join::join;
 pub use node::Identity;
 pub use rotate::{Trust, rotate};
 pub use tls::key_exchange_name;
 pub use token::{Role, Token, TokenError};
+pub use validity::validity;
 
 pub(super) use certificate::{Member, key_of, read_certificate};
 pub(super) use join::{JoinAnswer, JoinRequest, newcomer_key};

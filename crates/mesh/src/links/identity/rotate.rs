@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::keypair::Key;
 use super::{Authority, Identity, IdentityError, certificate, files};
-use crate::links::config::Clock;
+use crate::links::clock::Clock;
 
 /// The certificate of the CA before the current one, while a rotation is in progress.
 const PREVIOUS_FILE: &str = "authority-previous.crt";

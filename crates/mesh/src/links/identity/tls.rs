@@ -19,7 +19,7 @@ use super::certificate::{self, CertificateFault, Member};
 use super::node::Identity;
 use super::token::Token;
 use super::{authority, names};
-use crate::links::config::Clock;
+use crate::links::clock::Clock;
 
 /// What members say to each other.
 pub(in crate::links) const MESH_PROTOCOL: &[u8] = b"entangle-mesh";

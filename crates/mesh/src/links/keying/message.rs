@@ -4,12 +4,12 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use types::limits::QKD_ID_LEN_MAX;
 
 use super::{KeyError, Policy};
-use crate::links::config::{ROUTING_VERSION, Versions};
-use crate::links::transport;
+use crate::links::refusal::truncate_reason;
+use crate::links::version::{ROUTING_VERSION, Versions};
 use crate::routing::KeyFault;
 
 /// Proves that its sender derived the same keys.
-pub(super) type Confirmation = [u8; 32];
+pub(in crate::links) type Confirmation = [u8; 32];
 
 /// What one end proposes. From version 2 on, it follows `Hello` and `Welcome` in their frames.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -75,7 +75,7 @@ impl Message {
             }
             Self::Failed { epoch, error } => {
                 head(3, *epoch, error.fault as u8);
-                out.put_slice(transport::cut(&error.detail).as_bytes());
+                out.put_slice(truncate_reason(&error.detail).as_bytes());
             }
         }
         out.freeze()
@@ -93,14 +93,17 @@ impl Message {
             }
             (3, epoch, fault) => {
                 let detail = String::from_utf8_lossy(rest).replace(char::is_control, " ");
-                Some(Self::Failed { epoch, error: KeyError::new(KeyFault::from_code(fault)?, transport::cut(&detail)) })
+                Some(Self::Failed {
+                    epoch,
+                    error: KeyError::new(KeyFault::from_code(fault)?, truncate_reason(&detail)),
+                })
             }
             _ => None,
         }
     }
 }
 
-pub(super) fn is_identifier(text: &str) -> bool {
+pub(in crate::links) fn is_identifier(text: &str) -> bool {
     (1..=QKD_ID_LEN_MAX).contains(&text.len()) && text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
 }
 

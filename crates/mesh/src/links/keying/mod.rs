@@ -4,7 +4,6 @@
 //! key of that inner layer is derived from both the TLS session and a QKD key, and stays secret if either does. The two
 //! ends of a link run the exchange themselves, so a relay between them changes nothing.
 
-mod exchange;
 mod message;
 mod schedule;
 mod seal;
@@ -22,11 +21,9 @@ use zeroize::Zeroizing;
 
 use crate::routing::{KeyFault, KeyState};
 
-pub(super) use exchange::run;
-pub(super) use message::{Message, Terms};
-#[cfg(test)]
+pub(super) use message::{Confirmation, Message, Terms, is_identifier};
 pub(super) use schedule::{Context, Secrets};
-pub(super) use seal::{SEAL_LEN, Seal};
+pub(super) use seal::Seal;
 pub(super) use session::Session;
 
 pub use types::command::QkdPolicy as Policy;
@@ -56,7 +53,7 @@ pub struct KeyError {
 }
 
 impl KeyError {
-    fn new(fault: KeyFault, detail: impl Into<String>) -> Self {
+    pub(super) fn new(fault: KeyFault, detail: impl Into<String>) -> Self {
         Self { fault, detail: detail.into() }
     }
 }

@@ -11,11 +11,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use types::limits::MESH_KEY_EPOCHS_MAX;
 
-use crate::links::frame::{FrameError, Header, Kind};
+use crate::links::frame::{FrameError, Header, Kind, SEAL_LEN};
 
 const TAG_LEN: usize = 16;
-/// Bytes that sealing adds to a payload.
-pub(in crate::links) const SEAL_LEN: usize = NONCE_LEN + TAG_LEN;
+const _: () = assert!(SEAL_LEN == NONCE_LEN + TAG_LEN);
 /// How long a key is kept after the peer has moved to a later one. Frames wait in a stream for as long as nobody reads it.
 const RETENTION: Duration = Duration::from_secs(600);
 
@@ -68,7 +67,7 @@ impl Seal {
     }
 
     /// Forgets the key of an epoch that the peer has rejected.
-    pub(super) fn forget(&self, epoch: u32) {
+    pub(in crate::links) fn forget(&self, epoch: u32) {
         self.receiving.lock().keys.remove(&epoch);
     }
 

@@ -20,10 +20,10 @@ pub(in crate::links) struct Session {
     pub(in crate::links) seal: Option<Arc<Seal>>,
     /// Cancelled once the link may carry payload. The link's user does not see the link before that.
     pub(in crate::links) ready: CancellationToken,
-    pub(super) policy: Policy,
+    pub(in crate::links) policy: Policy,
     /// The policy that this end asked for. The stricter end decides.
     asked: Policy,
-    pub(super) peer_sae_id: Option<String>,
+    pub(in crate::links) peer_sae_id: Option<String>,
     peer: ReplicaId,
     began: Instant,
     inbox: mpsc::Sender<Message>,
@@ -91,12 +91,12 @@ impl Session {
         !(is_expired && self.policy == Policy::Require)
     }
 
-    pub(super) fn take_messages(&self) -> Option<mpsc::Receiver<Message>> {
+    pub(in crate::links) fn take_messages(&self) -> Option<mpsc::Receiver<Message>> {
         self.state.lock().messages.take()
     }
 
     /// Starts sending with the key of a confirmed epoch.
-    pub(super) fn agreed(&self, epoch: u32, key: &[u8; 32], is_simulated: bool) {
+    pub(in crate::links) fn agreed(&self, epoch: u32, key: &[u8; 32], is_simulated: bool) {
         let mut state = self.state.lock();
         self.seal.iter().for_each(|seal| seal.send_with(epoch, key));
         let new = if is_simulated { KeyState::Simulated } else { KeyState::Active };
@@ -111,7 +111,7 @@ impl Session {
     }
 
     /// Records a failed attempt. A key that is in use stays in use until it expires.
-    pub(super) fn failed(&self, error: KeyError) {
+    pub(in crate::links) fn failed(&self, error: KeyError) {
         let mut state = self.state.lock();
         if state.status.error.as_ref().is_none_or(|before| before.fault != error.fault) {
             tracing::warn!(peer = %self.peer, fault = error.fault.name(), %error, "cannot get a QKD key for a link");

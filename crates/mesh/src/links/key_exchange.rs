@@ -1,4 +1,4 @@
-//! The key exchange of one link. The node with the lower replica id is the master: it fetches each new key and offers its
+//! The QKD key exchange of one link. The node with the lower replica id is the master: it fetches each new key and offers its
 //! ID. The slave fetches the same key, and each side proves that it derived the same secrets before the other sends with them.
 
 use std::sync::Arc;
@@ -9,20 +9,20 @@ use types::ReplicaId;
 use types::limits::QKD_KEY_LEN_MAX;
 use zeroize::Zeroizing;
 
-use super::message::{Confirmation, Message, is_identifier};
-use super::schedule::{Context, Secrets};
-use super::seal::Seal;
-use super::{KeyError, KeyFuture, KeySource, Policy, Qkd, SharedKey};
-use crate::links::config::ROUTING_VERSION;
-use crate::links::frame::Kind;
-use crate::links::link::Inner;
+use super::frame::Kind;
+use super::keying::{
+    Confirmation, Context, KeyError, KeyFuture, KeySource, Message, Policy, Qkd, Seal, Secrets, SharedKey,
+    is_identifier,
+};
+use super::link_state::LinkState;
+use super::version::ROUTING_VERSION;
 use crate::routing::KeyFault;
 
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-entangle-qkd-v1";
 const KEY_LEN_MIN: usize = 32;
 
 /// Agrees on keys for as long as the link lives. Returns at once if the link cannot or need not have any.
-pub(in crate::links) async fn run(link: Arc<Inner>, own: ReplicaId, qkd: Qkd) {
+pub(super) async fn run(link: Arc<LinkState>, own: ReplicaId, qkd: Qkd) {
     let session = &link.keys;
     let (Some(seal), Some(messages), Ok(connection)) = (&session.seal, session.take_messages(), link.connection())
     else {
@@ -45,7 +45,7 @@ pub(in crate::links) async fn run(link: Arc<Inner>, own: ReplicaId, qkd: Qkd) {
 }
 
 struct Exchange<'a> {
-    link: &'a Inner,
+    link: &'a LinkState,
     own: ReplicaId,
     qkd: &'a Qkd,
     source: &'a dyn KeySource,

@@ -1,0 +1,82 @@
+//! The endpoint's current certificate and CA, and the TLS configurations made from them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+
+use super::clock::Clock;
+use super::identity::{self, Authority, Identity};
+use super::transport;
+
+pub(super) struct Credentials {
+    pub(super) clock: Clock,
+    /// Held while the identity is changed, so that a renewal cannot undo a CA rotation.
+    pub(super) changing: Mutex<()>,
+    /// Incremented when the accepted CAs change. Each link then checks its peer again.
+    pub(super) trust_version: AtomicU64,
+    idle_timeout: Duration,
+    current: RwLock<Current>,
+}
+
+struct Current {
+    identity: Identity,
+    authority: Option<Arc<Authority>>,
+    client: quinn::ClientConfig,
+    server: quinn::ServerConfig,
+    server_for_members: Arc<quinn::ServerConfig>,
+}
+
+impl Credentials {
+    pub(super) fn new(
+        identity: Identity,
+        authority: Option<Arc<Authority>>,
+        clock: Clock,
+        idle_timeout: Duration,
+    ) -> Result<Self, rustls::Error> {
+        let current = RwLock::new(Current::new(identity, authority, &clock, idle_timeout)?);
+        Ok(Self { clock, changing: Mutex::default(), trust_version: AtomicU64::new(0), idle_timeout, current })
+    }
+
+    pub(super) fn replace(&self, identity: Identity, authority: Option<Arc<Authority>>) -> Result<(), rustls::Error> {
+        let current = Current::new(identity, authority, &self.clock, self.idle_timeout)?;
+        *self.current.write() = current;
+        Ok(())
+    }
+
+    pub(super) fn identity(&self) -> Identity {
+        self.current.read().identity.clone()
+    }
+
+    pub(super) fn authority(&self) -> Option<Arc<Authority>> {
+        self.current.read().authority.clone()
+    }
+
+    pub(super) fn client_config(&self) -> quinn::ClientConfig {
+        self.current.read().client.clone()
+    }
+
+    pub(super) fn server_config(&self) -> quinn::ServerConfig {
+        self.current.read().server.clone()
+    }
+
+    /// The server configuration with larger windows, for addresses at which a member is expected.
+    pub(super) fn server_config_for_members(&self) -> Arc<quinn::ServerConfig> {
+        self.current.read().server_for_members.clone()
+    }
+}
+
+impl Current {
+    fn new(
+        identity: Identity,
+        authority: Option<Arc<Authority>>,
+        clock: &Clock,
+        idle_timeout: Duration,
+    ) -> Result<Self, rustls::Error> {
+        let client = transport::client_config(identity::client(&identity, clock)?, idle_timeout);
+        let server = transport::server_config(identity::server(&identity, clock, authority.is_some())?, idle_timeout);
+        let server_for_members = transport::for_members(server.clone(), idle_timeout);
+        Ok(Self { identity, authority, client, server, server_for_members })
+    }
+}
