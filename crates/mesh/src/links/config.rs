@@ -110,7 +110,7 @@ pub struct Config {
     pub redial_after: Duration,
     /// The longest time between two dials.
     pub redial_after_max: Duration,
-    /// Time between two looks at whether certificates have to be renewed or have expired.
+    /// Time before a failed certificate renewal is tried again.
     pub certificate_check_interval: Duration,
     /// What time it is, for certificates and tokens.
     pub clock: Clock,

@@ -1,8 +1,8 @@
-//! Certificates that renew themselves: in the last third of its life, a node's is signed anew by its own authority, or by
-//! that of a peer, over the link that is there.
+//! Certificate renewal. A node with the CA signs its own new certificate; a node without it asks a linked peer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use super::credentials::Credentials;
 use super::event::Event;
 use super::frame::Kind;
-use super::identity::Identity;
+use super::identity::{Identity, validity};
 use super::link::Link;
 use super::link_state::{DownReason, LinkState};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
@@ -18,28 +18,25 @@ use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
 use super::transport;
 
-/// Looks now and then whether the certificate is due, until the endpoint closes.
+/// The longest time between two checks of the certificate. It bounds how long a node stays locked out after its clock has
+/// been corrected.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Renews the certificate whenever it is due, until the endpoint closes.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut look = tokio::time::interval(shared.config.certificate_check_interval);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            biased;
-            () = shared.closing.cancelled() => return,
-            _ = look.tick() => {}
+    let retry_interval = shared.config.certificate_check_interval;
+    let check = async {
+        loop {
+            let own = shared.credentials.identity();
+            let has_failed = own.is_due(shared.config.clock.now_s()) && !renew(&shared, &own).await;
+            tokio::time::sleep(if has_failed { retry_interval } else { retry_interval.min(CHECK_INTERVAL_MAX) }).await;
         }
-        let own = shared.credentials.identity();
-        if own.is_due(shared.config.clock.now_s()) {
-            tokio::select! {
-                biased;
-                () = shared.closing.cancelled() => return,
-                () = renew(&shared, &own) => {}
-            }
-        }
-    }
+    };
+    shared.closing.run_until_cancelled(check).await;
 }
 
-async fn renew(shared: &Arc<Shared>, own: &Identity) {
+/// Returns whether the node has a new certificate.
+async fn renew(shared: &Arc<Shared>, own: &Identity) -> bool {
     let renewed = match shared.credentials.authority() {
         Some(authority) => {
             authority.renew(own.member(), shared.config.clock.now_s()).map_err(|error| error.to_string())
@@ -70,8 +67,12 @@ async fn renew(shared: &Arc<Shared>, own: &Identity) {
                 link.inner.urgent.push(Kind::Certificate, None, certificate.clone());
             }
             shared.emit(Event::Renewed { expires_s: identity.expires_s() }).await;
+            true
         }
-        Err(reason) => tracing::warn!(reason, expires_s = own.expires_s(), "this node's certificate was not renewed"),
+        Err(reason) => {
+            tracing::warn!(reason, expires_s = own.expires_s(), "this node's certificate was not renewed");
+            false
+        }
     }
 }
 
@@ -80,12 +81,18 @@ async fn ask_peers(shared: &Shared) -> Result<CertificateDer<'static>, String> {
     let mut reasons = Vec::new();
     for link in shared.peers.links() {
         match tokio::time::timeout(shared.config.handshake_timeout, ask(&link)).await {
-            Ok(Ok(certificate)) => return Ok(certificate),
+            Ok(Ok(certificate)) if is_valid(&certificate, shared.config.clock.now_s()) => return Ok(certificate),
+            // Without the CA and without a link, this node could never replace such a certificate.
+            Ok(Ok(_)) => reasons.push(format!("replica {}: its clock differs from this node's", link.peer())),
             Ok(Err(reason)) => reasons.push(format!("replica {}: {reason}", link.peer())),
             Err(_) => reasons.push(format!("replica {}: no response", link.peer())),
         }
     }
     Err(if reasons.is_empty() { "no link is up to ask for it".to_owned() } else { reasons.join("; ") })
+}
+
+fn is_valid(certificate: &[u8], now_s: u64) -> bool {
+    validity(certificate).is_some_and(|(from_s, until_s)| (from_s..=until_s).contains(&now_s))
 }
 
 async fn ask(link: &Link) -> Result<CertificateDer<'static>, String> {

@@ -8,3 +8,4 @@ mod links;
 mod relay;
 mod strangers;
 mod support;
+mod wrong_clock;

@@ -34,6 +34,10 @@ impl Hands {
         Clock::from_fn(move || hands.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn set(&self, now_s: u64) {
+        self.0.store(now_s, Ordering::Relaxed);
+    }
+
     pub(crate) fn forward(&self, seconds: u64) {
         self.0.fetch_add(seconds, Ordering::Relaxed);
     }

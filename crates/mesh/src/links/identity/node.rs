@@ -141,10 +141,11 @@ impl Identity {
         self.member.expires_s
     }
 
-    /// Whether the last third of the certificate's life has begun.
+    /// Whether the certificate is in the last third of its life, has expired, or is not valid yet. A certificate that
+    /// was issued while the clock was ahead is not valid yet once the clock has been corrected.
     pub(in crate::links) fn is_due(&self, now_s: u64) -> bool {
         let life_s = self.expires_s().saturating_sub(self.valid_from_s());
-        now_s >= self.expires_s().saturating_sub(life_s / 3)
+        now_s < self.valid_from_s() || now_s >= self.expires_s().saturating_sub(life_s / 3)
     }
 
     pub(in crate::links) fn member(&self) -> &Member {
