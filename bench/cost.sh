@@ -3,15 +3,26 @@
 # takes 5 % more than bench/results/cost.txt says. Counts do not depend on what else the machine does. Needs valgrind; instructions are
 # compared only on the architecture and with the compiler that the file names. Also fails if the autopilot's request
 # counters (the step `observe`) take 2 % of a write's instructions.
+# It also counts an S3 PUT, an S3 GET and a native PUT in `entangle serve` (request_cost.py).
 #
-#   bench/cost.sh            compare
-#   bench/cost.sh --bless    write the file anew: its diff shows what a change costs or saves
+#   bench/cost.sh                       compare
+#   bench/cost.sh --bless               write the file anew: its diff shows what a change costs or saves
+#   bench/cost.sh --requests OLD NEW    count only the requests, in two `entangle` binaries; fails if NEW takes 2 % more instructions
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 known=bench/results/cost.txt
 command -v valgrind >/dev/null || { echo "valgrind is missing: install it" >&2; exit 1; }
-cargo build --release -p entangle -p sim --bin cost >&2
+if [[ ${1:-} == --requests ]]; then
+    old=$(python3 bench/request_cost.py "${2:?name two binaries}")
+    new=$(python3 bench/request_cost.py "${3:?name two binaries}")
+    paste <(echo "$old") <(echo "$new") | awk '
+        { printf "%s: %d -> %d instructions (%+.2f %%), %d -> %d allocations\n", $1, $2, $5, 100 * ($5 / $2 - 1), $3, $6 }
+        $5 > $2 * 1.02 { failed = 1 }
+        END { exit failed }'
+    exit
+fi
+cargo build --release -p entangle -p sim --bin cost --bin entangle >&2
 program=${CARGO_TARGET_DIR:-target}/release/cost
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -24,6 +35,7 @@ value() { awk -v name="$1" '$1 == name { print $2 }' "$2"; }
         writes=$(value writes "$work/said")
         echo "$step $(($(value totals: "$work/counted") / writes)) $((($(value "$step" "$work/said") + writes / 2) / writes))"
     done
+    python3 bench/request_cost.py "${program%/*}/entangle"
 } >"$work/found"
 cat "$work/found"
 if [[ ${1:-} == --bless ]]; then cp "$work/found" "$known"; fi
@@ -38,7 +50,7 @@ awk '
     NR == FNR { line[$1] = $0; instructions[$1] = $2; allocations[$1] = $3; next }
     $1 == "#" { alike = line[$1] == $0; if (!alike) print "SKIPPED: instructions, which are known for another compiler or processor"; next }
     { if (alike) judge("instructions", $2, instructions[$1]); judge("allocations", $3, allocations[$1]) }
-    { total += $2; if ($1 == "observe") observer = $2 }
+    $1 !~ /-(get|put)$/ { total += $2; if ($1 == "observe") observer = $2 }
     END {
         share = 100 * observer / total
         printf "the observer takes %.2f %% of the instructions of a write\n", share
