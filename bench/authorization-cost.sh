@@ -57,8 +57,8 @@ stop_cluster
 # Inclusive costs count a nested function twice, so their sum is an upper bound. The lookup of the key calls the signature check.
 callgrind_annotate --inclusive=yes --threshold=100 --auto=no "$work/counted" | tr -d , | awk -v gets="$gets" '
     /PROGRAM TOTALS/ { total = $1 }
-    /gateway::(access::(authorize|principal)|auth::identities)/ { print; part += $1 }
-    /gateway::auth::v4::Claimed::verify \[/ { print; part -= $1 }
+    /access::(authorize::|principal|auth::identities)/ { print; part += $1 }
+    /access::auth::v4::Claimed::verify \[/ { print; part -= $1 }
     END {
         printf "%d instructions per GET, at most %d of them for authorisation: %.2f %%\n", total / gets, part / gets, 100 * part / total
         exit !(part > 0 && part < 0.03 * total)

@@ -20,7 +20,7 @@ pub(crate) enum Format {
 }
 
 /// Dependencies that say too much, and the most that is heard of them unless a filter names them: s3s logs every
-/// refused request as an error, and signatures at debug; the gateway logs what matters of that.
+/// refused request as an error, and signatures at debug; `frontend` logs what matters of that.
 const QUIET: [(&str, LevelFilter); 4] = [
     ("s3s", LevelFilter::OFF),
     ("fjall", LevelFilter::WARN),
@@ -38,6 +38,35 @@ fn quiet(filter: &str) -> impl Iterator<Item = Directive> {
     unnamed.filter_map(move |(target, most)| format!("{target}={}", most.min(usual)).parse().ok())
 }
 
+/// Where the modules of the crate `gateway` of release 0.2 are now. Filters still use its name for all request handling.
+const GATEWAY_TARGETS: [(&str, &[&str]); 12] = [
+    ("gateway", &["serving", "s3wire", "access", "s3::", "admin", "frontend"]),
+    ("gateway::access", &["access"]),
+    ("gateway::access_log", &["frontend::access_log"]),
+    ("gateway::auth", &["access::auth"]),
+    ("gateway::console", &["admin::console"]),
+    ("gateway::error", &["s3wire::error"]),
+    ("gateway::native", &["admin::native"]),
+    ("gateway::proxy", &["gateway::exchange", "frontend::forwarded"]),
+    ("gateway::response", &["frontend::response"]),
+    ("gateway::s3", &["s3::"]),
+    ("gateway::server", &["serving", "frontend::ports", "frontend::witness_port"]),
+    ("gateway::sts", &["access::sts"]),
+];
+
+/// The directives that apply the `gateway` directives of `filter` to those targets. A target that `filter` names keeps its own level.
+fn aliases(filter: &str) -> Vec<Directive> {
+    let given: Vec<_> = filter.split(',').map(|text| text.split_once('=').unwrap_or((text, "trace"))).collect();
+    let level_of = |target: &str| given.iter().rfind(|(name, _)| name.trim() == target).map(|(_, level)| level.trim());
+    let mut directives = Vec::new();
+    for (old, targets) in GATEWAY_TARGETS {
+        let Some(level) = level_of(old) else { continue };
+        let unnamed = targets.iter().filter(|target| level_of(target.trim_end_matches(':')).is_none());
+        directives.extend(unnamed.filter_map(|target| format!("{target}={level}").parse::<Directive>().ok()));
+    }
+    directives
+}
+
 /// Starts logging, once per process. Panics are logged too, without a backtrace.
 pub(crate) fn start(filter: &Sourced, format: Format) -> Result<(), Failure> {
     let parsed = EnvFilter::builder().parse(&filter.text).map_err(|error| {
@@ -46,7 +75,7 @@ pub(crate) fn start(filter: &Sourced, format: Format) -> Result<(), Failure> {
             "{origin}: {text:?} is not a log filter ({error}); write it as info or info,gateway=debug"
         ))
     })?;
-    let parsed = quiet(&filter.text).fold(parsed, EnvFilter::add_directive);
+    let parsed = quiet(&filter.text).chain(aliases(&filter.text)).fold(parsed, EnvFilter::add_directive);
     let terminal = std::io::stderr().is_terminal();
     let subscriber = tracing_subscriber::fmt().with_env_filter(parsed).with_writer(std::io::stderr);
     let human = match format {
@@ -72,6 +101,18 @@ pub(crate) fn start(filter: &Sourced, format: Format) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_gateway_target_covers_all_request_handling() {
+        let added = |filter: &str| aliases(filter).iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        assert_eq!(
+            added("info,gateway=debug"),
+            "serving=debug,s3wire=debug,access=debug,s3::=debug,admin=debug,frontend=debug"
+        );
+        assert_eq!(added("gateway=off,s3=debug,access=warn"), "serving=off,s3wire=off,admin=off,frontend=off");
+        assert_eq!(added("warn,gateway::sts"), "access::sts=trace");
+        assert_eq!(added("info,node=debug"), "");
+    }
 
     #[test]
     fn a_filter_that_lets_nothing_through_hears_nothing_of_dependencies_either() {

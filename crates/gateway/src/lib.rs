@@ -1,49 +1,26 @@
-//! The door of a node: S3 and the native routes on one port, health, metrics and status on another. And the port of a witness, which
-//! belongs to no node.
+//! The stateless gateway that `entangle gateway` runs: it accepts S3 clients, and forwards each request to a member on a stream of
+//! its own. It holds no access keys and makes no access decisions. `docs/gateways.md` is the manual.
 //!
-//! S3 is parsed and serialized by the `s3s` crate, whose types stay inside this one. `edge` takes each request through these stages:
-//! `auth` verifies the signature (`form` does so for browser uploads), `request` normalizes the head and the document, s3s routes,
-//! `access` authorizes, `s3` or `native` runs the operation with the payload from `body`, and `response` and `origins` complete the
-//! response. `sts` issues temporary credentials. `docs/s3.md` is the reference. `console` serves the web console on
-//! the admin port, and passes its requests to `edge`.
-//!
-//! Traces of the crate `s3s` should be turned off (`s3s=off` in a filter): it logs every refused request as
-//! an error.
+//! | part | module |
+//! | --- | --- |
+//! | binding, serving and draining | `ports` |
+//! | one request: admission, failover, the response | `exchange` |
+//! | request bodies that can be sent again | `replay` |
+//! | large bodies that members delegate to the gateway | `transfer` |
+//! | admission, and the load figures for autoscaling | `load` |
+//! | the admin port | `admin` |
 
-mod access;
-mod access_log;
-mod auth;
-mod autopilot_metrics;
-mod body;
-mod config;
-mod console;
-mod context;
-mod delegation;
-mod edge;
-mod error;
-mod form;
-pub mod fuzz;
-mod health;
-mod health_metrics;
-mod host;
-mod keep_alive;
-pub mod limits;
-mod link_metrics;
-mod metrics;
-mod names;
-mod native;
-mod origins;
-mod preflight;
-mod process_metrics;
-pub mod proxy;
-mod request;
-mod response;
-mod s3;
-mod server;
-mod sts;
-mod time_metrics;
-mod usage_metrics;
+mod admin;
+mod exchange;
+mod load;
+mod members;
+mod ports;
+mod replay;
+mod state;
+mod transfer;
 
-pub use config::{GatewayConfig, LinksReport, TlsConfig, TokenIssuer, TokenRequest, TokenRole};
-pub use host::DomainError;
-pub use server::{BindError, Gateway, WitnessPort};
+pub use members::{MemberStatus, Members};
+pub use ports::Gateway;
+pub use s3wire::delegation::Duplex;
+pub use serving::{BindError, TlsConfig};
+pub use state::GatewayConfig;

@@ -4,19 +4,19 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use client::Credentials;
-use gateway::GatewayConfig;
+use frontend::PortsConfig;
 use mesh::links::Routing;
 use node::NodeConfig;
 
 use crate::cluster::QkdConfig;
 
-/// Configuration of a node, its gateway and its mesh endpoint.
+/// Configuration of a node, its HTTP ports and its mesh endpoint.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     /// The node. The server replaces `group` with what the keys directory records.
     pub node: NodeConfig,
     /// The S3 and admin ports. The server sets `links`.
-    pub gateway: GatewayConfig,
+    pub ports: PortsConfig,
     /// Ignored unless the node belongs to a cluster.
     pub mesh: MeshConfig,
     /// An access key to store. Without one, the first start generates a key and writes it to the keys directory.
@@ -31,7 +31,7 @@ impl ServerConfig {
     pub fn new(data: impl Into<PathBuf>, s3: SocketAddr) -> Self {
         Self {
             node: NodeConfig::new(data),
-            gateway: GatewayConfig::new(s3),
+            ports: PortsConfig::new(s3),
             mesh: MeshConfig::default(),
             root_key: None,
             buckets: Vec::new(),

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use gateway::BindError;
+use frontend::BindError;
 use node::{StartError, StopReason, WriteError};
 use types::Refusal;
 use types::state::ReadError;
@@ -42,10 +42,10 @@ pub enum ServerError {
         /// Whether other members have the data.
         in_cluster: bool,
     },
-    /// The gateway could not open its ports.
+    /// The HTTP ports could not be opened.
     #[error("{}", explain_bind(source, *s3))]
-    Gateway {
-        /// The gateway's reason.
+    Ports {
+        /// The cause.
         source: BindError,
         /// The configured S3 address; any other address is the admin port.
         s3: SocketAddr,
@@ -65,9 +65,9 @@ pub enum ServerError {
     /// The node panicked during its start.
     #[error("the node panicked while it started")]
     NodePanicked,
-    /// The gateway panicked while it finished its requests.
-    #[error("the gateway panicked while it drained")]
-    GatewayPanicked,
+    /// The task that serves the HTTP ports panicked while it finished its requests.
+    #[error("the HTTP server panicked while it drained")]
+    PortsPanicked,
 }
 
 /// Why a running server stopped without being asked to.
@@ -76,12 +76,12 @@ pub enum Stopped {
     /// The node stopped, for this reason.
     #[error("{0}")]
     Node(StopReason),
-    /// The gateway returned.
-    #[error("the gateway exited")]
-    GatewayExited,
-    /// The gateway panicked.
-    #[error("the gateway panicked")]
-    GatewayPanicked,
+    /// The task that serves the HTTP ports returned.
+    #[error("the HTTP server exited")]
+    PortsExited,
+    /// The task that serves the HTTP ports panicked.
+    #[error("the HTTP server panicked")]
+    PortsPanicked,
 }
 
 /// Most of the node's errors include advice. For damaged data, the advice depends on whether other members exist.

@@ -1,8 +1,8 @@
-//! A node with its gateway and its mesh endpoint: start, supervision and stop.
+//! A node with its HTTP ports and its mesh endpoint: start, supervision and stop.
 
 use std::net::SocketAddr;
 
-use gateway::{Gateway, LinksReport};
+use frontend::{LinksReport, Ports};
 use node::{Node, NodeConfig};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
@@ -13,7 +13,7 @@ use crate::error::{ServerError, Stopped};
 use crate::root_key::{self, RootKey};
 use crate::{buckets, policy, witness};
 
-/// A running node and its gateway. Call [`Server::stop`] to shut it down in order.
+/// A running node and its HTTP ports. Call [`Server::stop`] to shut it down in order.
 pub struct Server {
     node: Node,
     s3: SocketAddr,
@@ -70,15 +70,15 @@ impl Server {
     ) -> Result<(Self, RootKey), ServerError> {
         if let Some(links) = &mut links {
             links.carry(node)?;
-            config.gateway.tokens = Some(cluster::issuer(config.node.keys.clone()));
-            config.gateway.links = Some(LinksReport::from_fn(links.report()));
+            config.ports.tokens = Some(cluster::issuer(config.node.keys.clone()));
+            config.ports.links = Some(LinksReport::from_fn(links.report()));
         }
-        let (s3, keys) = (config.gateway.s3, config.node.keys);
-        let bound = Gateway::bind(config.gateway, node.clone()).await;
-        let gateway = bound.map_err(|source| ServerError::Gateway { source, s3 })?;
+        let (s3, keys) = (config.ports.s3, config.node.keys);
+        let bound = Ports::bind(config.ports, node.clone()).await;
+        let ports = bound.map_err(|source| ServerError::Ports { source, s3 })?;
         let mut tasks = JoinSet::new();
         if let Some(links) = links {
-            links.serve_gateways(node.clone(), gateway.forwarded());
+            links.serve_gateways(node.clone(), ports.forwarded());
             if config.mesh.requests_membership {
                 tasks.spawn(cluster::request_membership(node.clone()));
             }
@@ -92,15 +92,15 @@ impl Server {
         policy::write(&keys, &node.policy())?;
         tasks.spawn(policy::follow(keys, node.clone()));
         witness::ask(node, &mut tasks);
-        Ok((Self { tasks, ..Self::run(node.clone(), gateway) }, root_key))
+        Ok((Self { tasks, ..Self::run(node.clone(), ports) }, root_key))
     }
 
-    /// Serves a node that the caller has started and linked, on a gateway that the caller has bound.
+    /// Serves a node that the caller has started and linked, on ports that the caller has bound.
     #[must_use]
-    pub fn run(node: Node, gateway: Gateway) -> Self {
-        let (s3, admin) = (gateway.s3_address(), gateway.admin_address());
+    pub fn run(node: Node, ports: Ports) -> Self {
+        let (s3, admin) = (ports.s3_address(), ports.admin_address());
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(gateway.run(async move {
+        let serving = tokio::spawn(ports.run(async move {
             // A dropped sender also means stop.
             let _ = stopped.await;
         }));
@@ -137,13 +137,13 @@ impl Server {
         self.node.membership().has(self.node.replica())
     }
 
-    /// Waits until the node or the gateway stops by itself.
+    /// Waits until the node or its HTTP server stops by itself.
     pub async fn failed(&mut self) -> Stopped {
         tokio::select! {
             reason = self.node.failed() => Stopped::Node(reason),
             ended = &mut self.serving => match ended {
-                Ok(()) => Stopped::GatewayExited,
-                Err(_) => Stopped::GatewayPanicked,
+                Ok(()) => Stopped::PortsExited,
+                Err(_) => Stopped::PortsPanicked,
             },
         }
     }
@@ -151,7 +151,7 @@ impl Server {
     /// Stops accepting requests, finishes those in flight, and makes everything durable.
     pub async fn stop(self) -> Result<(), ServerError> {
         let Self { node, stop, serving, links, mut tasks, .. } = self;
-        // Nobody listens if the gateway has exited by itself.
+        // Nobody listens if the HTTP server has exited by itself.
         let _ = stop.send(());
         let drained = if serving.is_finished() { Ok(()) } else { serving.await };
         node.shutdown().await;
@@ -159,7 +159,7 @@ impl Server {
         if let Some(links) = links {
             links.close().await;
         }
-        drained.map_err(|_| ServerError::GatewayPanicked)
+        drained.map_err(|_| ServerError::PortsPanicked)
     }
 }
 

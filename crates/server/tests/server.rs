@@ -18,7 +18,7 @@ const FREE_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOC
 fn config(directory: &Path, name: &str) -> ServerConfig {
     let mut config = ServerConfig::new(directory.join(name), FREE_PORT);
     config.node.reserve_len = 0;
-    config.gateway.admin = None;
+    config.ports.admin = None;
     config.mesh.listen = Some(FREE_PORT);
     config
 }

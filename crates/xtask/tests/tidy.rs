@@ -87,13 +87,14 @@ fn dependencies_that_must_be_absent_are_refused() {
         ("types", "[target.'cfg(unix)'.dependencies]\nlibc = \"1\"\n", "may not depend on `libc`"),
         ("dace", "[dependencies]\nbytes = { package = \"rand\", version = \"1\" }\n", "may not depend on `rand`"),
         ("ledger", "[dev-dependencies]\ncatalog.workspace = true\n", "do not know each other"),
-        ("node", "[dependencies]\ns3s = \"0.14\"\n", "stays inside `gateway`"),
+        ("node", "[dependencies]\ns3s = \"0.14\"\n", "stays inside `s3wire`"),
         ("gateway", "[dependencies]\nobject_store = \"0.14\"\n", "stays inside `store`"),
         ("node", "[dependencies]\nfjall = \"3\"\n", "stays inside `store`"),
         ("node", "[dependencies]\nsim.workspace = true\n", "is for development"),
         ("entangle", "[dependencies]\nchaos.workspace = true\n", "is for development"),
         ("server", "[dependencies]\nbench.workspace = true\n", "is for development"),
         ("gateway", "[dependencies]\nserver.workspace = true\n", "is a layer above"),
+        ("admin", "[dependencies]\ns3.workspace = true\n", "must compile without"),
         ("client", "[dependencies]\nnode.workspace = true\n", "is a layer above"),
     ];
     for (name, rest, because) in cases {

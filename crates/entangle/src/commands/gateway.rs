@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use gateway::TlsConfig;
-use gateway::proxy::{Proxy, ProxyConfig};
+use gateway::{Gateway, GatewayConfig};
 use serde_json::{Value, json};
 use server::cluster::Role;
 use server::gateways::MemberPool;
@@ -32,7 +32,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
     logs::start(&settings.log_filter, settings.log_format)?;
     raise_open_files();
     let mut shutdown = Shutdown::listen()?;
-    let config = ProxyConfig {
+    let config = GatewayConfig {
         s3: settings.s3,
         admin: settings.admin,
         admin_tls: settings.admin_tls.as_ref().map(crate::settings::TlsFiles::config),
@@ -44,8 +44,8 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         // The rest is for connections and for the requests that are only forwarded.
         transfer_memory_len: usize::try_from(settings.memory.budget_len / 4 * 3).unwrap_or(usize::MAX),
     };
-    let proxy = Proxy::bind(config).await.map_err(|error| Failure::failed(error.to_string()))?;
-    let (s3, admin) = proxy.addresses();
+    let gateway = Gateway::bind(config).await.map_err(|error| Failure::failed(error.to_string()))?;
+    let (s3, admin) = gateway.addresses();
     let (endpoint, token_id) = (endpoint(&settings, s3), format!("{:016x}", token.id()));
     let pool = MemberPool::new(token);
     let drain = async move {
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         tracing::info!("{signal}: draining; a second signal exits at once");
         shutdown.exit_on_next();
     };
-    let (mut serving, mut connecting) = (Box::pin(proxy.run(pool.clone(), drain)), pin!(pool.run()));
+    let (mut serving, mut connecting) = (Box::pin(gateway.run(pool.clone(), drain)), pin!(pool.run()));
     let mut is_announced = false;
     loop {
         tokio::select! {

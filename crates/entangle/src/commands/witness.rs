@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use gateway::{BindError, WitnessPort};
+use frontend::{BindError, WitnessPort};
 use node::keys::WitnessKeys;
 use serde_json::{Value, json};
 use witness::{Folder, FolderError, Signers, Witness};

@@ -1,7 +1,7 @@
 //! Turns the settings of `entangle serve` into the configuration of the `server` crate.
 
 use client::Credentials;
-use gateway::{GatewayConfig, TlsConfig};
+use frontend::{PortsConfig, TlsConfig};
 use node::NodeConfig;
 use server::{MeshConfig, ServerConfig};
 
@@ -18,7 +18,7 @@ impl Settings {
         };
         ServerConfig {
             node: node_config(self),
-            gateway: gateway_config(self),
+            ports: ports_config(self),
             mesh,
             root_key,
             buckets: self.buckets.clone(),
@@ -55,8 +55,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config
 }
 
-fn gateway_config(settings: &Settings) -> GatewayConfig {
-    let mut config = GatewayConfig::new(settings.s3);
+fn ports_config(settings: &Settings) -> PortsConfig {
+    let mut config = PortsConfig::new(settings.s3);
     config.admin = settings.admin;
     config.tls = settings.tls.as_ref().map(TlsFiles::config);
     config.admin_tls = settings.admin_tls.as_ref().map(TlsFiles::config);

@@ -135,7 +135,7 @@ impl Links {
     }
 
     /// Starts serving stateless gateways.
-    pub(crate) fn serve_gateways(&mut self, node: Node, requests: gateway::proxy::ForwardedRequests) {
+    pub(crate) fn serve_gateways(&mut self, node: Node, requests: frontend::ForwardedRequests) {
         if let Some(accepted) = self.accepted.take() {
             self.tasks.spawn(Acceptor { node, requests, connected: self.gateways.clone() }.run(accepted));
         }
@@ -162,8 +162,8 @@ impl Links {
 
 /// The `mesh` part of the status, for a node that its caller has linked. It shows the nodes of the cluster's directory.
 #[must_use]
-pub fn links_report(endpoint: Endpoint, node: Node) -> gateway::LinksReport {
-    gateway::LinksReport::from_fn(move || {
+pub fn links_report(endpoint: Endpoint, node: Node) -> frontend::LinksReport {
+    frontend::LinksReport::from_fn(move || {
         let nodes = node.nodes().unwrap_or_default().into_iter().map(|row| KnownNode {
             replica: row.node.member.replica,
             name: row.node.label,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use gateway::{TokenIssuer, TokenRole};
+use frontend::{TokenIssuer, TokenRole};
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Grant, Identity, Role, Token};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gateway::proxy::ForwardedRequests;
+use frontend::ForwardedRequests;
 use mesh::links::RefusalKind;
 use mesh::links::gateway::{Accepted, Pass};
 use node::Node;

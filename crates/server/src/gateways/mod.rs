@@ -1,4 +1,4 @@
-//! Connects stateless gateways to members (`docs/formats/gateway.md`). `gateway::proxy` handles the requests themselves.
+//! Connects stateless gateways to members (`docs/formats/gateway.md`). The crate `gateway` handles the requests themselves.
 
 mod accept;
 mod pool;

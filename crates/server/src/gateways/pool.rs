@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use gateway::proxy::{Duplex, MemberStatus, Members};
+use gateway::{Duplex, MemberStatus, Members};
 use mesh::links::gateway::{GatewayLink, LinkError};
 use mesh::links::identity::Token;
 use mesh::links::{Clock, Refusal, RefusalKind};

@@ -35,9 +35,13 @@ const ALLOWED_IN_AUTOPILOT: [&str; 3] = ["arc-swap", "safetensors", "serde"];
 /// Crates that do not know each other: only `node` knows them all.
 const STRANGERS: [&str; 3] = ["dace", "catalog", "ledger"];
 
-/// Libraries that stay inside one crate.
-const CONFINED: [(&str, &str); 4] =
-    [("s3s", "gateway"), ("object_store", "store"), ("fjall", "store"), ("quinn", "mesh")];
+/// Libraries that stay inside certain crates.
+const CONFINED: [(&str, &[&str]); 4] = [
+    ("s3s", &["s3wire", "access", "s3", "admin", "gateway", "frontend"]),
+    ("object_store", &["store"]),
+    ("fjall", &["store"]),
+    ("quinn", &["mesh"]),
+];
 
 /// Crates that nothing but development uses.
 const DEVELOPMENT: [&str; 4] = ["sim", "bench", "chaos", "xtask"];
@@ -45,7 +49,18 @@ const DEVELOPMENT: [&str; 4] = ["sim", "bench", "chaos", "xtask"];
 const OFFERED: (&str, &str) = ("bench", "entangle");
 
 /// The upper layers, lowest first. No product crate depends on one of them, except those later in this list.
-const LAYERS: [&str; 4] = ["node", "gateway", "server", "entangle"];
+const LAYERS: [&str; 10] =
+    ["serving", "node", "s3wire", "gateway", "access", "s3", "admin", "frontend", "server", "entangle"];
+
+/// Pairs in which the first crate may not use the second although that is a lower layer, so that the two compile side by side.
+const INDEPENDENT: [(&str, &str); 6] = [
+    ("node", "serving"),
+    ("access", "gateway"),
+    ("s3", "gateway"),
+    ("admin", "gateway"),
+    ("admin", "s3"),
+    ("frontend", "gateway"),
+];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -86,9 +101,9 @@ fn check_crate(path: &str, name: &str, manifest: &Table, findings: &mut Vec<Find
         if STRANGERS.contains(&name) && STRANGERS.contains(&dependency.as_str()) {
             refuse(format!("`{name}` and `{dependency}` do not know each other"));
         }
-        for (library, home) in CONFINED {
-            if dependency == library && name != home {
-                refuse(format!("`{library}` stays inside `{home}`"));
+        for (library, homes) in CONFINED {
+            if dependency == library && !homes.contains(&name) {
+                refuse(format!("`{library}` stays inside `{}`", homes.join("`, `")));
             }
         }
         let is_offered = (dependency.as_str(), name) == OFFERED;
@@ -99,6 +114,9 @@ fn check_crate(path: &str, name: &str, manifest: &Table, findings: &mut Vec<Find
         let layer = |name: &str| LAYERS.iter().position(|layer| *layer == name);
         if !is_development && !DEVELOPMENT.contains(&name) && layer(&dependency) > layer(name) {
             refuse(format!("`{dependency}` is a layer above `{name}`"));
+        }
+        if !is_development && INDEPENDENT.contains(&(name, dependency.as_str())) {
+            refuse(format!("`{name}` must compile without `{dependency}`"));
         }
         if is_core && section == "build-dependencies" {
             refuse("a crate without IO has no build script".into());

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use client::{Client, Credentials, Error, Options, Put};
-use gateway::{BindError, Gateway, GatewayConfig};
+use frontend::{BindError, Ports, PortsConfig};
 use mesh::links::emulate::{Path as Passage, Sea};
 use mesh::links::identity::Authority;
 use mesh::links::{Clock, Config, Endpoint};
@@ -328,19 +328,19 @@ impl Started {
     ) -> anyhow::Result<Region> {
         let Self { node, endpoint } = self;
         let place = Place { number, place, mesh: endpoint.local_address() };
-        let mut config = GatewayConfig::new((Ipv4Addr::LOCALHOST, port).into());
+        let mut config = PortsConfig::new((Ipv4Addr::LOCALHOST, port).into());
         config.region = name.to_owned();
         config.admin = Some((Ipv4Addr::LOCALHOST, 0).into());
         config.links = Some(server::cluster::links_report(endpoint.clone(), node.clone()));
-        let gateway = Gateway::bind(config, node.clone()).await.map_err(|error| not_bound(&error))?;
-        let console = gateway.admin_address().map(url).unwrap_or_default() + "/console";
-        let url = url(gateway.s3_address());
+        let ports = Ports::bind(config, node.clone()).await.map_err(|error| not_bound(&error))?;
+        let console = ports.admin_address().map(url).unwrap_or_default() + "/console";
+        let url = url(ports.s3_address());
         let mut options = Options::new(url.parse()?);
         options.credentials = Some(credentials.clone());
         options.region = name.to_owned();
         options.timeout = PATIENCE;
         let client = Client::new(options)?;
-        let server = Server::run(node.clone(), gateway);
+        let server = Server::run(node.clone(), ports);
         Ok(Region { name, node, url, console, client, place, server, endpoint })
     }
 }

@@ -1,0 +1,254 @@
+//! What policies call what can be done: the actions of AWS for the operations that there are.
+
+/// What an action is done to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// A bucket: its configuration. Only those with an access key ever may.
+    Configuration,
+    /// A bucket: what is in it.
+    Bucket,
+    /// An object.
+    Object,
+    /// An object, by what always takes an access key: uploads in parts, and locks.
+    Keyed,
+    /// The set of buckets. Only the policies of identities can name these actions.
+    Account,
+    /// The cluster itself. No policy can name these actions.
+    Cluster,
+}
+
+macro_rules! actions {
+    ($($target:ident { $($name:ident)* })*) => {
+        /// An action; in policies `s3:` and its name.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Action { $($(#[doc = stringify!($name)] $name,)*)* }
+
+        /// All of them.
+        const ACTIONS: &[(Action, &str, Target)] = &[$($((Action::$name, stringify!($name), Target::$target),)*)*];
+    };
+}
+
+actions! {
+    Configuration {
+        DeleteBucket
+        DeleteBucketPolicy
+        GetAccelerateConfiguration
+        GetAnalyticsConfiguration
+        GetBucketAcl
+        GetBucketCORS
+        GetBucketLogging
+        GetBucketNotification
+        GetBucketObjectLockConfiguration
+        GetBucketOwnershipControls
+        GetBucketPolicy
+        GetBucketPolicyStatus
+        GetBucketPublicAccessBlock
+        GetBucketRequestPayment
+        GetBucketTagging
+        GetBucketVersioning
+        GetBucketWebsite
+        GetEncryptionConfiguration
+        GetIntelligentTieringConfiguration
+        GetInventoryConfiguration
+        GetLifecycleConfiguration
+        GetMetricsConfiguration
+        GetReplicationConfiguration
+        PutBucketAcl
+        PutBucketCORS
+        PutBucketObjectLockConfiguration
+        PutBucketOwnershipControls
+        PutBucketPolicy
+        PutBucketPublicAccessBlock
+        PutBucketTagging
+        PutBucketVersioning
+        PutEncryptionConfiguration
+        PutLifecycleConfiguration
+    }
+    Bucket {
+        GetBucketLocation
+        ListBucket
+        ListBucketMultipartUploads
+        ListBucketVersions
+    }
+    Object {
+        DeleteObject
+        DeleteObjectTagging
+        DeleteObjectVersion
+        DeleteObjectVersionTagging
+        GetObject
+        GetObjectAcl
+        GetObjectAttributes
+        GetObjectLegalHold
+        GetObjectRetention
+        GetObjectTagging
+        GetObjectVersion
+        GetObjectVersionAcl
+        GetObjectVersionAttributes
+        GetObjectVersionTagging
+        PutObject
+        PutObjectAcl
+        PutObjectTagging
+        PutObjectVersionAcl
+        PutObjectVersionTagging
+    }
+    Keyed {
+        AbortMultipartUpload
+        BypassGovernanceRetention
+        ListMultipartUploadParts
+        PutObjectLegalHold
+        PutObjectRetention
+    }
+    Account {
+        CreateBucket
+        ListAllMyBuckets
+    }
+    Cluster {
+        Administer
+        Monitor
+    }
+}
+
+impl Action {
+    fn row(self) -> &'static (Self, &'static str, Target) {
+        &ACTIONS[self as usize]
+    }
+
+    /// What it is done to.
+    pub(crate) fn target(self) -> Target {
+        self.row().2
+    }
+
+    /// Whether only those with an access key ever may, whatever a bucket says of everyone.
+    pub(crate) fn takes_key(self) -> bool {
+        !matches!(self.target(), Target::Bucket | Target::Object)
+    }
+
+    /// Its name, without `s3:`.
+    #[cfg(test)]
+    pub(crate) fn name(self) -> &'static str {
+        self.row().1
+    }
+}
+
+/// Actions of AWS that authorize nothing in a bucket policy. A policy may name them, to no effect.
+const UNIMPLEMENTED: [&str; 22] = [
+    "CreateBucket",
+    "DeleteBucketWebsite",
+    "GetObjectTorrent",
+    "GetObjectVersionForReplication",
+    "GetObjectVersionTorrent",
+    "InitiateReplication",
+    "ListAllMyBuckets",
+    "ObjectOwnerOverrideToBucketOwner",
+    "PutAccelerateConfiguration",
+    "PutAnalyticsConfiguration",
+    "PutBucketLogging",
+    "PutBucketNotification",
+    "PutBucketRequestPayment",
+    "PutBucketWebsite",
+    "PutIntelligentTieringConfiguration",
+    "PutInventoryConfiguration",
+    "PutMetricsConfiguration",
+    "PutReplicationConfiguration",
+    "ReplicateDelete",
+    "ReplicateObject",
+    "ReplicateTags",
+    "RestoreObject",
+];
+
+/// Whether a pattern matches one of [`UNIMPLEMENTED`].
+pub(crate) fn names_unimplemented(pattern: &str) -> bool {
+    let lower = crate::pattern::Pattern::new(pattern.to_ascii_lowercase());
+    pattern.len() <= PATTERN_LEN_MAX
+        && UNIMPLEMENTED.iter().any(|name| lower.matches(&format!("s3:{}", name.to_ascii_lowercase())))
+}
+
+/// Bytes of a pattern that names actions: more than twice the longest name.
+const PATTERN_LEN_MAX: usize = 128;
+
+/// A set of actions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Actions(u128);
+
+const _: () = assert!(ACTIONS.len() <= 128, "a set has a bit for each action");
+
+impl Actions {
+    /// All that the policy of an identity can name.
+    pub(crate) fn of_identities() -> Self {
+        Self::of(ACTIONS.iter().filter(|(.., target)| *target != Target::Cluster).map(|(action, ..)| *action))
+    }
+
+    /// All that a bucket policy can name.
+    pub(crate) fn of_buckets() -> Self {
+        Self::of(Self::of_identities().iter().filter(|action| action.target() != Target::Account))
+    }
+
+    /// Those of [`Actions::of_buckets`] whose names match.
+    #[cfg(test)]
+    pub(crate) fn named(pattern: &str) -> Self {
+        Self::of_buckets().matching(pattern)
+    }
+
+    /// Those of this set whose names match, as policies write them: in any case, with wildcards.
+    pub(crate) fn matching(self, pattern: &str) -> Self {
+        if pattern.len() > PATTERN_LEN_MAX {
+            return Self::default();
+        }
+        let pattern = pattern.to_ascii_lowercase();
+        let pattern = crate::pattern::Pattern::new(if pattern == "*" { "s3:*".to_owned() } else { pattern });
+        let matches = |name: &str| pattern.matches(&format!("s3:{}", name.to_ascii_lowercase()));
+        Self::of(self.iter().filter(|action| matches(action.row().1)))
+    }
+
+    pub(crate) fn of(actions: impl IntoIterator<Item = Action>) -> Self {
+        Self(actions.into_iter().fold(0, |set, action| set | 1 << action as u32))
+    }
+
+    pub(crate) fn has(self, action: Action) -> bool {
+        self.0 >> (action as u32) & 1 == 1
+    }
+
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = Action> {
+        ACTIONS.iter().map(|(action, ..)| *action).filter(move |&action| self.has(action))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_name_actions_in_any_case() {
+        let names = |pattern| Actions::named(pattern).iter().map(Action::name).collect::<Vec<_>>();
+        assert_eq!(names("s3:GetObject"), ["GetObject"]);
+        assert_eq!(names("S3:getobject"), ["GetObject"]);
+        assert_eq!(names("s3:PutObject*Acl"), ["PutObjectAcl", "PutObjectVersionAcl"]);
+        assert_eq!(names("s3:ListBucket?ersions"), ["ListBucketVersions"]);
+        for nothing in ["GetObject", "s3:ReplicateObject", "ec2:*", "", "s3:"] {
+            assert!(names(nothing).is_empty(), "{nothing}");
+        }
+        assert_eq!(names("*").len(), ACTIONS.len() - 4);
+        assert_eq!(names("s3:*"), names("*"));
+        assert!(!Actions::of_identities().matching("*").has(Action::Administer));
+    }
+
+    #[test]
+    fn sets_know_what_is_in_them() {
+        let get = Actions::named("s3:GetObject");
+        assert!(get.has(Action::GetObject) && !get.has(Action::PutObject));
+        let others = Actions::of_buckets().without(get);
+        assert!(!others.has(Action::GetObject) && others.has(Action::PutObject));
+        assert_eq!(get.and(others), Actions::named("*"));
+        for (index, (action, ..)) in ACTIONS.iter().enumerate() {
+            assert_eq!(*action as usize, index, "rows stand in the order of the actions");
+        }
+    }
+}

@@ -1,0 +1,349 @@
+//! Signature Version 4, in the `Authorization` header and in presigned URLs.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use aws_lc_rs::{digest, hmac};
+use http::request::Parts;
+use percent_encoding::{percent_decode_str, percent_encode};
+use s3s::auth::{Credentials, SecretKey};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+use s3wire::request::{PATH_ESCAPES, QUERY_ESCAPES, Query, dates, host};
+use s3wire::signature::{ChunkScope, signing_key_bytes};
+
+use super::{Location, Signer, Version, expired, signatures_match, signed_at};
+use crate::limits::{CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX};
+
+pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+
+/// A signature as the request states it: well formed and in time, but not verified yet.
+pub(super) struct Claimed<'a> {
+    pub(super) access_key: &'a str,
+    /// `date/region/s3/aws4_request`.
+    scope: &'a str,
+    /// Names of the signed headers, sorted.
+    headers: Vec<&'a str>,
+    signature: &'a str,
+    /// `YYYYMMDDTHHMMSSZ`.
+    date: String,
+    payload: &'a [u8],
+    location: Location,
+}
+
+impl<'a> Claimed<'a> {
+    /// Reads `AWS4-HMAC-SHA256 Credential=KEY/SCOPE, SignedHeaders=a;b, Signature=HEX`.
+    pub(super) fn of_header(head: &'a Parts, value: &'a str, now: i64) -> S3Result<Self> {
+        let claimed = Self::parse_header(head, value, now, "s3")?;
+        let payload = head.headers.get("x-amz-content-sha256").filter(|value| !value.is_empty()).ok_or_else(|| {
+            s3_error!(InvalidRequest, "Missing required header for this request: x-amz-content-sha256")
+        })?;
+        Ok(Self { payload: payload.as_bytes(), ..claimed })
+    }
+
+    /// The same for STS, whose clients sign the hash of the body without sending it in a header.
+    pub(super) fn of_sts_header(head: &Parts, value: &'a str, now: i64, body_hash: &'a str) -> S3Result<Self> {
+        Ok(Self { payload: body_hash.as_bytes(), ..Self::parse_header(head, value, now, "sts")? })
+    }
+
+    fn parse_header(head: &Parts, value: &'a str, now: i64, service: &str) -> S3Result<Self> {
+        let malformed =
+            || s3_error!(AuthorizationHeaderMalformed, "The authorization header that you provided is not valid.");
+        let (mut credential, mut headers, mut signature) = ("", "", "");
+        for part in value.strip_prefix(ALGORITHM).ok_or_else(malformed)?.split(',') {
+            match part.trim().split_once('=') {
+                Some(("Credential", value)) => credential = value,
+                Some(("SignedHeaders", value)) => headers = value,
+                Some(("Signature", value)) => signature = value,
+                _ => return Err(malformed()),
+            }
+        }
+        if headers.is_empty() || signature.is_empty() {
+            return Err(malformed());
+        }
+        let (access_key, scope) = split_credential(credential).ok_or_else(malformed)?;
+        let headers = signed_headers(head, (scope, service), headers)?;
+        let date = dates::format_basic(signed_at(head, now)?);
+        Ok(Self { access_key, scope, headers, signature, date, payload: b"", location: Location::Header })
+    }
+
+    /// Reads the parameters of a presigned URL.
+    pub(super) fn of_query(head: &Parts, query: &'a Query, now: i64) -> S3Result<Self> {
+        let wrong =
+            |message: &'static str| S3Error::with_message(S3ErrorCode::AuthorizationQueryParametersError, message);
+        let get = |name| {
+            query.get(name).ok_or_else(|| {
+                wrong("Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.")
+            })
+        };
+        if get("X-Amz-Algorithm")? != ALGORITHM {
+            return Err(wrong("X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\"."));
+        }
+        let date = get("X-Amz-Date")?;
+        let at = dates::parse_basic(date)
+            .ok_or_else(|| wrong("X-Amz-Date must be in the ISO8601 Long Format \"yyyyMMdd'T'HHmmss'Z'\""))?;
+        let lifetime = match get("X-Amz-Expires")?.parse::<i64>() {
+            Err(_) => return Err(wrong("X-Amz-Expires should be a number")),
+            Ok(seconds) if seconds < 0 => return Err(wrong("X-Amz-Expires must be non-negative")),
+            Ok(seconds) if seconds.unsigned_abs() > PRESIGNED_SECONDS_MAX => {
+                return Err(wrong(
+                    "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less than 604800 seconds",
+                ));
+            }
+            Ok(seconds) => seconds,
+        };
+        let (access_key, scope) = split_credential(get("X-Amz-Credential")?).ok_or_else(|| {
+            wrong("Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\".")
+        })?;
+        let signature = get("X-Amz-Signature")?;
+        let headers = signed_headers(head, (scope, "s3"), get("X-Amz-SignedHeaders")?)?;
+        if at - now > i64::from(CLOCK_SKEW_SECONDS_MAX) {
+            return Err(s3_error!(RequestTimeTooSkewed));
+        }
+        if now >= at + lifetime {
+            return Err(expired());
+        }
+        let (date, payload) = (date.to_owned(), b"UNSIGNED-PAYLOAD");
+        Ok(Self { access_key, scope, headers, signature, date, payload, location: Location::Query })
+    }
+
+    pub(super) fn verify(&self, head: &Parts, query: &Query, credentials: Credentials) -> S3Result<Signer> {
+        if self.date.get(..8) != self.scope.split('/').next() {
+            return Err(s3_error!(
+                SignatureDoesNotMatch,
+                "The date in the credential scope is not that of the request."
+            ));
+        }
+        let key = cached_signing_key(&credentials.secret_key, self.scope);
+        let query = canonical_query(query);
+        let matches = |path: &str, whitespace| {
+            let request = self.canonical_request(head, path, &query, whitespace);
+            let hash = sha256_hex(digest::digest(&digest::SHA256, &request).as_ref());
+            let text = [ALGORITHM.as_bytes(), self.date.as_bytes(), self.scope.as_bytes(), &hash].join(&b'\n');
+            let expected = sha256_hex(hmac::sign(&key, &text).as_ref());
+            core::str::from_utf8(&expected).is_ok_and(|expected| signatures_match(expected, self.signature))
+        };
+        let is_ascii = || head.headers.values().all(|value| value.as_bytes().is_ascii());
+        let covers =
+            |path: &str| matches(path, Whitespace::Ascii) || (!is_ascii() && matches(path, Whitespace::Unicode));
+        let sent = head.uri.path();
+        let canonical = canonical_path(sent);
+        // Some clients sign the path as they send it, without escaping every reserved character.
+        let plus_is_space = if covers(&canonical) || (canonical != sent && covers(sent)) {
+            false
+        } else if sent.contains('+') && covers(&canonical_path(&sent.replace('+', "%20"))) {
+            true
+        } else {
+            return Err(s3_error!(SignatureDoesNotMatch));
+        };
+        let scope =
+            ChunkScope { date: self.date.clone(), scope: self.scope.to_owned(), seed: self.signature.to_owned() };
+        Ok(Signer { credentials, version: Version::V4, location: self.location, scope: Some(scope), plus_is_space })
+    }
+
+    fn canonical_request(&self, head: &Parts, path: &str, query: &str, whitespace: Whitespace) -> Vec<u8> {
+        let mut text = Vec::with_capacity(512);
+        for line in [head.method.as_str(), path, query] {
+            text.extend_from_slice(line.as_bytes());
+            text.push(b'\n');
+        }
+        for &name in &self.headers {
+            text.extend_from_slice(name.as_bytes());
+            text.push(b':');
+            if name == "host" && !head.headers.contains_key(name) {
+                text.extend_from_slice(host(head).unwrap_or_default().as_bytes());
+            }
+            for (index, value) in head.headers.get_all(name).iter().enumerate() {
+                text.extend((index > 0).then_some(b','));
+                whitespace.collapse(value.as_bytes(), &mut text);
+            }
+            text.push(b'\n');
+        }
+        text.push(b'\n');
+        text.extend_from_slice(self.headers.join(";").as_bytes());
+        text.push(b'\n');
+        text.extend_from_slice(self.payload);
+        text
+    }
+}
+
+fn sha256_hex(hash: &[u8]) -> [u8; 64] {
+    let mut text = [0; 64];
+    hex::encode_to_slice(hash, &mut text).expect("SHA-256 has 32 bytes");
+    text
+}
+
+/// Which characters a client collapses in header values. botocore and minio-go also collapse no-break and ideographic spaces.
+#[derive(Clone, Copy)]
+enum Whitespace {
+    Ascii,
+    Unicode,
+}
+
+impl Whitespace {
+    fn collapse(self, value: &[u8], text: &mut Vec<u8>) {
+        let append = |(index, word): (usize, &[u8])| {
+            text.extend((index > 0).then_some(b' '));
+            text.extend_from_slice(word);
+        };
+        match (self, core::str::from_utf8(value)) {
+            (Self::Unicode, Ok(value)) => value.split_whitespace().map(str::as_bytes).enumerate().for_each(append),
+            _ => value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).enumerate().for_each(append),
+        }
+    }
+}
+
+/// Splits `KEY/date/region/service/aws4_request` into the access key and the scope.
+pub(super) fn split_credential(credential: &str) -> Option<(&str, &str)> {
+    let (access_key, scope) = credential.split_once('/')?;
+    (scope.split('/').count() == 4 && scope.ends_with("/aws4_request")).then_some((access_key, scope))
+}
+
+pub(super) fn is_for(scope: &str, service: &str) -> bool {
+    scope.split('/').nth(2) == Some(service)
+}
+
+fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, &signing_key_bytes(secret, scope))
+}
+
+/// Deriving a key costs more than checking a signature with it, and a client uses one scope all day. So each thread keeps
+/// the last key.
+fn cached_signing_key(secret: &SecretKey, scope: &str) -> Rc<hmac::Key> {
+    thread_local! {
+        static LAST: RefCell<Option<(SecretKey, String, Rc<hmac::Key>)>> = const { RefCell::new(None) };
+    }
+    LAST.with_borrow_mut(|last| match last {
+        Some((of, within, key)) if within == scope && signatures_match(of.expose(), secret.expose()) => key.clone(),
+        _ => last.insert((secret.clone(), scope.to_owned(), signing_key(secret.expose(), scope).into())).2.clone(),
+    })
+}
+
+pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {
+    hex::encode(hmac::sign(&signing_key(secret, scope), text.as_bytes()))
+}
+
+/// The sorted names of the signed headers. They must include `host` and every `x-amz-*` header; otherwise the holder of a presigned
+/// URL could turn it into another request.
+fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<Vec<&'a str>> {
+    if !is_for(scope, service) {
+        return Err(s3_error!(
+            AuthorizationHeaderMalformed,
+            "The credential scope is wrong: this endpoint belongs to the service \"{service}\"."
+        ));
+    }
+    let mut names: Vec<&str> = list.split(';').collect();
+    names.sort_unstable();
+    // A repeated name would let a small request build a large canonical request.
+    names.dedup();
+    if names.iter().any(|name| name.bytes().any(|byte| byte.is_ascii_uppercase())) {
+        return Err(s3_error!(SignatureDoesNotMatch, "The names of signed headers must be in lower case."));
+    }
+    if names.binary_search(&"host").is_err() {
+        return Err(s3_error!(AccessDenied, "The header `host` must be signed"));
+    }
+    // `x-amz-content-sha256` is part of the canonical request, or is checked against the payload.
+    let must_be_signed = |name: &&str| name.starts_with("x-amz-") && *name != "x-amz-content-sha256";
+    let mut sent = head.headers.keys().map(http::HeaderName::as_str).filter(must_be_signed);
+    match sent.find(|name| names.binary_search(name).is_err()) {
+        Some(name) => {
+            Err(s3_error!(AccessDenied, "There were headers present in the request which were not signed: {name}"))
+        }
+        None => Ok(names),
+    }
+}
+
+fn canonical_path(path: &str) -> String {
+    let mut canonical = String::with_capacity(path.len());
+    canonical.extend(percent_encode(&Cow::<[u8]>::from(percent_decode_str(path)), PATH_ESCAPES));
+    canonical
+}
+
+fn canonical_query(query: &Query) -> String {
+    let escape = |text: &str| percent_encode(text.as_bytes(), QUERY_ESCAPES).to_string();
+    let signed = query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
+    let mut pairs: Vec<_> = signed.map(|(name, value)| (escape(name), escape(value))).collect();
+    pairs.sort_unstable();
+    pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_767_225_600;
+    const PRESIGNED: &str = "/b/k?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=A%2F20260101%2Fr%2Fs3%2Faws4_request\
+        &X-Amz-Date=20260101T000000Z&X-Amz-SignedHeaders=host&X-Amz-Signature=s&X-Amz-Expires=";
+
+    fn head(uri: &str, headers: &[(&str, &str)]) -> Parts {
+        let request =
+            headers.iter().fold(http::Request::put(uri), |request, (name, value)| request.header(*name, *value));
+        request.body(()).unwrap().into_parts().0
+    }
+
+    fn code<T>(result: S3Result<T>) -> Option<String> {
+        result.err().map(|error| error.code().as_str().to_owned())
+    }
+
+    #[test]
+    fn host_and_amz_headers_must_be_signed() {
+        let date = ("x-amz-date", "20260101T000000Z");
+        let head = head("/b/k", &[("x-amz-copy-source", "/b/x"), ("x-amz-content-sha256", "UNSIGNED-PAYLOAD"), date]);
+        for (service, signed, expected) in [
+            ("s3", "host;x-amz-copy-source;x-amz-date", None),
+            ("s3", "host;x-amz-date", Some("AccessDenied")),
+            ("s3", "x-amz-copy-source;x-amz-date", Some("AccessDenied")),
+            ("sts", "host;x-amz-copy-source;x-amz-date", Some("AuthorizationHeaderMalformed")),
+        ] {
+            let value = format!(
+                "{ALGORITHM} Credential=A/20260101/r/{service}/aws4_request, SignedHeaders={signed}, Signature=s"
+            );
+            assert_eq!(code(Claimed::of_header(&head, &value, NOW)).as_deref(), expected, "{value}");
+        }
+    }
+
+    #[test]
+    fn presigned_urls_live_at_most_a_week() {
+        let wrong = Some("AuthorizationQueryParametersError");
+        for (expires, now, expected) in [
+            ("604800", NOW + 604_799, None),
+            ("60", NOW + 60, Some("AccessDenied")),
+            ("60", NOW - 901, Some("RequestTimeTooSkewed")),
+            ("604801", NOW, wrong),
+            ("-1", NOW, wrong),
+            ("soon", NOW, wrong),
+            ("99999999999999999999", NOW, wrong),
+        ] {
+            let head = head(&format!("{PRESIGNED}{expires}"), &[]);
+            let query = Query::of(&head.uri);
+            assert_eq!(code(Claimed::of_query(&head, &query, now)).as_deref(), expected, "{expires}");
+        }
+    }
+
+    #[test]
+    fn a_cached_signing_key_serves_only_its_secret_and_scope() {
+        let (today, tomorrow) = ("20260101/r/s3/aws4_request", "20260102/r/s3/aws4_request");
+        for (secret, scope) in [
+            ("old", today),
+            ("old", today),
+            ("new", today),
+            ("newer", today),
+            ("newer", tomorrow),
+            ("newer", "20260102/r/sts/aws4_request"),
+            ("old", today),
+        ] {
+            let key = cached_signing_key(&SecretKey::from(secret), scope);
+            assert_eq!(hex::encode(hmac::sign(&key, b"text")), sign(secret, scope, "text"), "{secret} {scope}");
+        }
+    }
+
+    #[test]
+    fn whitespace_is_collapsed_in_both_ways() {
+        for (whitespace, expected) in [(Whitespace::Ascii, "a b\u{3000}c"), (Whitespace::Unicode, "a b c")] {
+            let mut text = Vec::new();
+            whitespace.collapse(" a \t b\u{3000}c ".as_bytes(), &mut text);
+            assert_eq!(text, expected.as_bytes());
+        }
+    }
+}

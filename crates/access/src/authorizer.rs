@@ -1,0 +1,201 @@
+//! Authorizes requests against the principals and bucket rules in the local state.
+//!
+//! The local state may be behind the cluster. That is safe for three reasons:
+//!
+//! - A *read* catches up before it returns data, and is authorized again at that point. Once a change that closes a bucket is
+//!   acknowledged, no node serves the bucket. Only signed requests may ask for stale reads, which use equally stale rules.
+//! - A *write* carries the versions of the rules that allowed it. Execution refuses the write if they have changed, and the write is
+//!   then authorized again. This needs no extra message.
+//! - A request is denied only after catching up, never by stale rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::{BucketCache, CachedObject, Node};
+use s3s::{S3Error, S3ErrorCode, S3Response, S3Result, s3_error};
+use s3wire::request::dates;
+use s3wire::{error, reads};
+use types::OrderKey;
+use types::command::Judged;
+
+use crate::action::Action;
+use crate::auth::Identities;
+use crate::authorize::{Context, Resource, authorize, may_use};
+use crate::context::RequestContext;
+use crate::limits::RULES_CACHE_LEN_MAX;
+use crate::permission::Permission;
+use crate::policy::Observed;
+use crate::principal::Principal;
+use crate::rules::{Rules, Verdict, acl_lets_read};
+
+/// Authorizes requests at one node. Clones share their caches.
+#[derive(Clone)]
+pub struct Authorizer {
+    node: Node,
+    /// The access keys and roles.
+    pub identities: Identities,
+    rules_cache: Arc<BucketCache<Rules>>,
+    revocation_bound: Duration,
+}
+
+impl Authorizer {
+    /// `revocation_bound` is how long a node without a quorum serves stale reads to principals that are not administrators.
+    pub fn new(node: Node, revocation_bound: Duration) -> Self {
+        let rules_cache = Arc::new(BucketCache::new(RULES_CACHE_LEN_MAX.min(node.memory().plan().rules_len)));
+        Self { identities: Identities::new(node.clone()), node, rules_cache, revocation_bound }
+    }
+
+    /// The rules of a bucket as they are known here.
+    pub fn rules(&self, bucket: &str) -> S3Result<Option<Arc<Rules>>> {
+        let rules = self.node.of_bucket(&self.rules_cache, bucket, |rows| Rules::read(rows, bucket));
+        rules.map_err(|error| error::read(&error))
+    }
+
+    /// Authorizes a claim, and returns the version of the bucket's rules that granted it.
+    pub async fn authorize(&self, permission: &Permission) -> S3Result<Judged> {
+        let current = || -> S3Result<_> {
+            let rules = if permission.is_in_bucket() { self.rules(&permission.bucket)? } else { None };
+            Ok((self.identities.principal(&permission.caller)?, rules))
+        };
+        // Without a bucket the operation fails by itself; should one be created meanwhile, its version differs from the default.
+        let judged = |rules: Option<Arc<Rules>>| Judged {
+            bucket: permission.bucket.clone(),
+            access: rules.map_or_else(OrderKey::default, |rules| rules.access),
+        };
+        let (principal, rules) = current()?;
+        // A write is checked against the rules again when it is executed, but not against tags. So tags must be current here.
+        if (rules.is_some() || !permission.is_in_bucket())
+            && !reads_object_tags(&principal, rules.as_deref())
+            && self.verdict(permission, &principal, rules.as_deref(), None)? != Verdict::Refused
+        {
+            return Ok(judged(rules));
+        }
+        Box::pin(reads::catch_up(&self.node, &permission.bucket, permission.object.as_deref().unwrap_or_default()))
+            .await?;
+        let (principal, rules) = current()?;
+        match self.verdict(permission, &principal, rules.as_deref(), None)? {
+            Verdict::Refused if rules.is_none() && permission.is_in_bucket() => Err(s3_error!(NoSuchBucket)),
+            Verdict::Refused => Err(denied()),
+            Verdict::Granted | Verdict::IfPublic => Ok(judged(rules)),
+        }
+    }
+
+    /// Authorizes an action on the cluster. Administration first catches up, so a revoked key has none at any node. Monitoring goes by
+    /// what this node knows, because it has to work without a quorum.
+    pub async fn authorize_on_cluster(&self, context: &RequestContext, action: Action) -> S3Result<()> {
+        if action == Action::Monitor && self.expect_cluster_right(context, action).is_ok() {
+            return Ok(());
+        }
+        reads::catch_up_shared(&self.node).await?;
+        self.expect_cluster_right(context, action)
+    }
+
+    /// The same by what this node knows.
+    pub fn expect_cluster_right(&self, context: &RequestContext, action: Action) -> S3Result<()> {
+        let principal = self.identities.principal(&context.caller)?;
+        let context =
+            Context { operation: action, condition_values: &context.condition_values, observed: observed(&[]) };
+        match authorize(&principal, action, Resource::Cluster, context) {
+            Verdict::Granted => Ok(()),
+            _ if action == Action::Monitor => {
+                Err(s3_error!(AccessDenied, "Access Denied: this needs the monitor right"))
+            }
+            _ => Err(s3_error!(AccessDenied, "Access Denied: this needs an administrator")),
+        }
+    }
+
+    /// Whether ListBuckets shows a bucket.
+    pub fn may_use(&self, principal: &Principal, permission: &Permission, bucket: &str) -> bool {
+        let context = Context {
+            operation: Action::ListBucket,
+            condition_values: &permission.condition_values,
+            observed: observed(&[]),
+        };
+        principal.is_administrator()
+            || self.rules(bucket).is_ok_and(|rules| may_use(principal, bucket, rules.as_deref(), context))
+    }
+
+    /// Evaluates a claim now. Conditions see the tags of `shown`, or else of the version that the claim addresses.
+    fn verdict(
+        &self,
+        permission: &Permission,
+        principal: &Principal,
+        rules: Option<&Rules>,
+        shown: Option<Arc<CachedObject>>,
+    ) -> S3Result<Verdict> {
+        let object = match (shown, &permission.object) {
+            (None, Some(key)) if reads_object_tags(principal, rules) => {
+                self.node.object(&permission.bucket, key, permission.version).map_err(|error| error::read(&error))?
+            }
+            (shown, _) => shown,
+        };
+        let object_tags = object.as_ref().map_or(&[][..], |object| &object.row.attributes.tags);
+        Ok(permission.evaluate(principal, rules, observed(object_tags)))
+    }
+
+    /// Whether a claim is granted by what this node knows, without catching up.
+    pub fn still_grants(&self, permission: &Permission) -> bool {
+        let verdict = || {
+            let (principal, rules) = (self.identities.principal(&permission.caller)?, self.rules(&permission.bucket)?);
+            self.verdict(permission, &principal, rules.as_deref(), None)
+        };
+        matches!(verdict(), Ok(Verdict::Granted))
+    }
+
+    /// A node that is cut off does not learn of revocations. Past the bound it serves old state only to administrators, who may need it
+    /// to recover from the outage.
+    pub async fn bound_staleness(&self, context: &RequestContext, bucket: &str, key: &str) -> S3Result<()> {
+        let is_recent = self.node.as_of(bucket, key).age().is_some_and(|age| age <= self.revocation_bound);
+        if is_recent || self.identities.principal(&context.caller)?.is_administrator() {
+            return Ok(());
+        }
+        reads::catch_up(&self.node, bucket, key).await
+    }
+
+    /// Gives the answer to a read if the rules grant it now.
+    pub fn release<T>(&self, context: &RequestContext, response: S3Result<S3Response<T>>) -> S3Result<S3Response<T>> {
+        let (permission, shown) = (context.permission()?, context.take_shown());
+        if !permission.reads || !permission.is_in_bucket() {
+            return response;
+        }
+        let principal = self.identities.principal(&permission.caller)?;
+        let Some(rules) = self.rules(&permission.bucket)? else {
+            let is_granted = self.verdict(permission, &principal, None, shown)? == Verdict::Granted;
+            return if is_granted { response } else { Err(s3_error!(NoSuchBucket)) };
+        };
+        let is_missing = response.as_ref().is_err_and(is_about_what_is_missing);
+        let is_signed = !permission.caller.is_anonymous();
+        let is_public = shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
+        match self.verdict(permission, &principal, Some(&rules), shown)? {
+            Verdict::Refused => Err(denied()),
+            _ if is_missing && !permission.may_know_what_is_missing(&principal, &rules, observed(&[])) => Err(denied()),
+            Verdict::IfPublic if !is_missing && !is_public => Err(denied()),
+            Verdict::IfPublic | Verdict::Granted => response,
+        }
+    }
+
+    /// Whether the local state grants `claim` to a principal under `rules`, which the caller has already looked up.
+    pub fn grants(&self, permission: &Permission, principal: &Principal, rules: Option<&Rules>) -> bool {
+        matches!(self.verdict(permission, principal, rules, None), Ok(Verdict::Granted))
+    }
+}
+
+/// The error for a request that is not authorized.
+pub fn denied() -> S3Error {
+    s3_error!(AccessDenied, "Access Denied")
+}
+
+fn observed(object_tags: &[(String, String)]) -> Observed<'_> {
+    Observed { now_secs: dates::now_secs(), object_tags }
+}
+
+/// Whether a policy of the principal or the bucket has a condition on object tags.
+pub fn reads_object_tags(principal: &Principal, rules: Option<&Rules>) -> bool {
+    principal.reads_object_tags() || rules.is_some_and(Rules::reads_object_tags)
+}
+
+/// Whether an error tells that a key or a version is not there, or was deleted.
+fn is_about_what_is_missing(error: &S3Error) -> bool {
+    let deleted = error.headers().is_some_and(|headers| headers.contains_key("x-amz-delete-marker"));
+    deleted || matches!(error.code(), S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion)
+}

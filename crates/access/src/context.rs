@@ -1,0 +1,239 @@
+//! What the gateway knows of one request beside the input that s3s parses: its id, its signer, its body, and what it turned out to be.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::StatusCode;
+use node::memory::Reservation;
+use node::{AsOf, CachedObject};
+use parking_lot::Mutex;
+use s3s::{S3Request, S3Result, s3_error};
+use s3wire::body::{Inbound, Payload};
+use s3wire::delegation::Delegate;
+use s3wire::request::{RemovedHeaders, RequestId};
+use s3wire::signature::Signer;
+use s3wire::summary::HeadSummary;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::auth::Caller;
+use crate::permission::Permission;
+use crate::policy::ConditionValues;
+
+/// State of one request, shared between the edge and the operation through the request's extensions.
+pub struct RequestContext {
+    /// Its id.
+    pub id: RequestId,
+    /// The request body.
+    pub inbound: Arc<Inbound>,
+    /// `None` for an anonymous request.
+    pub signer: Option<Signer>,
+    /// Who sent the request.
+    pub caller: Caller,
+    /// What the head said, checked.
+    pub summary: HeadSummary,
+    /// The headers that normalization took out of the head.
+    pub removed_headers: RemovedHeaders,
+    /// What the head says that rules of access can speak of.
+    pub condition_values: ConditionValues,
+    /// The stateless gateway that offers to handle the body.
+    pub delegate: Option<Arc<Delegate>>,
+    document: Mutex<Document>,
+    form_file: Mutex<Option<Box<Payload>>>,
+    memory: Mutex<Option<Reservation>>,
+    operation: Mutex<&'static str>,
+    permission: OnceLock<Permission>,
+    shown: Mutex<Option<Arc<CachedObject>>>,
+    as_of: OnceLock<AsOf>,
+    late_status: OnceLock<StatusCode>,
+    /// For the access log, if there is one: the bucket and the key, also of a request that is refused.
+    target: Option<OnceLock<(String, Option<String>)>>,
+    error_code: OnceLock<String>,
+}
+
+/// The normalized XML or JSON body of a request.
+#[derive(Default)]
+pub struct Document {
+    /// The document.
+    pub bytes: Bytes,
+    /// Its share of the memory budget, which is freed with it.
+    pub budget: Option<OwnedSemaphorePermit>,
+}
+
+impl RequestContext {
+    /// The context of a request whose head has not been read yet.
+    pub fn new(id: RequestId, inbound: Arc<Inbound>) -> Self {
+        Self {
+            id,
+            inbound,
+            signer: None,
+            caller: Caller::default(),
+            summary: HeadSummary::default(),
+            removed_headers: RemovedHeaders::default(),
+            condition_values: ConditionValues::default(),
+            delegate: None,
+            document: Mutex::default(),
+            form_file: Mutex::default(),
+            memory: Mutex::default(),
+            operation: Mutex::new("Unknown"),
+            permission: OnceLock::new(),
+            shown: Mutex::default(),
+            as_of: OnceLock::new(),
+            late_status: OnceLock::new(),
+            target: None,
+            error_code: OnceLock::new(),
+        }
+    }
+
+    /// Notes who signed the request; `None` for an anonymous one.
+    pub fn set_signer(&mut self, signed: Option<(Signer, Caller)>) {
+        if let Some((signer, caller)) = signed {
+            (self.signer, self.caller) = (Some(signer), caller);
+        }
+    }
+
+    /// Makes the context keep what only the access log needs.
+    pub fn enable_logging(&mut self) {
+        self.target = Some(OnceLock::new());
+    }
+
+    /// Notes the bucket and the key for the access log.
+    pub fn set_target(&self, bucket: &str, key: Option<&str>) {
+        if let Some(target) = &self.target {
+            let _ = target.set((bucket.to_owned(), key.map(str::to_owned)));
+        }
+    }
+
+    /// The bucket and the key, if the access log is on.
+    pub fn target(&self) -> Option<&(String, Option<String>)> {
+        self.target.as_ref()?.get()
+    }
+
+    /// Notes the S3 error code of the response. The first one stays.
+    pub fn set_error_code(&self, code: &str) {
+        let _ = self.error_code.set(code.to_owned());
+    }
+
+    /// The S3 error code of the response, if it is an error.
+    pub fn error_code(&self) -> Option<&str> {
+        self.error_code.get().map(String::as_str)
+    }
+
+    /// The context of a request that s3s passed on. `None` cannot happen to a request that came in through
+    /// the edge; it answers as an internal error.
+    pub fn of<T>(request: &S3Request<T>) -> S3Result<Arc<Self>> {
+        request
+            .extensions
+            .get::<Arc<Self>>()
+            .cloned()
+            .ok_or_else(|| s3_error!(InternalError, "request without context"))
+    }
+
+    /// The length of the decoded payload, if the head declares it.
+    pub fn payload_len(&self) -> Option<u64> {
+        self.inbound.payload_len(&self.summary)
+    }
+
+    /// Takes the body. Its decoded length may be at most `len_max`, and it may pause for at most `idle`.
+    pub fn take_payload(&self, idle: Duration, len_max: u64) -> Payload {
+        Payload::new(&self.inbound, &self.summary, self.signer.as_ref(), idle, len_max)
+    }
+
+    /// The base for the permissions of a native request. It names no action yet: see [`Permission::to`].
+    pub fn native_permission(&self) -> Permission {
+        let mut condition_values = self.condition_values.clone();
+        // These routes ignore the headers of S3 operations, so the headers must not satisfy a condition.
+        condition_values.values.retain(|(name, _)| *name == "x-amz-content-sha256");
+        Permission { caller: self.caller.clone(), condition_values, ..Permission::default() }
+    }
+
+    /// Notes as of when the answer is known to have everything, where the request did not want to wait for all that there is.
+    pub fn set_as_of(&self, as_of: AsOf) {
+        let _ = self.as_of.set(as_of);
+    }
+
+    /// How fresh the state of a stale read was.
+    pub fn as_of(&self) -> Option<AsOf> {
+        self.as_of.get().copied()
+    }
+
+    /// Notes what the request was let in for.
+    pub fn set_permission(&self, permission: Permission) {
+        let _ = self.permission.set(permission);
+    }
+
+    /// What the request was let in for. `None` cannot happen to an operation; it answers as an internal error.
+    pub fn permission(&self) -> S3Result<&Permission> {
+        self.permission.get().ok_or_else(|| s3_error!(InternalError, "a request was not authorized"))
+    }
+
+    /// The bucket that the request was let in to, if that is known.
+    pub fn bucket(&self) -> Option<&str> {
+        self.permission.get().map(|permission| permission.bucket.as_str()).filter(|bucket| !bucket.is_empty())
+    }
+
+    /// Notes the object that the response shows: its ACL and its tags decide whether the response is released.
+    pub fn set_shown(&self, object: &Arc<CachedObject>) {
+        *self.shown.lock() = Some(Arc::clone(object));
+    }
+
+    pub(crate) fn take_shown(&self) -> Option<Arc<CachedObject>> {
+        self.shown.lock().take()
+    }
+
+    /// Names the operation, for metrics and traces.
+    pub fn set_operation(&self, operation: &'static str) {
+        *self.operation.lock() = operation;
+    }
+
+    /// The name of the operation, or `Unknown` before routing.
+    pub fn operation(&self) -> &'static str {
+        *self.operation.lock()
+    }
+
+    /// Keeps the document that was read from the body.
+    pub fn set_document(&self, document: Document) {
+        *self.document.lock() = document;
+    }
+
+    /// The normalized document; empty if the request has none.
+    pub fn document(&self) -> Bytes {
+        self.document.lock().bytes.clone()
+    }
+
+    /// Frees the document and its share of the memory budget, once the operation has ended.
+    pub fn drop_document(&self) {
+        self.set_document(Document::default());
+        self.memory.lock().take();
+    }
+
+    /// Keeps the memory of an upload reserved until the operation has ended, because a small body stays in memory until then.
+    pub fn hold(&self, memory: Reservation) {
+        *self.memory.lock() = Some(memory);
+    }
+
+    /// Keeps the unread file of a form upload for the operation.
+    pub fn set_form_file(&self, file: Payload) {
+        *self.form_file.lock() = Some(Box::new(file));
+    }
+
+    /// Whether the file of a form upload is still unread.
+    pub fn has_form_file(&self) -> bool {
+        self.form_file.lock().is_some()
+    }
+
+    /// The unread file of a form upload.
+    pub fn take_form_file(&self) -> Option<Payload> {
+        self.form_file.lock().take().map(|file| *file)
+    }
+
+    /// Notes the real outcome of an operation whose status 200 was sent in advance.
+    pub fn set_late_status(&self, status: StatusCode) {
+        let _ = self.late_status.set(status);
+    }
+
+    /// The real status of an operation whose status 200 was sent in advance.
+    pub fn late_status(&self) -> Option<StatusCode> {
+        self.late_status.get().copied()
+    }
+}

@@ -1,0 +1,30 @@
+//! Authentication and authorization: signatures, access keys, roles, STS, policies, ACLs and CORS rules.
+//!
+//! [`auth`] finds the caller of a request, and [`RequestContext`] carries it to the operation. A [`Permission`] lists the actions that
+//! the request needs. [`Authorizer`] checks it against the caller's current rights and the bucket's [`Rules`]. The decision itself,
+//! in `authorize.rs`, reads no state and never waits.
+
+mod action;
+pub mod auth;
+mod authorize;
+mod authorizer;
+mod context;
+mod cors;
+pub mod documents;
+pub mod limits;
+mod network;
+mod pattern;
+mod permission;
+mod policy;
+mod principal;
+mod rules;
+pub mod sts;
+
+pub use action::Action;
+pub use authorizer::{Authorizer, denied, reads_object_tags};
+pub use context::{Document, RequestContext};
+pub use cors::{Cors, vary};
+pub use permission::{Permission, has_policy_action, head_condition_values};
+pub use policy::{ConditionValues, Effect, Observed, Policy, PolicyError, PolicyQuery};
+pub use principal::{Identity, Principal};
+pub use rules::{Block, Rules};

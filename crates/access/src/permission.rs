@@ -1,0 +1,314 @@
+//! What a request wants to do, by its head: which actions on which bucket and object.
+
+use http::HeaderMap;
+use s3s::access::S3AccessContext;
+use s3s::dto::CopySource;
+use s3wire::request::RemovedHeaders;
+use s3wire::signature::{Location, Signer, Version};
+use types::command::VersionSelector;
+
+use crate::action::{Action, Target};
+use crate::auth::Caller;
+use crate::authorize::{Context, Resource, authorize};
+use crate::policy::{ConditionValues, HEADER_KEYS, Observed};
+use crate::principal::{HEAD_BUCKET, Principal};
+use crate::rules::{Rules, Verdict};
+
+/// What is asked of one bucket. All of it must be granted.
+#[derive(Clone, Debug, Default)]
+pub struct Permission {
+    /// Who needs the permission.
+    pub caller: Caller,
+    /// Empty where no bucket's rules are concerned.
+    pub bucket: String,
+    /// The object key, or `None` for the bucket itself.
+    pub object: Option<String>,
+    /// The version of the object; `None`: the current one.
+    pub version: Option<VersionSelector>,
+    /// The request's main action, then those that its headers imply.
+    pub actions: Vec<Action>,
+    /// The values for policy conditions.
+    pub condition_values: ConditionValues,
+    /// An S3 read: its response is checked again before it is released, so the ACL of the object can grant it.
+    pub reads: bool,
+}
+
+/// An operation of S3: what it is in a policy, what with a `versionId`, and whether it can be open to everyone.
+struct Operation {
+    action: Action,
+    versioned: Action,
+    open: bool,
+}
+
+impl Operation {
+    /// `None` for DeleteObjects, whose keys are authorized one by one, and for what is not implemented.
+    fn named(name: &str) -> Option<Self> {
+        use Action::*;
+        // A write that only confirms a default changes nothing, and is authorized like the read of that setting.
+        let (action, versioned) = match name {
+            "AbortMultipartUpload" => (AbortMultipartUpload, None),
+            "CompleteMultipartUpload"
+            | "CopyObject"
+            | "CreateMultipartUpload"
+            | "PutObject"
+            | "UploadPart"
+            | "UploadPartCopy" => (PutObject, None),
+            "CreateBucket" => (CreateBucket, None),
+            "DeleteBucket" => (DeleteBucket, None),
+            "DeleteBucketCors" | "PutBucketCors" => (PutBucketCORS, None),
+            "DeleteBucketEncryption" | "PutBucketEncryption" => (PutEncryptionConfiguration, None),
+            "DeleteBucketLifecycle" | "PutBucketLifecycleConfiguration" => (PutLifecycleConfiguration, None),
+            "DeleteBucketOwnershipControls" | "PutBucketOwnershipControls" => (PutBucketOwnershipControls, None),
+            "DeleteBucketPolicy" => (DeleteBucketPolicy, None),
+            "DeleteBucketTagging" | "PutBucketTagging" => (PutBucketTagging, None),
+            "DeleteObject" => (DeleteObject, Some(DeleteObjectVersion)),
+            "DeleteObjectTagging" => (DeleteObjectTagging, Some(DeleteObjectVersionTagging)),
+            "DeletePublicAccessBlock" | "PutPublicAccessBlock" => (PutBucketPublicAccessBlock, None),
+            "GetBucketAccelerateConfiguration" | "PutBucketAccelerateConfiguration" => {
+                (GetAccelerateConfiguration, None)
+            }
+            "GetBucketAcl" => (GetBucketAcl, None),
+            "GetBucketAnalyticsConfiguration" | "ListBucketAnalyticsConfigurations" => {
+                (GetAnalyticsConfiguration, None)
+            }
+            "GetBucketCors" => (GetBucketCORS, None),
+            "GetBucketEncryption" => (GetEncryptionConfiguration, None),
+            "GetBucketIntelligentTieringConfiguration" | "ListBucketIntelligentTieringConfigurations" => {
+                (GetIntelligentTieringConfiguration, None)
+            }
+            "GetBucketInventoryConfiguration" | "ListBucketInventoryConfigurations" => {
+                (GetInventoryConfiguration, None)
+            }
+            "GetBucketLifecycleConfiguration" => (GetLifecycleConfiguration, None),
+            "GetBucketLocation" => (GetBucketLocation, None),
+            "GetBucketLogging" | "PutBucketLogging" => (GetBucketLogging, None),
+            "GetBucketMetricsConfiguration" | "ListBucketMetricsConfigurations" => (GetMetricsConfiguration, None),
+            "GetBucketNotificationConfiguration" | "PutBucketNotificationConfiguration" => {
+                (GetBucketNotification, None)
+            }
+            "GetBucketOwnershipControls" => (GetBucketOwnershipControls, None),
+            "GetBucketPolicy" => (GetBucketPolicy, None),
+            "GetBucketPolicyStatus" => (GetBucketPolicyStatus, None),
+            "GetBucketReplication" | "DeleteBucketReplication" => (GetReplicationConfiguration, None),
+            "GetBucketRequestPayment" | "PutBucketRequestPayment" => (GetBucketRequestPayment, None),
+            "GetBucketTagging" => (GetBucketTagging, None),
+            "GetBucketVersioning" => (GetBucketVersioning, None),
+            "GetBucketWebsite" | "DeleteBucketWebsite" => (GetBucketWebsite, None),
+            "GetObject" | "HeadObject" => (GetObject, Some(GetObjectVersion)),
+            "GetObjectAcl" => (GetObjectAcl, Some(GetObjectVersionAcl)),
+            "GetObjectAttributes" => (GetObjectAttributes, Some(GetObjectVersionAttributes)),
+            "GetObjectLegalHold" => (GetObjectLegalHold, None),
+            "GetObjectLockConfiguration" => (GetBucketObjectLockConfiguration, None),
+            "GetObjectRetention" => (GetObjectRetention, None),
+            "GetObjectTagging" => (GetObjectTagging, Some(GetObjectVersionTagging)),
+            "GetPublicAccessBlock" => (GetBucketPublicAccessBlock, None),
+            "HeadBucket" | "ListObjects" | "ListObjectsV2" => (ListBucket, None),
+            "ListBuckets" => (ListAllMyBuckets, None),
+            "ListMultipartUploads" => (ListBucketMultipartUploads, None),
+            "ListObjectVersions" => (ListBucketVersions, None),
+            "ListParts" => (ListMultipartUploadParts, None),
+            "PutBucketAcl" => (PutBucketAcl, None),
+            "PutBucketPolicy" => (PutBucketPolicy, None),
+            "PutBucketVersioning" => (PutBucketVersioning, None),
+            "PutObjectAcl" => (PutObjectAcl, Some(PutObjectVersionAcl)),
+            "PutObjectLegalHold" => (PutObjectLegalHold, None),
+            "PutObjectLockConfiguration" => (PutBucketObjectLockConfiguration, None),
+            "PutObjectRetention" => (PutObjectRetention, None),
+            "PutObjectTagging" => (PutObjectTagging, Some(PutObjectVersionTagging)),
+            _ => return None,
+        };
+        // AWS: nobody unknown copies, or uploads in parts.
+        let open = !action.takes_key() && (action != PutObject || name == "PutObject");
+        Some(Self { action, versioned: versioned.unwrap_or(action), open })
+    }
+}
+
+/// Conditions of writes that tell more of an object than that it is there.
+const TELLING: [&str; 4] = ["if-match", "if-none-match", "x-amz-if-match-last-modified-time", "x-amz-if-match-size"];
+
+impl Permission {
+    /// What the head of a request claims for an access key, or for nobody known; `None` if nobody unknown may do this, whatever is said of the bucket.
+    pub fn of(request: &S3AccessContext<'_>, caller: Caller, condition_values: ConditionValues) -> Option<Self> {
+        let operation = Operation::named(request.s3_op().name());
+        if caller.is_anonymous() && !operation.as_ref().is_some_and(|operation| operation.open) {
+            return None;
+        }
+        let method = request.method();
+        let mut permission = Self { caller, condition_values, reads: method.is_safe(), ..Self::default() };
+        let Some(operation) = operation else { return Some(permission) };
+        let path = request.s3_path();
+        permission.bucket = path.get_bucket_name().unwrap_or_default().to_owned();
+        permission.object = path.get_object_key().map(str::to_owned);
+        let mut versioned = false;
+        for (name, value) in form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes()) {
+            match &*name {
+                "versionId" => {
+                    versioned = true;
+                    permission.condition_values.set("versionId", Some(value));
+                }
+                "max-keys" => permission.condition_values.set("max-keys", Some(value)),
+                "prefix" => permission.condition_values.prefix = Some(value.into_owned()),
+                "delimiter" => permission.condition_values.delimiter = Some(value.into_owned()),
+                _ => {}
+            }
+        }
+        if request.s3_op().name() == "HeadBucket" {
+            permission.condition_values.set(HEAD_BUCKET, Some(""));
+        }
+        let action = if versioned { operation.versioned } else { operation.action };
+        permission.actions.push(action);
+        permission.add_implied(action, request.headers());
+        (!permission.caller.is_anonymous() || !permission.actions.iter().any(|action| action.takes_key()))
+            .then_some(permission)
+    }
+
+    /// What headers, or the operation itself, ask for beside it.
+    fn add_implied(&mut self, action: Action, headers: &HeaderMap) {
+        let mut add = |asked: bool, action| self.actions.extend(asked.then_some(action));
+        let has = |name: &str| headers.contains_key(name);
+        match action {
+            Action::GetObjectAttributes => add(true, Action::GetObject),
+            Action::GetObjectVersionAttributes => add(true, Action::GetObjectVersion),
+            Action::CreateBucket => {
+                add(headers.get("x-amz-acl").is_some_and(|acl| acl != "private"), Action::PutBucketAcl);
+                add(has("x-amz-object-ownership"), Action::PutBucketOwnershipControls);
+                let lock = headers.get("x-amz-bucket-object-lock-enabled");
+                let locks = lock.is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"false"));
+                add(locks, Action::PutBucketObjectLockConfiguration);
+                add(locks, Action::PutBucketVersioning);
+            }
+            Action::PutObject => {
+                add(has("x-amz-acl"), Action::PutObjectAcl);
+                add(has("x-amz-tagging"), Action::PutObjectTagging);
+                let retains = has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date");
+                add(retains, Action::PutObjectRetention);
+                add(has("x-amz-object-lock-legal-hold"), Action::PutObjectLegalHold);
+            }
+            Action::DeleteObject | Action::DeleteObjectVersion | Action::PutObjectRetention => {
+                let bypass = headers.get("x-amz-bypass-governance-retention");
+                add(
+                    bypass.is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"false")),
+                    Action::BypassGovernanceRetention,
+                );
+            }
+            _ => {}
+        }
+        let asks = |name: &&str| headers.get_all(*name).iter().any(|value| value != "*");
+        if matches!(action, Action::PutObject | Action::DeleteObject | Action::DeleteObjectVersion)
+            && TELLING.iter().any(asks)
+        {
+            self.add_reading();
+        }
+    }
+
+    /// Whoever learns whether a condition on what is in an object holds can guess until it does: it takes the right to read (as in AWS).
+    pub fn add_reading(&mut self) {
+        let is_version = self.actions.contains(&Action::DeleteObjectVersion);
+        self.actions.push(if is_version { Action::GetObjectVersion } else { Action::GetObject });
+    }
+
+    /// The same caller's claim to an action on a bucket.
+    pub fn to_bucket(&self, action: Action, bucket: &str) -> Self {
+        Self { object: None, ..self.to(action, bucket, "") }
+    }
+
+    /// Whether the rules of its bucket apply. They do not to creating and listing buckets.
+    pub fn is_in_bucket(&self) -> bool {
+        self.actions.first().is_some_and(|action| action.target() != Target::Account)
+    }
+
+    /// The same one's claim to do something else.
+    pub fn to(&self, action: Action, bucket: &str, object: &str) -> Self {
+        let mut condition_values = self.condition_values.clone();
+        condition_values.set("versionId", None::<String>);
+        condition_values.set("creates-object", (action == Action::PutObject).then_some("true"));
+        Self {
+            caller: self.caller.clone(),
+            bucket: bucket.to_owned(),
+            object: Some(object.to_owned()),
+            version: None,
+            actions: vec![action],
+            condition_values,
+            reads: self.reads,
+        }
+    }
+
+    /// The same claim for one version of its object.
+    pub fn of_version(mut self, version: Option<VersionSelector>) -> Self {
+        let text = version.map(|version| match version {
+            VersionSelector::Null => "null".to_owned(),
+            VersionSelector::Id(order) => order.to_hex(),
+        });
+        self.condition_values.set("versionId", text);
+        Self { version, ..self }
+    }
+
+    /// Whether all its actions are authorized. `rules` is `None` if the bucket does not exist.
+    pub fn evaluate(&self, principal: &Principal, rules: Option<&Rules>, observed: Observed<'_>) -> Verdict {
+        let resource = Resource::S3 { bucket: &self.bucket, object: self.object.as_deref(), rules };
+        let mut verdict = Verdict::Granted;
+        for &action in &self.actions {
+            match authorize(
+                principal,
+                action,
+                resource,
+                Context { operation: self.actions[0], condition_values: &self.condition_values, observed },
+            ) {
+                Verdict::Refused => return Verdict::Refused,
+                Verdict::IfPublic if self.reads => verdict = Verdict::IfPublic,
+                // What an object says of itself is looked at when it is given out; a write gives out nothing.
+                Verdict::IfPublic => return Verdict::Refused,
+                Verdict::Granted => {}
+            }
+        }
+        verdict
+    }
+
+    /// Whether it may be told that a key of the bucket does not exist (AWS: who may list may know).
+    pub(crate) fn may_know_what_is_missing(
+        &self,
+        principal: &Principal,
+        rules: &Rules,
+        observed: Observed<'_>,
+    ) -> bool {
+        let condition_values = ConditionValues { prefix: self.object.clone(), ..self.condition_values.clone() };
+        let resource = Resource::S3 { bucket: &self.bucket, object: None, rules: Some(rules) };
+        let context = Context { operation: Action::ListBucket, condition_values: &condition_values, observed };
+        authorize(principal, Action::ListBucket, resource, context) == Verdict::Granted
+    }
+}
+
+/// Whether an operation is judged by the rules of its bucket.
+pub fn has_policy_action(operation: &str) -> bool {
+    Operation::named(operation).is_some()
+}
+
+/// What the head of a request says that conditions can speak of.
+pub fn head_condition_values(
+    headers: &HeaderMap,
+    removed_headers: &RemovedHeaders,
+    signer: Option<&Signer>,
+) -> ConditionValues {
+    let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let sent = headers.iter().chain(&removed_headers.stored).chain(&removed_headers.customer_keys);
+    let known = |name: &str| HEADER_KEYS.into_iter().find(|known| *known == name);
+    let mut condition_values = ConditionValues {
+        referer: headers.get("referer").map(text),
+        user_agent: headers.get("user-agent").map(text),
+        signature_version: signer.map(|signer| if signer.version == Version::V2 { "AWS" } else { "AWS4-HMAC-SHA256" }),
+        auth_type: signer.map(|signer| match signer.location {
+            Location::Header => "REST-HEADER",
+            Location::Query => "REST-QUERY-STRING",
+            Location::Form => "POST",
+        }),
+        values: sent.filter_map(|(name, value)| Some((known(name.as_str())?, text(value)))).collect(),
+        ..ConditionValues::default()
+    };
+    // Conditions see `bucket/key`, decoded: another spelling of the same source must not get around a denial.
+    if let Some(Ok(CopySource::Bucket { bucket, key, .. })) =
+        condition_values.value("x-amz-copy-source").map(CopySource::parse)
+    {
+        condition_values.set("x-amz-copy-source", Some(format!("{bucket}/{key}")));
+    }
+    condition_values
+}

@@ -1,0 +1,288 @@
+//! Who may do what with a bucket: what its ACL, its ownership controls, its public access block and its policy say together.
+
+use bytes::Bytes;
+use catalog::query;
+use catalog::rows::BucketRow;
+use node::Kept;
+use s3s::dto::{CORSConfiguration, PublicAccessBlockConfiguration};
+use types::OrderKey;
+use types::attributes::{CannedAcl, DocumentKind, Ownership};
+use types::state::{ReadError, StateRead};
+
+use crate::action::{Action, Target};
+use crate::cors::Cors;
+use crate::documents;
+use crate::policy::{Effect, Policy, PolicyQuery};
+
+/// What is said of a bucket, as far as it decides about requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// Names these rules: others have another.
+    pub access: OrderKey,
+    /// The bucket's ACL.
+    pub acl: CannedAcl,
+    /// The bucket's ownership controls.
+    pub ownership: Ownership,
+    /// The bucket's public access block.
+    pub block: Block,
+    /// The bucket policy.
+    pub policy: Option<Policy>,
+    /// The CORS rules.
+    pub cors: Option<Cors>,
+    len: usize,
+}
+
+/// The four switches of a public access block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Block {
+    /// No ACL can be set that is public.
+    pub new_acls: bool,
+    /// ACLs that are public do not count.
+    pub(crate) acls: bool,
+    /// No policy can be set that is public.
+    pub new_policies: bool,
+    /// What a policy that is public allows to everyone does not count.
+    pub(crate) policies: bool,
+}
+
+impl Block {
+    const ALL: Self = Self { new_acls: true, acls: true, new_policies: true, policies: true };
+
+    /// Reads a configuration. A setting that is absent is off.
+    pub fn of(configuration: &PublicAccessBlockConfiguration) -> Self {
+        Self {
+            new_acls: configuration.block_public_acls.unwrap_or(false),
+            acls: configuration.ignore_public_acls.unwrap_or(false),
+            new_policies: configuration.block_public_policy.unwrap_or(false),
+            policies: configuration.restrict_public_buckets.unwrap_or(false),
+        }
+    }
+
+    /// The configuration, as S3 returns it.
+    pub fn configuration(self) -> PublicAccessBlockConfiguration {
+        PublicAccessBlockConfiguration {
+            block_public_acls: Some(self.new_acls),
+            ignore_public_acls: Some(self.acls),
+            block_public_policy: Some(self.new_policies),
+            restrict_public_buckets: Some(self.policies),
+        }
+    }
+}
+
+/// Whether something may be done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The action is allowed.
+    Granted,
+    /// If the ACL of the object itself says that everyone may read it.
+    IfPublic,
+    /// The action is denied.
+    Refused,
+}
+
+/// Whether an ACL lets a principal read, who has signed the request or is anonymous.
+pub(crate) fn acl_lets_read(acl: CannedAcl, is_signed: bool) -> bool {
+    acl.is_readable_by_anyone() || (is_signed && acl == CannedAcl::AuthenticatedRead)
+}
+
+impl Kept for Rules {
+    fn held_len(&self) -> usize {
+        size_of::<Self>() + self.len
+    }
+}
+
+impl Rules {
+    /// The rules of a bucket, if it exists. Documents that this build cannot read close the bucket: they may come from a newer one.
+    pub fn read(state: &dyn StateRead, bucket: &str) -> Result<Option<Self>, ReadError> {
+        let Some(row) = query::bucket(state, bucket)? else { return Ok(None) };
+        let mut len = 0;
+        let mut document = |kind| -> Result<Option<Bytes>, ReadError> {
+            let found = query::document(state, bucket, kind)?.map(|row| row.document.0);
+            // What is made of a text is about as long again.
+            len += found.as_ref().map_or(0, |text| 2 * text.len());
+            Ok(found)
+        };
+        let policy = document(DocumentKind::Policy)?.map(|text| {
+            let read = core::str::from_utf8(&text).map_err(|error| error.to_string());
+            read.and_then(|text| Policy::read(text, bucket).map_err(|error| error.to_string())).unwrap_or_else(
+                |reason| {
+                    tracing::error!(
+                        bucket,
+                        reason,
+                        "a bucket policy cannot be read, and denies everything; put the policy again"
+                    );
+                    Policy::closed()
+                },
+            )
+        });
+        let block = document(DocumentKind::PublicAccessBlock)?
+            .map(|text| documents::read(&text).map_or(Block::ALL, |configuration| Block::of(&configuration)));
+        let cors = document(DocumentKind::Cors)?
+            .and_then(|text| Cors::read(&documents::read::<CORSConfiguration>(&text).ok()?).ok());
+        Ok(Some(Self { policy, cors, len, ..Self::of(&row, block.unwrap_or_default()) }))
+    }
+
+    fn of(row: &BucketRow, block: Block) -> Self {
+        let (access, acl, ownership) = (row.access(), row.acl, row.ownership);
+        Self { access, acl, ownership, block, policy: None, cors: None, len: 0 }
+    }
+
+    /// The verdict for an administrator or an anonymous client, on an action that is part of `operation`. An administrator may do what
+    /// is not denied, and can always read, replace and remove the policy: else nobody could reopen a bucket that was closed by mistake.
+    pub(crate) fn evaluate_admin_or_anonymous(&self, query: &PolicyQuery<'_>, operation: Action) -> Verdict {
+        let is_rescue =
+            matches!(query.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
+        let said = match &self.policy {
+            Some(policy) if query.key.is_none() || !is_rescue => policy.evaluate(query),
+            _ => None,
+        };
+        match (said, query.key) {
+            (Some(Effect::Deny), _) => Verdict::Refused,
+            (_, Some(_)) => Verdict::Granted,
+            (Some(Effect::Allow), None) if !self.is_restricted() => Verdict::Granted,
+            (_, None) => self.acl_grants(query, operation),
+        }
+    }
+
+    /// The verdict for a limited key or role. `is_allowed`: its own rights allow the action. What the policy allows to everyone never
+    /// includes the bucket's configuration.
+    pub(crate) fn evaluate_limited(&self, query: &PolicyQuery<'_>, operation: Action, is_allowed: bool) -> Verdict {
+        let is_public = || query.action.target() != Target::Configuration && !self.is_restricted();
+        match self.policy.as_ref().and_then(|policy| Some((policy.evaluate(query)?, policy))) {
+            Some((Effect::Deny, _)) => Verdict::Refused,
+            _ if is_allowed => Verdict::Granted,
+            Some((Effect::Allow, policy)) if is_public() || policy.allows_by_name(query) => Verdict::Granted,
+            _ => self.acl_grants(query, operation),
+        }
+    }
+
+    /// Whether a verdict can depend on the tags of an object.
+    pub(crate) fn reads_object_tags(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::reads_object_tags)
+    }
+
+    /// Whether ACLs can be set, and count.
+    pub fn has_acls(&self) -> bool {
+        self.ownership != Ownership::Enforced
+    }
+
+    /// Whether what the policy allows to everyone does not count.
+    fn is_restricted(&self) -> bool {
+        self.block.policies && self.policy.as_ref().is_some_and(Policy::is_public)
+    }
+
+    /// What ACLs allow. An ACL that grants an upload also grants its ACL and its tags, as in AWS.
+    fn acl_grants(&self, query: &PolicyQuery<'_>, operation: Action) -> Verdict {
+        let action = match (operation, query.action) {
+            (Action::PutObject, Action::PutObjectAcl | Action::PutObjectTagging) => operation,
+            (_, action) => action,
+        };
+        if self.block.acls || !self.has_acls() {
+            return Verdict::Refused;
+        }
+        let is_granted = match action {
+            Action::GetObject | Action::GetObjectVersion => return Verdict::IfPublic,
+            Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads => {
+                acl_lets_read(self.acl, query.key.is_some())
+            }
+            Action::PutObject => self.acl == CannedAcl::PublicReadWrite,
+            _ => false,
+        };
+        if is_granted { Verdict::Granted } else { Verdict::Refused }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::action::Actions;
+    use crate::policy::{ConditionValues, Observed};
+
+    const ALLOW_READ: &str = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":["s3:GetObject","s3:ListBucket"],"Resource":["arn:aws:s3:::bkt/*","arn:aws:s3:::bkt"]}}"#;
+
+    fn rules(acl: CannedAcl, policy: Option<&str>) -> Rules {
+        let policy = policy.map(|text| Policy::read(text, "bkt").unwrap());
+        Rules { policy, ..Rules::of(&BucketRow { acl, ..BucketRow::default() }, Block::default()) }
+    }
+
+    fn evaluate(rules: &Rules, key: Option<&str>, action: Action) -> Verdict {
+        let object = Some("a").filter(|_| action.target() == Target::Object);
+        let condition_values = &ConditionValues::default();
+        rules.evaluate_admin_or_anonymous(
+            &PolicyQuery { key, action, bucket: "bkt", object, condition_values, observed: Observed::default() },
+            action,
+        )
+    }
+
+    #[test]
+    fn nobody_unknown_may_do_anything_that_nothing_allows() {
+        let closed = rules(CannedAcl::Private, None);
+        for action in Actions::named("*").iter() {
+            assert_eq!(evaluate(&closed, Some("ada"), action), Verdict::Granted);
+            let reads = matches!(action, Action::GetObject | Action::GetObjectVersion);
+            let expected = if reads { Verdict::IfPublic } else { Verdict::Refused };
+            assert_eq!(evaluate(&closed, None, action), expected, "{action:?}");
+        }
+    }
+
+    #[test]
+    fn acls_open_what_they_name() {
+        use Action::{DeleteObject, GetBucketAcl, ListBucket, PutObject, PutObjectAcl};
+        for (acl, open) in [
+            (CannedAcl::Private, &[][..]),
+            (CannedAcl::PublicRead, &[ListBucket]),
+            (CannedAcl::PublicReadWrite, &[ListBucket, PutObject]),
+        ] {
+            for action in [ListBucket, PutObject, DeleteObject, PutObjectAcl, GetBucketAcl] {
+                let rules = rules(acl, None);
+                let is_open = evaluate(&rules, None, action) == Verdict::Granted;
+                assert_eq!(is_open, open.contains(&action), "{acl:?} {action:?}");
+                let ignored = Rules { block: Block { acls: true, ..Block::default() }, ..rules.clone() };
+                let enforced = Rules { ownership: Ownership::Enforced, ..rules };
+                for without in [ignored, enforced] {
+                    assert_eq!(evaluate(&without, None, action), Verdict::Refused);
+                    assert_eq!(evaluate(&without, None, Action::GetObject), Verdict::Refused);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_public_policy_counts_unless_the_bucket_is_restricted() {
+        let open = rules(CannedAcl::Private, Some(ALLOW_READ));
+        assert_eq!(evaluate(&open, None, Action::GetObject), Verdict::Granted);
+        assert_eq!(evaluate(&open, None, Action::PutObject), Verdict::Refused);
+        let restricted = Rules { block: Block { policies: true, ..Block::default() }, ..open };
+        assert_eq!(evaluate(&restricted, None, Action::ListBucket), Verdict::Refused);
+        assert_eq!(evaluate(&restricted, None, Action::GetObject), Verdict::IfPublic, "ACLs are another switch's");
+        let local = ALLOW_READ
+            .replace(r#""Resource""#, r#""Condition":{"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}},"Resource""#);
+        let local =
+            Rules { block: Block { policies: true, ..Block::default() }, ..rules(CannedAcl::Private, Some(&local)) };
+        let condition_values =
+            ConditionValues { source: Some("192.0.2.1".parse().unwrap()), ..ConditionValues::default() };
+        let query = PolicyQuery {
+            key: None,
+            action: Action::ListBucket,
+            bucket: "bkt",
+            object: None,
+            condition_values: &condition_values,
+            observed: Observed::default(),
+        };
+        assert_eq!(local.evaluate_admin_or_anonymous(&query, query.action), Verdict::Granted, "it is not public");
+    }
+
+    #[test]
+    fn a_denial_binds_access_keys_and_acls_but_not_the_removal_of_the_policy() {
+        let denied = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::bkt/*","arn:aws:s3:::bkt"]}}"#;
+        let closed = rules(CannedAcl::PublicReadWrite, Some(denied));
+        for action in Actions::named("*").iter() {
+            let rescue =
+                [Action::GetBucketPolicy, Action::PutBucketPolicy, Action::DeleteBucketPolicy].contains(&action);
+            let expected = if rescue { Verdict::Granted } else { Verdict::Refused };
+            assert_eq!(evaluate(&closed, Some("ada"), action), expected, "{action:?}");
+            assert_eq!(evaluate(&closed, None, action), Verdict::Refused, "{action:?}");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Verifies an OIDC token against what a role trusts.
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{AlgorithmFamily, Validation};
+use serde::Deserialize;
+use types::identity::WebIdentity;
+use types::limits::TEXT_LEN_MAX;
+
+use super::error::StsError;
+use super::issuers::Issuers;
+use crate::limits::WEB_TOKEN_LEEWAY_SECONDS;
+use crate::pattern::Pattern;
+
+#[derive(Deserialize)]
+struct Claims {
+    iss: String,
+    sub: String,
+}
+
+/// The subject of a valid token; `None` if the role does not trust that subject.
+pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) -> Result<Option<String>, StsError> {
+    let malformed =
+        |_| StsError::InvalidToken("The web identity token is not a signed JWT with an issuer and a subject.");
+    let header = jsonwebtoken::decode_header(token).map_err(malformed)?;
+    // With a MAC, anybody could sign with the issuer's public key.
+    if header.alg.family() == AlgorithmFamily::Hmac {
+        return Err(StsError::InvalidToken("The web identity token must be signed with a public-key algorithm."));
+    }
+    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(malformed)?;
+    if claims.iss != trust.issuer {
+        return Err(StsError::InvalidToken("The role does not trust the issuer of the web identity token."));
+    }
+    let mut validation = Validation::new(header.alg);
+    validation.set_required_spec_claims(&["exp", "aud", "iss", "sub"]);
+    validation.set_audience(&[&trust.audience]);
+    validation.set_issuer(&[&trust.issuer]);
+    (validation.validate_nbf, validation.leeway) = (true, WEB_TOKEN_LEEWAY_SECONDS);
+    let mut refusal = StsError::InvalidToken("The signature of the web identity token matches no key of its issuer.");
+    for key in issuers.keys(trust, header.kid.as_deref()).await.map_err(StsError::Issuer)? {
+        refusal = match jsonwebtoken::decode::<Claims>(token, &key, &validation).map_err(|error| error.into_kind()) {
+            Ok(verified) => return trusted_subject(trust, verified.claims.sub),
+            Err(ErrorKind::ExpiredSignature) => StsError::ExpiredToken,
+            Err(ErrorKind::InvalidAudience) => StsError::InvalidToken("Incorrect token audience."),
+            Err(ErrorKind::ImmatureSignature) => StsError::InvalidToken("The web identity token is not valid yet."),
+            Err(ErrorKind::MissingRequiredClaim(_) | ErrorKind::InvalidClaimFormat(_)) => {
+                StsError::InvalidToken("The web identity token needs valid claims exp and aud.")
+            }
+            Err(_) => refusal,
+        };
+    }
+    Err(refusal)
+}
+
+fn trusted_subject(trust: &WebIdentity, subject: String) -> Result<Option<String>, StsError> {
+    if !(1..=TEXT_LEN_MAX).contains(&subject.len()) || subject.contains(char::is_control) {
+        return Err(StsError::InvalidToken(
+            "The subject of the web identity token must have 1 to 255 printable bytes.",
+        ));
+    }
+    Ok(trust.subjects.iter().any(|pattern| Pattern::new(pattern).matches(&subject)).then_some(subject))
+}

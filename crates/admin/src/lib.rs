@@ -1,0 +1,19 @@
+//! The native API, the admin port and the web console of a node.
+//!
+//! `native` serves the data and administration routes under `/_entangle/v1/` on the S3 port (`docs/native.md`). `port` serves health,
+//! metrics and status on the admin port, and `console` the web console there.
+
+mod console;
+pub mod limits;
+mod metrics;
+mod native;
+mod port;
+mod status;
+mod tokens;
+
+pub use console::{Console, Relay, S3Port};
+pub use metrics::node_metrics;
+pub use native::NativeRoutes;
+pub use port::AdminService;
+pub use status::LinksReport;
+pub use tokens::{TokenIssuer, TokenRequest, TokenRole};

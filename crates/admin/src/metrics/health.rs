@@ -1,0 +1,85 @@
+//! Metrics of members, redundancy and external vaults. They are read from the node's health, so they agree with the status.
+
+use std::fmt;
+
+use node::{HealthStatus, VaultStatus};
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+
+type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
+
+const OF_NODE: [Row<HealthStatus>; 17] = [
+    ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
+    ("failures_tolerated", Gauge, "Further member failures tolerated", |health| Some(health.failures_tolerated.into())),
+    ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
+        Some(health.repair.as_ref()?.under_replicated)
+    }),
+    ("objects_unavailable", Gauge, "Objects without a reachable copy", |health| {
+        Some(health.repair.as_ref()?.unavailable)
+    }),
+    ("objects_lost", Gauge, "Objects without any good copy", |health| Some(health.repair.as_ref()?.lost)),
+    ("objects_moving", Gauge, "Objects not yet where their placement says", |health| {
+        Some(health.repair.as_ref()?.moving)
+    }),
+    ("repair_checked_milliseconds", Gauge, "End of the last repair pass, unix milliseconds", |health| {
+        Some(health.repair.as_ref()?.checked_ms)
+    }),
+    ("scrub_completed_milliseconds", Gauge, "Time since which every copy was read, unix milliseconds", |health| {
+        health.scrubbed_ms
+    }),
+    ("scrub_read_bytes", Counter, "Bytes that the scrub verified on this disk", |health| {
+        Some(health.counters.scrubbed_bytes)
+    }),
+    ("copies_damaged", Counter, "Damaged copies and shards found", |health| Some(health.counters.damaged_copies)),
+    ("copies_repaired", Counter, "Copies and shards written by repair", |health| Some(health.counters.repaired_copies)),
+    ("copies_removed", Counter, "Surplus copies and shards removed", |health| Some(health.counters.removed_copies)),
+    ("chunk_fetches", Counter, "Chunks or ranges read from other members or vaults", |health| {
+        Some(health.counters.fetches)
+    }),
+    ("chunk_fetched_bytes", Counter, "Bytes read from other members or vaults", |health| {
+        Some(health.counters.fetched_bytes)
+    }),
+    ("chunk_read_failures", Counter, "Reads that found no good copy", |health| Some(health.counters.read_failures)),
+    ("chunk_cache_hits", Counter, "Reads served by the disk cache", |health| Some(health.counters.cache_hits)),
+    ("chunk_cache_bytes", Gauge, "Bytes in the disk cache", |health| Some(health.cache_bytes)),
+];
+
+const OF_VAULT: [Row<VaultStatus>; 7] = [
+    ("vault_up", Gauge, "Whether requests to the vault succeed", |vault| Some(vault.trouble.is_none().into())),
+    ("vault_stored_bytes", Gauge, "Referenced bytes in the vault", |vault| vault.stored_bytes),
+    ("vault_requests", Counter, "Requests to the vault", |vault| Some(vault.traffic.requests)),
+    ("vault_errors", Counter, "Requests to the vault that failed or returned wrong bytes", |vault| {
+        Some(vault.traffic.errors)
+    }),
+    ("vault_read_bytes", Counter, "Bytes read from the vault", |vault| Some(vault.traffic.read_bytes)),
+    ("vault_written_bytes", Counter, "Bytes written to the vault", |vault| Some(vault.traffic.written_bytes)),
+    ("vault_cross_region_bytes", Counter, "Bytes to or from another region", |vault| {
+        Some(vault.traffic.cross_region_bytes)
+    }),
+];
+
+pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+    for (name, kind, help, value) in OF_NODE {
+        let mut metric = encoder.encode_descriptor(name, help, None, kind)?;
+        match (kind, value(health)) {
+            (_, None) => {}
+            (Counter, Some(value)) => metric.encode_counter::<[(&str, &str); 0], _, u64>(&value, None)?,
+            (_, Some(value)) => metric.encode_gauge(&gauge(value))?,
+        }
+    }
+    for (name, kind, help, value) in OF_VAULT {
+        let mut family = encoder.encode_descriptor(name, help, None, kind)?;
+        for vault in &health.vaults {
+            // The catalog allows no character in a name that would need escaping.
+            let (Some(value), labels) = (value(vault), [("vault", vault.name.as_str())]) else { continue };
+            let mut metric = family.encode_family(&labels)?;
+            match kind {
+                Counter => metric.encode_counter::<[(&str, &str); 0], _, u64>(&value, None)?,
+                _ => metric.encode_gauge(&gauge(value))?,
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! The audit log: ledger entries by bucket, principal and time.
+
+use http::{StatusCode, Uri};
+use ledger::Entry;
+use ledger::side::Readable;
+use node::LogQuery;
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::request::Query;
+use serde_json::{Value, json};
+use types::fact::{FactKind, FactOutcome};
+use types::limits::LIST_PAGE_MAX;
+
+use super::{NativeRoutes, json, proof};
+
+impl NativeRoutes {
+    pub(super) async fn search_log(&self, uri: &Uri) -> S3Result<S3Response<Body>> {
+        let mut query = LogQuery { limit: LIST_PAGE_MAX, ..LogQuery::default() };
+        for (name, value) in Query::of(uri).pairs() {
+            let number =
+                || value.parse::<u64>().map_err(|_| s3_error!(InvalidArgument, "{name} must be a whole number."));
+            match name {
+                "bucket" => query.bucket = Some(value.to_owned()),
+                "prefix" => value.clone_into(&mut query.prefix),
+                "principal" => query.principal = Some(value.to_owned()),
+                "since_ms" => query.since_ms = Some(number()?),
+                "until_ms" => query.until_ms = Some(number()?),
+                "from" => query.from = number()?,
+                "limit" => query.limit = usize::try_from(number()?).unwrap_or(usize::MAX).clamp(1, LIST_PAGE_MAX),
+                _ => return Err(s3_error!(InvalidArgument, "There is no parameter {name:?} on this route.")),
+            }
+        }
+        let node = self.node.clone();
+        let page =
+            tokio::task::spawn_blocking(move || node.search_log(&query)).await.map_err(S3Error::internal_error)?;
+        let page = page.map_err(|error| proof(&error))?;
+        let entries: Vec<Value> = page.entries.iter().map(describe).collect();
+        json(StatusCode::OK, &json!({ "entries": entries, "next": page.next }))
+    }
+}
+
+fn describe((index, entry, Readable { bucket, key, detail, .. }): &(u64, Entry, Readable)) -> Value {
+    let outcome = match entry.outcome {
+        FactOutcome::Applied => "applied",
+        FactOutcome::PreconditionFailed => "precondition-failed",
+        FactOutcome::Refused => "refused",
+        FactOutcome::Replayed => "replayed",
+    };
+    json!({
+        "index": index,
+        "order": entry.order.to_hex(),
+        "time_ms": entry.order.timestamp.unix_ms(),
+        "kind": kind_name(entry.kind),
+        "outcome": outcome,
+        "principal": detail.principal,
+        "bucket": bucket,
+        "key": key,
+        "length": detail.len,
+        "etag": detail.etag,
+        "refusal": detail.refusal,
+    })
+}
+
+pub(crate) fn kind_name(kind: FactKind) -> &'static str {
+    match kind {
+        FactKind::Genesis => "genesis",
+        FactKind::Put => "put",
+        FactKind::Delete => "delete",
+        FactKind::Copy => "copy",
+        FactKind::Complete => "upload-complete",
+        FactKind::UploadCreate => "upload-create",
+        FactKind::UploadPart => "upload-part",
+        FactKind::UploadAbort => "upload-abort",
+        FactKind::BucketCreate => "bucket-create",
+        FactKind::BucketDelete => "bucket-delete",
+        FactKind::BucketConfigure => "bucket-configure",
+        FactKind::KeyPut => "identity-put",
+        FactKind::KeyDelete => "identity-delete",
+        FactKind::Block => "block",
+        FactKind::NodePut => "node-put",
+        FactKind::EpochBegin => "epoch-begin",
+        FactKind::ZonePut => "zone-put",
+        FactKind::Barrier => "barrier",
+        FactKind::ObjectChange => "object-change",
+        FactKind::Transact => "transaction",
+        FactKind::Erase => "erase",
+    }
+}

@@ -1,0 +1,299 @@
+//! Access keys: list, show, add, update, rotate, remove. And the rotation of the cluster's own keys.
+
+use std::sync::Arc;
+
+use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
+use access::{Action, RequestContext};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
+use catalog::rows::AccessKeyRow;
+use http::StatusCode;
+use node::{RotationError, Secret, Wait, WriteRequest};
+use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
+use s3wire::request::dates;
+use s3wire::{error, reads};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+use types::command::{DeleteAccessKey, Judged};
+use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
+use types::limits::TEXT_LEN_MAX;
+use types::{Op, Outcome, Refusal};
+
+use super::rights::RightsDocument;
+use super::{NativeRoutes, document, json};
+use crate::limits::{IDENTITY_REQUEST_LEN_MAX, SMALL_DOCUMENT_LEN_MAX};
+
+/// Lengths of a generated access key ID and a generated secret.
+const ACCESS_KEY_LEN: usize = 20;
+const SECRET_LEN: usize = 40;
+/// The end of the year 9999, in Unix milliseconds.
+const EXPIRES_MS_MAX: u64 = 253_402_300_799_999;
+
+/// A key to add. An ID or a secret that is left out is generated. If the ID exists, the other attributes that are left out stay.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewKey {
+    access_key: Option<String>,
+    secret_key: Option<String>,
+    #[serde(default)]
+    description: String,
+    rights: Option<RightsDocument>,
+    expires_ms: Option<u64>,
+}
+
+/// The attributes to change.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Update {
+    description: Option<String>,
+    rights: Option<RightsDocument>,
+    /// `null` removes the expiry.
+    #[serde(default, deserialize_with = "present")]
+    expires_ms: Option<Option<u64>>,
+}
+
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<u64>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewSecret {
+    secret_key: Option<String>,
+    /// How long the old secret stays valid.
+    grace_s: u32,
+}
+
+impl NativeRoutes {
+    pub(super) fn list_keys(&self) -> S3Result<S3Response<Body>> {
+        let rows = self.node.access_keys().map_err(|error| error::read(&error))?;
+        json(StatusCode::OK, &json!({ "keys": rows.iter().map(|(id, row)| summary(id, row)).collect::<Vec<_>>() }))
+    }
+
+    pub(super) async fn show_key(&self, id: &str) -> S3Result<S3Response<Body>> {
+        reads::catch_up_shared(&self.node).await?;
+        json(StatusCode::OK, &self.describe_key(id)?)
+    }
+
+    pub(super) async fn add_key(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let new: Option<NewKey> = document(context, ("access key", IDENTITY_REQUEST_LEN_MAX))?;
+        let new = new.unwrap_or_default();
+        let id = match new.access_key {
+            Some(access_key) => checked_access_key(access_key)?,
+            None => random_text(ACCESS_KEY_LEN, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?,
+        };
+        let (secret, rights) = (secret(new.secret_key)?, new.rights.map(RightsDocument::parse).transpose()?);
+        check_attributes(&new.description, new.expires_ms)?;
+        let sealed = self.node.seal_secret(&id, &secret);
+        let change = |before: Option<PutKey>| {
+            let mut key = before.unwrap_or_else(|| PutKey {
+                access_key: id.clone(),
+                replaces: None,
+                sealed: sealed.clone(),
+                description: String::new(),
+                rights: Rights::administrator(),
+                expires_ms: None,
+                previous: None,
+            });
+            (key.sealed, key.previous, key.expires_ms) = (sealed.clone(), None, new.expires_ms.or(key.expires_ms));
+            key.rights = rights.clone().unwrap_or(key.rights);
+            if !new.description.is_empty() {
+                key.description.clone_from(&new.description);
+            }
+            Some(key)
+        };
+        let replaced = self.change_key(context, &id, change).await?;
+        let mut added = self.describe_key(&id)?;
+        (added["secret_key"], added["replaced"]) = (secret.expose().into(), replaced.into());
+        json(StatusCode::CREATED, &added)
+    }
+
+    pub(super) async fn update_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+        let update: Update = document(context, ("change of an access key", IDENTITY_REQUEST_LEN_MAX))?;
+        let rights = update.rights.map(RightsDocument::parse).transpose()?;
+        check_attributes(update.description.as_deref().unwrap_or_default(), update.expires_ms.flatten())?;
+        let change = |key: PutKey| PutKey {
+            description: update.description.clone().unwrap_or(key.description),
+            rights: rights.clone().unwrap_or(key.rights),
+            expires_ms: update.expires_ms.unwrap_or(key.expires_ms),
+            ..key
+        };
+        self.change_key(context, id, |before| before.map(change)).await?;
+        json(StatusCode::OK, &self.describe_key(id)?)
+    }
+
+    pub(super) async fn rotate_secret(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+        let NewSecret { secret_key, grace_s } = document(context, ("new secret", SMALL_DOCUMENT_LEN_MAX))?;
+        let secret = secret(secret_key)?;
+        let (sealed, until_ms) = (self.node.seal_secret(id, &secret), dates::now_ms() + u64::from(grace_s) * 1000);
+        let change = |key: PutKey| PutKey {
+            previous: (grace_s > 0).then_some(PreviousSecret { sealed: key.sealed, until_ms }),
+            sealed: sealed.clone(),
+            ..key
+        };
+        self.change_key(context, id, |before| before.map(change)).await?;
+        let mut rotated = self.describe_key(id)?;
+        rotated["secret_key"] = secret.expose().into();
+        json(StatusCode::OK, &rotated)
+    }
+
+    pub(super) async fn remove_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+        let request = WriteRequest {
+            principal: context.caller.name().to_owned(),
+            request: None,
+            op: Op::DeleteAccessKey(DeleteAccessKey { access_key: id.to_owned() }),
+            wait: Wait::Commit,
+            judged: self.administrator_versions(context)?,
+        };
+        accept(&self.node.write(request).await.map_err(|error| error::write(&error))?.outcome)?;
+        Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT))
+    }
+
+    /// Responds with the members that have the new keys, and the access keys whose secrets former members may know.
+    pub(super) async fn rotate_cluster_keys(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let node = &self.node;
+        let members = node.rotate_keys(context.caller.name()).await.map_err(|reason| match reason {
+            RotationError::Write(error) => error::write(&error),
+            reason => error::custom("KeysNotRotated", StatusCode::CONFLICT, error::sentence(&reason.to_string())),
+        })?;
+        let members: Vec<u32> = members.iter().map(|member| member.0).collect();
+        let rows = node.access_keys().map_err(|error| error::read(&error))?;
+        let exposed: Vec<&String> = rows.iter().map(|(id, _)| id).collect();
+        json(StatusCode::OK, &json!({ "members": members, "exposed_access_keys": exposed }))
+    }
+
+    /// The versions of the caller's key and role, as long as they make it an administrator.
+    pub(super) fn administrator_versions(&self, context: &RequestContext) -> S3Result<Vec<Judged>> {
+        let versions = self.authorizer.identities.versions(&context.caller)?;
+        self.authorizer.expect_cluster_right(context, Action::Administer)?;
+        Ok(versions)
+    }
+
+    pub(super) async fn change_identity(&self, context: &RequestContext, change: IdentityChange) -> S3Result<Outcome> {
+        let (principal, judged) = (context.caller.name(), self.administrator_versions(context)?);
+        self.node.change_identity(principal, judged, change).await.map_err(|error| error::write(&error))
+    }
+
+    /// Reads a key, changes it and writes it back, again if it was changed meanwhile. Returns whether the key existed.
+    async fn change_key(
+        &self,
+        context: &RequestContext,
+        id: &str,
+        change: impl Fn(Option<PutKey>) -> Option<PutKey>,
+    ) -> S3Result<bool> {
+        let node = &self.node;
+        for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
+            let before = node.access_key(id).map_err(|error| error::read(&error))?.map(|row| PutKey {
+                access_key: id.to_owned(),
+                replaces: Some(row.order),
+                rights: row.rights(),
+                sealed: row.sealed,
+                description: row.description,
+                expires_ms: row.expires_ms,
+                previous: row.previous,
+            });
+            let key = change(before).ok_or_else(|| error::refusal(&Refusal::NoSuchAccessKey))?;
+            let existed = key.replaces.is_some();
+            let is_plain = key.rights == Rights::administrator() && key.expires_ms.is_none() && key.previous.is_none();
+            let outcome = if is_plain && !node.has_identities() {
+                let secret = node.open_secret(id, &key.sealed).map_err(|error| error::read(&error))?;
+                let put = node.put_access_key(context.caller.name(), id, &secret, &key.description).await;
+                put.map_err(|error| error::write(&error))?
+            } else {
+                self.change_identity(context, IdentityChange::PutKey(key)).await?
+            };
+            if outcome != Outcome::Refused(Refusal::AccessChanged) {
+                return accept(&outcome).map(|()| existed);
+            }
+        }
+        Err(error::refusal(&Refusal::AccessChanged))
+    }
+
+    fn describe_key(&self, id: &str) -> S3Result<Value> {
+        let row = self.node.access_key(id).map_err(|error| error::read(&error))?;
+        let row = row.ok_or_else(|| error::refusal(&Refusal::NoSuchAccessKey))?;
+        let mut described = summary(id, &row);
+        let until_ms = row.previous.as_ref().map(|previous| previous.until_ms).filter(|until| *until > dates::now_ms());
+        described["previous_secret_until_ms"] = json!(until_ms);
+        described["rights"] = json!(RightsDocument::from(row.rights()));
+        Ok(described)
+    }
+}
+
+/// The name of the caller in the ledger.
+pub(super) fn principal(request: &S3Request<Body>) -> &str {
+    request.extensions.get::<Arc<RequestContext>>().map_or("", |context| context.caller.name())
+}
+
+pub(super) fn accept(outcome: &Outcome) -> S3Result<()> {
+    match outcome {
+        Outcome::Refused(refusal) => Err(error::refusal(refusal)),
+        _ => Ok(()),
+    }
+}
+
+fn summary(id: &str, row: &AccessKeyRow) -> Value {
+    json!({
+        "access_key": id,
+        "description": row.description,
+        "created_ms": row.created().timestamp.unix_ms(),
+        "kind": RightsDocument::from(row.rights()).kind(),
+        "expires_ms": row.expires_ms,
+    })
+}
+
+fn check_attributes(description: &str, expires_ms: Option<u64>) -> S3Result<()> {
+    if description.len() > TEXT_LEN_MAX {
+        return Err(s3_error!(InvalidArgument, "The description is longer than {TEXT_LEN_MAX} bytes."));
+    }
+    if expires_ms.is_some_and(|ms| ms > EXPIRES_MS_MAX) {
+        return Err(s3_error!(InvalidArgument, "The expiry is after the year 9999."));
+    }
+    Ok(())
+}
+
+fn secret(chosen: Option<String>) -> S3Result<Secret> {
+    let generate = || random_text(SECRET_LEN, b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_");
+    chosen.map_or_else(generate, checked_secret).map(Secret::new)
+}
+
+fn checked_access_key(text: String) -> S3Result<String> {
+    let fine = (3..=128).contains(&text.len())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
+    fine.then_some(text).ok_or_else(|| {
+        s3_error!(InvalidArgument, "An access key id has 3 to 128 characters: letters, digits, '.', '_' and '-'.")
+    })
+}
+
+fn checked_secret(text: String) -> S3Result<String> {
+    let fine = (8..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
+    fine.then_some(text)
+        .ok_or_else(|| s3_error!(InvalidArgument, "A secret has 8 to 128 printable ASCII characters and no space."))
+}
+
+/// The length of `alphabet` must be a power of two, or some characters would be more likely than others.
+fn random_text(len: usize, alphabet: &[u8]) -> S3Result<String> {
+    let mut bytes = vec![0; len];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| s3_error!(InternalError))?;
+    Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(*byte) % alphabet.len()])).collect())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_checked() {
+        assert!(checked_access_key("AKID.test_1-x".to_owned()).is_ok());
+        for bad in ["ab", "with space", "slash/", "ümlaut", &"a".repeat(129)] {
+            assert!(checked_access_key(bad.to_owned()).is_err(), "{bad}");
+        }
+        assert!(checked_secret("pa$$w0rd/+=".to_owned()).is_ok());
+        for bad in ["short", "with space", "tab\tttttt", &"a".repeat(129)] {
+            assert!(checked_secret(bad.to_owned()).is_err(), "{bad}");
+        }
+        let made = random_text(40, b"abcdefgh").unwrap();
+        assert_eq!(made.len(), 40);
+        assert_ne!(made, random_text(40, b"abcdefgh").unwrap());
+    }
+}

@@ -1,0 +1,137 @@
+//! Lists and changes the members of the cluster.
+
+use access::RequestContext;
+use http::StatusCode;
+use node::{Change, ChangeError};
+use s3s::{Body, S3Response, S3Result, s3_error};
+use s3wire::error;
+use serde::{Deserialize, Serialize};
+use types::ReplicaId;
+
+use super::{NativeRoutes, document, json};
+use crate::limits::SMALL_DOCUMENT_LEN_MAX;
+
+/// A membership change. A node is given by its replica number or its name.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+enum ChangeRequest {
+    Add(String),
+    Remove(String),
+    Replace([String; 2]),
+    Faults(u32),
+    Upgrade(bool),
+}
+
+#[derive(Serialize)]
+struct Members {
+    epoch: u32,
+    faults: u32,
+    logic: u32,
+    /// The newest cluster version that this build supports.
+    logic_max: u32,
+    /// The member that holds the maintenance permit.
+    maintenance: Option<u32>,
+    members: Vec<u32>,
+    nodes: Vec<ListedNode>,
+    health: node::HealthStatus,
+}
+
+/// A node of the cluster's directory.
+#[derive(Serialize)]
+struct ListedNode {
+    replica: u32,
+    name: String,
+    region: String,
+    mesh: String,
+    member: bool,
+    /// A former member, which cannot rejoin.
+    departed: bool,
+}
+
+impl NativeRoutes {
+    pub(super) fn list_members(&self) -> S3Result<S3Response<Body>> {
+        let node = &self.node;
+        let membership = node.membership();
+        let rows = node.nodes().map_err(|error| error::read(&error))?;
+        let departed = node.departed().map_err(|error| error::read(&error))?;
+        let maintenance = node.maintenance().map_err(|error| error::read(&error))?.map(|member| member.0);
+        let nodes = rows
+            .into_iter()
+            .map(|row| ListedNode {
+                replica: row.node.member.replica.0,
+                name: row.node.label,
+                region: row.node.region,
+                mesh: row.node.mesh,
+                member: membership.has(row.node.member.replica),
+                departed: departed.contains(&row.node.member.replica),
+            })
+            .collect();
+        let members = membership.members.iter().map(|member| member.0).collect();
+        let (epoch, faults, logic) = (membership.epoch.0, membership.f, membership.logic);
+        json(
+            StatusCode::OK,
+            &Members {
+                epoch,
+                faults,
+                logic,
+                logic_max: catalog::LOGIC_VERSION,
+                maintenance,
+                members,
+                nodes,
+                health: node.health(),
+            },
+        )
+    }
+
+    pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let mut fields: serde_json::Map<String, serde_json::Value> =
+            document(context, ("membership change", SMALL_DOCUMENT_LEN_MAX))?;
+        let force = fields.remove("force").is_some_and(|force| force == true);
+        let request: ChangeRequest = serde_json::from_value(fields.into())
+            .map_err(|error| s3_error!(InvalidArgument, "The body is not a valid membership change: {error}"))?;
+        let change = match request {
+            ChangeRequest::Add(node) => Change::Add(self.node_named(&node)?),
+            ChangeRequest::Remove(node) => Change::Remove(self.node_named(&node)?),
+            ChangeRequest::Replace([old, new]) => Change::Replace(self.node_named(&old)?, self.node_named(&new)?),
+            ChangeRequest::Faults(faults) => Change::Faults(faults),
+            ChangeRequest::Upgrade(true) => Change::Upgrade,
+            ChangeRequest::Upgrade(false) => return self.list_members(),
+        };
+        let node = &self.node;
+        let changed = if force { node.force_change(change).await } else { node.change(change).await };
+        changed.map_err(|error| refused(&error))?;
+        self.list_members()
+    }
+
+    pub(super) fn node_named(&self, name: &str) -> S3Result<ReplicaId> {
+        if let Ok(number) = name.parse() {
+            return Ok(ReplicaId(number));
+        }
+        let rows = self.node.nodes().map_err(|error| error::read(&error))?;
+        let mut named = rows.iter().filter(|row| row.node.label == name).map(|row| row.node.member.replica);
+        match (named.next(), named.next()) {
+            (Some(node), None) => Ok(node),
+            (Some(_), Some(_)) => {
+                Err(s3_error!(InvalidArgument, "Several nodes are called {name}: give the node's number instead."))
+            }
+            (None, _) => Err(error::custom(
+                "NoSuchNode",
+                StatusCode::NOT_FOUND,
+                format!("The cluster has no such node: {}; `entangle cluster nodes` lists them.", name.escape_debug()),
+            )),
+        }
+    }
+}
+
+pub(super) fn refused(reason: &ChangeError) -> s3s::S3Error {
+    match reason {
+        ChangeError::Refused(reason) => error::write(reason),
+        ChangeError::Read(reason) => error::read(reason),
+        ChangeError::Unsecured(_) => {
+            error::custom("CopiesMissing", StatusCode::CONFLICT, error::sentence(&reason.to_string()))
+        }
+        other => {
+            error::custom("MembersNotChanged", StatusCode::CONFLICT, format!("The members were not changed: {other}."))
+        }
+    }
+}

@@ -1,0 +1,424 @@
+//! The native routes under `/_entangle/v1/`. They share the port and the signatures of S3, on hosts that name no bucket.
+
+mod audit;
+mod autopilot;
+mod backup;
+mod erase;
+mod keys;
+mod members;
+mod objects;
+mod operate;
+mod outcome;
+mod qkd;
+mod receipt;
+mod rights;
+mod roles;
+mod storage;
+mod transaction;
+mod usage;
+mod watch;
+mod zones;
+
+use std::sync::Arc;
+
+use access::{Authorizer, RequestContext};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use hyper::http::Extensions;
+use node::{Node, ProofError};
+use percent_encoding::percent_decode_str;
+use s3s::route::S3Route;
+use s3s::service::S3Service;
+use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::error;
+use s3wire::forwarded::Forwarded;
+use s3wire::host::Domains;
+use s3wire::transaction::Transactions;
+use tokio::sync::watch::Receiver;
+use types::Epoch;
+
+use crate::status::{LinksReport, Status};
+use crate::tokens::TokenIssuer;
+pub(crate) use audit::kind_name;
+use rights::Right;
+pub(crate) use rights::RightsDocument;
+
+/// The prefix of every native path.
+pub(crate) const ROOT: &str = "/_entangle";
+
+/// Serves the native routes. It is a custom route of the s3s service.
+pub struct NativeRoutes {
+    /// The node that serves the requests.
+    pub node: Node,
+    /// Authorizes the requests.
+    pub authorizer: Authorizer,
+    /// The S3 operations, to which the object route passes its requests.
+    pub objects: S3Service,
+    /// Runs transactions.
+    pub transactions: Arc<dyn Transactions>,
+    /// The domains of virtual-hosted buckets. Such a host has no native routes.
+    pub domains: Domains,
+    /// Whether anonymous clients may read the ledger.
+    pub ledger_public: bool,
+    /// The links to other nodes, at a node of a cluster.
+    pub links: Option<LinksReport>,
+    /// Issues tokens, at a node of a cluster.
+    pub tokens: Option<TokenIssuer>,
+    /// Becomes true when the ports drain, which ends all watches.
+    pub stopped: Receiver<bool>,
+}
+
+/// A request for a native route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Route<'a> {
+    Status,
+    Activity,
+    Checkpoint,
+    Tile(&'a str),
+    Policy,
+    Handover(Epoch),
+    Receipt(&'a str),
+    Proof(&'a str),
+    Place(&'a str),
+    Erasures,
+    Erasure(&'a str),
+    Keys,
+    Key(&'a str),
+    KeySecret(&'a str),
+    Roles,
+    Role(&'a str),
+    Rotation,
+    Log,
+    Usage,
+    Quota(&'a str),
+    Members,
+    Maintenance,
+    Qkd,
+    Tokens,
+    Token(&'a str),
+    Backup,
+    Scrub,
+    Storage,
+    Zones,
+    Autopilot(&'a str),
+    Watch,
+    Object(&'a str),
+    Transaction,
+    Outcome,
+}
+
+impl<'a> Route<'a> {
+    fn of(path: &'a str) -> Option<Self> {
+        let rest = path.strip_prefix(ROOT)?.strip_prefix("/v1/")?;
+        Some(match rest {
+            "status" => Self::Status,
+            "activity" => Self::Activity,
+            "checkpoint" => Self::Checkpoint,
+            "policy" => Self::Policy,
+            "keys" => Self::Keys,
+            "roles" => Self::Roles,
+            "rotation" => Self::Rotation,
+            "log" => Self::Log,
+            "usage" => Self::Usage,
+            "members" => Self::Members,
+            "maintenance" => Self::Maintenance,
+            "qkd" => Self::Qkd,
+            "tokens" => Self::Tokens,
+            "backup" => Self::Backup,
+            "scrub" => Self::Scrub,
+            "storage" => Self::Storage,
+            "erasures" => Self::Erasures,
+            "zones" => Self::Zones,
+            "autopilot" => Self::Autopilot(""),
+            "watch" => Self::Watch,
+            "txn" => Self::Transaction,
+            "outcome" => Self::Outcome,
+            _ if rest.starts_with("tile/") => Self::Tile(rest),
+            _ => match rest.split_once('/') {
+                Some(("receipt", object)) => Self::Receipt(object),
+                Some(("handover", epoch)) => Self::Handover(Epoch(epoch.parse().ok()?)),
+                Some(("proof", order)) => Self::Proof(order),
+                Some(("place", order)) => Self::Place(order),
+                Some(("erasures", order)) => Self::Erasure(order),
+                Some(("tokens", id)) => Self::Token(id),
+                Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
+                Some(("roles", name)) => Self::Role(name),
+                Some(("quotas", bucket)) => Self::Quota(bucket),
+                Some(("autopilot", part)) => Self::Autopilot(part),
+                Some(("o", object)) => Self::Object(object),
+                _ => return None,
+            },
+        })
+    }
+
+    fn operation(self) -> &'static str {
+        match self {
+            Self::Status => "NativeStatus",
+            Self::Activity => "NativeActivity",
+            Self::Checkpoint => "NativeCheckpoint",
+            Self::Tile(_) => "NativeTile",
+            Self::Policy | Self::Handover(_) => "NativePolicy",
+            Self::Receipt(_) => "NativeReceipt",
+            Self::Proof(_) => "NativeProof",
+            Self::Place(_) => "NativePlace",
+            Self::Erasures | Self::Erasure(_) => "NativeErasure",
+            Self::Keys | Self::Key(_) | Self::KeySecret(_) => "NativeKeys",
+            Self::Roles | Self::Role(_) => "NativeRoles",
+            Self::Rotation => "NativeRotation",
+            Self::Log => "NativeLog",
+            Self::Usage => "NativeUsage",
+            Self::Quota(_) => "NativeQuota",
+            Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
+            Self::Tokens | Self::Token(_) => "NativeTokens",
+            Self::Backup => "NativeBackup",
+            Self::Scrub => "NativeScrub",
+            Self::Storage => "NativeStorage",
+            Self::Zones => "NativeZones",
+            Self::Autopilot(_) => "NativeAutopilot",
+            Self::Watch => "NativeWatch",
+            // The S3 operation that serves the request replaces this name.
+            Self::Object(_) => "NativeObject",
+            Self::Transaction => "NativeTransaction",
+            Self::Outcome => "NativeOutcome",
+        }
+    }
+
+    /// Whether the route belongs to the data API, which every gateway offers.
+    fn is_data(self) -> bool {
+        self.is_ledger()
+            || matches!(self, Self::Policy | Self::Handover(_) | Self::Receipt(_))
+            || matches!(self, Self::Watch | Self::Object(_) | Self::Transaction | Self::Outcome | Self::Usage)
+    }
+
+    /// The right that the route needs. A new route also needs a row in `frontend`'s `tests/s3/matrix.rs`.
+    fn right(self) -> Right {
+        match self {
+            Self::Checkpoint | Self::Policy | Self::Handover(_) | Self::Proof(_) | Self::Place(_) => {
+                Right::Authenticated
+            }
+            Self::Object(_) | Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => {
+                Right::PerResource
+            }
+            Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
+            Self::Maintenance | Self::Qkd | Self::Storage | Self::Activity => Right::MonitorToRead,
+            Self::Backup => Right::Administer,
+            Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
+            Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
+            Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
+        }
+    }
+
+    /// Whether anonymous clients may read the route when the ledger is public.
+    fn is_ledger(self) -> bool {
+        matches!(self, Self::Checkpoint | Self::Tile(_) | Self::Proof(_) | Self::Place(_))
+    }
+}
+
+impl NativeRoutes {
+    async fn respond(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        let context = RequestContext::of(&request)?;
+        let path = request.uri.path().to_owned();
+        let route = Route::of(&path).ok_or_else(no_such_route)?;
+        let forwarded = request.extensions.get::<Forwarded>();
+        if forwarded.is_some_and(|forwarded| !forwarded.allows_administration) && !route.is_data() {
+            return Err(s3_error!(
+                AccessDenied,
+                "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin."
+            ));
+        }
+        // Rare routes with large futures are boxed. Otherwise every request would allocate and copy the largest future.
+        match (request.method.clone(), route) {
+            (_, Route::Object(object)) => self.object(&context, request, object).await,
+            (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
+            (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
+            (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.node, self.links.as_ref())),
+            (Method::GET, Route::Activity) => {
+                let members = Box::pin(self.node.activity()).await;
+                json(StatusCode::OK, &serde_json::json!({ "members": members }))
+            }
+            (Method::GET, Route::Checkpoint) => {
+                let node = &self.node;
+                let checkpoint =
+                    if asks_for_witnesses(&request.uri) { node.witnessed_checkpoint() } else { node.checkpoint() };
+                if checkpoint.is_empty() {
+                    return Err(not_in_ledger());
+                }
+                Ok(text(checkpoint.to_vec()))
+            }
+            (Method::GET, Route::Policy) => Ok(text(self.node.policy().into_bytes())),
+            (Method::GET, Route::Handover(epoch)) => self.node.handover(epoch).map(text).ok_or_else(not_in_ledger),
+            (Method::GET, Route::Tile(path)) => {
+                let tile = self.node.tile(path).map_err(|error| proof(&error))?;
+                let mut response = S3Response::new(Body::from(tile));
+                set_type(&mut response, "application/octet-stream");
+                // Tiles of one width never change.
+                let immutable = HeaderValue::from_static("max-age=31536000, immutable");
+                response.headers.insert(header::CACHE_CONTROL, immutable);
+                Ok(response)
+            }
+            (Method::GET, Route::Receipt(object)) => self.receipt(&context, object, request.uri.query()).await,
+            (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
+            (Method::GET, Route::Place(order)) => self.place(order).await,
+            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, request)).await,
+            (Method::GET, Route::Erasure(order)) => self.erasure(order).await,
+            (Method::GET, Route::Keys) => self.list_keys(),
+            (Method::POST, Route::Keys) => Box::pin(self.add_key(&context)).await,
+            (Method::GET, Route::Key(key)) => Box::pin(self.show_key(&decode(key)?)).await,
+            (Method::PUT, Route::Key(key)) => Box::pin(self.update_key(&context, &decode(key)?)).await,
+            (Method::POST, Route::KeySecret(key)) => Box::pin(self.rotate_secret(&context, &decode(key)?)).await,
+            (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,
+            (Method::GET, Route::Role(name)) => Box::pin(self.show_role(&decode(name)?)).await,
+            (Method::PUT, Route::Role(name)) => Box::pin(self.put_role(&context, &decode(name)?)).await,
+            (Method::DELETE, Route::Role(name)) => Box::pin(self.remove_role(&context, &decode(name)?)).await,
+            (Method::POST, Route::Rotation) => Box::pin(self.rotate_cluster_keys(&context)).await,
+            (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
+            (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context)).await,
+            (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, &decode(bucket)?)).await,
+            (Method::GET, Route::Members) => self.list_members(),
+            (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
+            (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
+            (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context)).await,
+            (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,
+            (Method::POST, Route::Qkd) => Box::pin(self.set_qkd_policy(&context)).await,
+            (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
+            (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
+            (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
+            (Method::GET, Route::Scrub) => self.scrub_status(),
+            (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
+            (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
+            (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
+            (Method::GET, Route::Watch) => self.watch(&context, &request).await,
+            (Method::GET, Route::Zones) => self.list_zones(),
+            (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
+            (_, Route::Autopilot(part)) => Box::pin(self.autopilot(&context, request, part)).await,
+            (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
+            _ => Err(s3_error!(MethodNotAllowed)),
+        }
+    }
+}
+
+impl NativeRoutes {
+    fn is_native(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+        let native = uri.path().strip_prefix(ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        native && self.bucket_of_host(uri, headers).is_none()
+    }
+
+    fn bucket_of_host(&self, uri: &Uri, headers: &HeaderMap) -> Option<String> {
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        self.domains.bucket(host.or_else(|| uri.authority().map(http::uri::Authority::as_str))?)
+    }
+}
+
+#[async_trait::async_trait]
+impl S3Route for NativeRoutes {
+    fn is_match(&self, _method: &Method, uri: &Uri, headers: &HeaderMap, _extensions: &mut Extensions) -> bool {
+        self.is_native(uri, headers)
+    }
+
+    async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        let context = RequestContext::of(request)?;
+        request.credentials = context.caller.credentials().cloned();
+        let route = Route::of(request.uri.path());
+        if let Some(route) = route {
+            context.set_operation(route.operation());
+        }
+        if self.ledger_public && route.is_some_and(Route::is_ledger) {
+            return Ok(());
+        }
+        if context.caller.is_anonymous() {
+            return Err(s3_error!(AccessDenied));
+        }
+        match route.ok_or_else(no_such_route)?.right().action(&request.method) {
+            Some(action) => Box::pin(self.authorizer.authorize_on_cluster(&context, action)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        self.respond(request).await
+    }
+}
+
+fn no_such_route() -> S3Error {
+    error::custom("NoSuchRoute", StatusCode::NOT_FOUND, "There is no such native route; docs/native.md lists them.")
+}
+
+fn not_in_ledger() -> S3Error {
+    error::custom("NotInLedger", StatusCode::NOT_FOUND, "The ledger does not contain this yet.")
+}
+
+fn proof(error: &ProofError) -> S3Error {
+    match error {
+        ProofError::Path(_) | ProofError::NotFound => not_in_ledger(),
+        ProofError::Read(reason) => {
+            tracing::error!(%reason, "the ledger could not be read");
+            s3_error!(InternalError)
+        }
+    }
+}
+
+/// Whether the query has the parameter `witnessed`, with any value.
+fn asks_for_witnesses(uri: &Uri) -> bool {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == "witnessed")
+}
+
+/// Decodes a percent-encoded path segment.
+fn decode(piece: &str) -> S3Result<String> {
+    let decoded = percent_decode_str(piece).decode_utf8().map_err(|_| s3_error!(InvalidURI))?;
+    Ok(decoded.into_owned())
+}
+
+fn set_type(response: &mut S3Response<Body>, content_type: &'static str) {
+    response.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+}
+
+fn text(bytes: Vec<u8>) -> S3Response<Body> {
+    let mut response = S3Response::new(Body::from(bytes));
+    set_type(&mut response, "text/plain; charset=utf-8");
+    response
+}
+
+fn json(status: StatusCode, value: &impl serde::Serialize) -> S3Result<S3Response<Body>> {
+    let bytes = serde_json::to_vec(value).map_err(S3Error::internal_error)?;
+    let mut response = S3Response::with_status(Body::from(bytes), status);
+    set_type(&mut response, "application/json");
+    Ok(response)
+}
+
+/// Parses the JSON body of a request; an empty body reads as `null`. `what` names the document in error messages.
+fn document<T: serde::de::DeserializeOwned>(context: &RequestContext, (what, len_max): (&str, usize)) -> S3Result<T> {
+    let body = context.document();
+    if body.len() > len_max {
+        return Err(s3_error!(MaxMessageLengthExceeded));
+    }
+    let body = if body.is_empty() { b"null" } else { body.as_ref() };
+    serde_json::from_slice(body).map_err(|error| s3_error!(InvalidArgument, "The body is not a valid {what}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn routes() {
+        assert_eq!(Route::of("/_entangle/v1/status"), Some(Route::Status));
+        assert_eq!(Route::of("/_entangle/v1/tile/0/x001/234"), Some(Route::Tile("tile/0/x001/234")));
+        assert_eq!(Route::of("/_entangle/v1/tile/entries/000.p/5"), Some(Route::Tile("tile/entries/000.p/5")));
+        assert_eq!(Route::of("/_entangle/v1/receipt/b/a/b%2F"), Some(Route::Receipt("b/a/b%2F")));
+        assert_eq!(Route::of("/_entangle/v1/proof/00ff"), Some(Route::Proof("00ff")));
+        assert_eq!(Route::of("/_entangle/v1/place/00ff"), Some(Route::Place("00ff")));
+        assert_eq!(Route::of("/_entangle/v1/keys/AK"), Some(Route::Key("AK")));
+        assert_eq!(Route::of("/_entangle/v1/members"), Some(Route::Members));
+        assert_eq!(Route::of("/_entangle/v1/zones"), Some(Route::Zones));
+        assert_eq!(Route::of("/_entangle/v1/watch"), Some(Route::Watch));
+        assert_eq!(Route::of("/_entangle/v1/o/b/a/b%2F"), Some(Route::Object("b/a/b%2F")));
+        assert_eq!(Route::of("/_entangle/v1/txn"), Some(Route::Transaction));
+        assert_eq!(Route::of("/_entangle/v1/outcome"), Some(Route::Outcome));
+        assert_eq!(Route::of("/_entangle/v1/erasures"), Some(Route::Erasures));
+        assert_eq!(Route::of("/_entangle/v1/erasures/00"), Some(Route::Erasure("00")));
+        assert_eq!(Route::of("/_entangle/v1/nothing"), None);
+        assert_eq!(Route::of("/_entangle/v2/status"), None);
+        assert_eq!(Route::of("/_entangle"), None);
+        assert!(Route::Checkpoint.is_ledger() && Route::Tile("").is_ledger());
+        assert!(!Route::Status.is_ledger() && !Route::Receipt("").is_ledger() && !Route::Keys.is_ledger());
+    }
+}

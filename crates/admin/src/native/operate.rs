@@ -1,0 +1,65 @@
+//! Routes for operators and their automation: tokens, and the maintenance permit.
+
+use access::RequestContext;
+use http::StatusCode;
+use node::OperateError;
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::error;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{NativeRoutes, document, json};
+use crate::limits::SMALL_DOCUMENT_LEN_MAX;
+use crate::tokens::TokenRequest;
+
+/// The body of `POST /_entangle/v1/maintenance`, with a member's name or number.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+enum Maintenance {
+    Begin(String),
+    End(String),
+}
+
+impl NativeRoutes {
+    pub(super) async fn issue_token(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let request: Option<TokenRequest> = document(context, ("token request", SMALL_DOCUMENT_LEN_MAX))?;
+        let issuer = self.tokens.clone();
+        let issuer = issuer.ok_or_else(|| s3_error!(InvalidRequest, "This node belongs to no cluster."))?;
+        let issued = tokio::task::spawn_blocking(move || (issuer.0)(&request.unwrap_or_default())).await;
+        match issued.map_err(S3Error::internal_error)? {
+            Ok(token) => json(StatusCode::OK, &token),
+            Err(reason) => Err(s3_error!(InvalidRequest, "No token was issued: {reason}.")),
+        }
+    }
+
+    pub(super) async fn revoke_token(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+        let number = u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16 && !id.starts_with('+'));
+        let number = number.ok_or_else(|| s3_error!(InvalidArgument, "A token ID has 16 hexadecimal digits."))?;
+        self.node.revoke_gateway_token(context.caller.name(), number).await.map_err(|error| refused(&error))?;
+        json(StatusCode::OK, &json!({ "revoked": format!("{number:016x}") }))
+    }
+
+    pub(super) async fn maintain(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let (node, principal) = (&self.node, context.caller.name());
+        let done = match document(context, ("maintenance request", SMALL_DOCUMENT_LEN_MAX))? {
+            Maintenance::Begin(member) => node.begin_maintenance(principal, self.node_named(&member)?).await,
+            Maintenance::End(member) => node.end_maintenance(principal, self.node_named(&member)?).await,
+        };
+        done.map_err(|error| refused(&error))?;
+        self.list_members()
+    }
+
+    /// The members with every change that was acknowledged before the request.
+    pub(super) async fn current_members(&self) -> S3Result<S3Response<Body>> {
+        self.node.catch_up_shared().await.map_err(|error| error::write(&error))?;
+        self.list_members()
+    }
+}
+
+pub(super) fn refused(reason: &OperateError) -> S3Error {
+    match reason {
+        OperateError::Write(reason) => error::write(reason),
+        OperateError::Read(reason) => error::read(reason),
+        other => error::custom("OperationRefused", StatusCode::CONFLICT, format!("Refused: {other}.")),
+    }
+}

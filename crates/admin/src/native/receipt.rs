@@ -1,0 +1,128 @@
+//! Ledger proofs. The receipt of an object version includes its side record. Proofs by order key reveal no bucket or key names.
+
+use std::time::Duration;
+
+use access::{Action, Permission, RequestContext};
+use http::StatusCode;
+use ledger::policy::Policy;
+use ledger::receipt::{Proof, Receipt, ReceiptFile};
+use ledger::side;
+use node::WriteError;
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::outcome::version_selector;
+use s3wire::{error, reads};
+use types::OrderKey;
+
+use super::{NativeRoutes, decode, not_in_ledger, proof, text};
+
+/// Time that a request waits for its entry to reach the ledger.
+const SEAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl NativeRoutes {
+    /// The inclusion proof of the entry at an order key. It reveals only commitments. With `witnessed`, waits until witnesses have
+    /// cosigned the entry.
+    pub(super) async fn proof(&self, order: &str, witnessed: bool) -> S3Result<S3Response<Body>> {
+        let order = order_key(order)?;
+        let node = &self.node;
+        if witnessed && node.witnesses().is_empty() {
+            return Err(error::write(&WriteError::NoWitnesses));
+        }
+        let waited = tokio::time::timeout(SEAL_TIMEOUT, async {
+            if witnessed { node.included_witnessed(order).await } else { node.included(order).await }
+        });
+        if waited.await.is_err() {
+            return Err(s3_error!(
+                ServiceUnavailable,
+                "The entry is not in the ledger yet, or no witness has seen it; try again."
+            ));
+        }
+        let inclusion = node.inclusion(order).map_err(|error| proof(&error))?;
+        Ok(text(inclusion.proof.to_string().into_bytes()))
+    }
+
+    /// `object` is the percent-encoded `bucket/key` from the path. A key that would make the path exceed S3's length limit can be
+    /// passed as `?key=`.
+    pub(super) async fn receipt(
+        &self,
+        context: &RequestContext,
+        object: &str,
+        query: Option<&str>,
+    ) -> S3Result<S3Response<Body>> {
+        let permission = &context.native_permission();
+        let query: Vec<(String, String)> =
+            form_urlencoded::parse(query.unwrap_or_default().as_bytes()).into_owned().collect();
+        let parameter = |name: &str| query.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
+        let (bucket, key) = object.split_once('/').unwrap_or((object, ""));
+        let (bucket, path_key) = (decode(bucket)?, decode(key)?);
+        let key = parameter("key").unwrap_or(&path_key);
+        context.set_target(&bucket, Some(key));
+        let order = match parameter("order") {
+            Some(order) => {
+                reads::expect_bucket(&self.node, &bucket).await?;
+                self.authorizer.bound_staleness(context, &bucket, key).await?;
+                self.authorizer.authorize(&permission.to(Action::GetObjectVersion, &bucket, key)).await?;
+                order_key(order)?
+            }
+            None => self.order_of(permission, (&bucket, key), parameter("versionId")).await?,
+        };
+        let node = &self.node;
+        self.wait_for(order).await?;
+        let inclusion = node.inclusion(order).map_err(|error| proof(&error))?;
+        // The order key may belong to another object, which the caller was not authorized for. An erased entry has no side record to
+        // return.
+        let names = side::names(&inclusion.side).map_err(S3Error::internal_error)?;
+        if key.is_empty() || inclusion.side.is_empty() || names.is_some_and(|names| names != (bucket.as_str(), key)) {
+            return Err(not_in_ledger());
+        }
+        let side = node.side_record(&inclusion).map_err(|error| proof(&error))?;
+        let mut receipt = Receipt::new(Proof::Included(inclusion.proof));
+        receipt.side = Some(side);
+        let policy = Policy::from_bytes(node.policy().as_bytes()).ok();
+        let file = ReceiptFile { receipt, untrusted_policy: policy };
+        let file = file.to_text().map_err(|error| {
+            tracing::error!(%error, "a receipt could not be created");
+            s3_error!(InternalError)
+        })?;
+        let mut response = text(file.into_bytes());
+        response.status = Some(StatusCode::OK);
+        Ok(response)
+    }
+
+    /// The order key of an object version.
+    async fn order_of(
+        &self,
+        permission: &Permission,
+        (bucket, key): (&str, &str),
+        version: Option<&str>,
+    ) -> S3Result<OrderKey> {
+        let version = version_selector(version)?;
+        reads::catch_up(&self.node, bucket, key).await?;
+        // A receipt reveals as much as HeadObject, so it needs the same permission.
+        let action = if version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
+        self.authorizer.authorize(&permission.to(action, bucket, key).of_version(version)).await?;
+        let found = self.node.object(bucket, key, version).map_err(|error| error::read(&error))?;
+        if let Some(object) = found {
+            return Ok(object.row.order);
+        }
+        reads::expect_bucket(&self.node, bucket).await?;
+        Err(if version.is_some() { s3_error!(NoSuchVersion) } else { s3_error!(NoSuchKey) })
+    }
+
+    /// Proves which entry has an order key, or that none has.
+    pub(super) async fn place(&self, order: &str) -> S3Result<S3Response<Body>> {
+        let order = order_key(order)?;
+        self.wait_for(order).await?;
+        let place = self.node.log_place(order).map_err(|error| proof(&error))?;
+        Ok(text(place.to_text().into_bytes()))
+    }
+
+    /// Waits until the ledger has passed an order key.
+    async fn wait_for(&self, order: OrderKey) -> S3Result<()> {
+        let included = tokio::time::timeout(SEAL_TIMEOUT, self.node.included(order)).await;
+        included.map_err(|_| s3_error!(ServiceUnavailable, "The ledger has not reached this order key yet; try again."))
+    }
+}
+
+fn order_key(text: &str) -> S3Result<OrderKey> {
+    OrderKey::from_hex(text).ok_or_else(|| s3_error!(InvalidArgument, "An order key has 56 lower-case hex digits."))
+}

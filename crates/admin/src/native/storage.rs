@@ -1,0 +1,111 @@
+//! Scrubs, external vaults and placement rules.
+
+use access::RequestContext;
+use http::StatusCode;
+use node::StorageError;
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::error;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use types::storage::{Rule, VaultSpec};
+
+use super::{NativeRoutes, document, json};
+use crate::limits::SMALL_DOCUMENT_LEN_MAX;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Scope {
+    bucket: String,
+    #[serde(default)]
+    prefix: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+enum StorageChange {
+    Add {
+        name: String,
+        url: String,
+        region: String,
+        endpoint: Option<String>,
+    },
+    Drain {
+        name: String,
+        force: Option<bool>,
+    },
+    Remove {
+        name: String,
+        force: Option<bool>,
+    },
+    /// Without `vaults` the rule is reset; an empty list means the disks of the members.
+    Placement {
+        bucket: Option<String>,
+        vaults: Option<Vec<String>>,
+        data: Option<u8>,
+        parity: Option<u8>,
+        force: Option<bool>,
+    },
+}
+
+impl NativeRoutes {
+    pub(super) async fn start_scrub(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let scope: Option<Scope> = document(context, ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX))?;
+        self.node
+            .start_scrub(scope.map(|scope| (scope.bucket, scope.prefix)))
+            .await
+            .map_err(|error| refused(&error))?;
+        self.scrub_status()
+    }
+
+    pub(super) fn scrub_status(&self) -> S3Result<S3Response<Body>> {
+        let none =
+            || error::custom("NoSuchScrub", StatusCode::NOT_FOUND, "This node has run no scrub since it started.");
+        json(StatusCode::OK, &self.node.scrub_status().ok_or_else(none)?)
+    }
+
+    pub(super) async fn storage(&self) -> S3Result<S3Response<Body>> {
+        let node = &self.node;
+        let (default, rules) = node.placements().await.map_err(|error| refused(&error))?;
+        let shown = |rule: &Rule| json!({ "vaults": rule.vaults, "data": rule.data, "parity": rule.parity });
+        let buckets: serde_json::Map<String, Value> =
+            rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
+        json(StatusCode::OK, &json!({ "default": shown(&default), "buckets": buckets, "health": node.health() }))
+    }
+
+    pub(super) async fn change_storage(&self, context: &RequestContext, principal: &str) -> S3Result<S3Response<Body>> {
+        let node = &self.node;
+        let changed = match document(context, ("change of storage", SMALL_DOCUMENT_LEN_MAX))? {
+            StorageChange::Add { name, url, region, endpoint } => {
+                Box::pin(node.add_vault(principal, VaultSpec { name, url, region, endpoint })).await
+            }
+            StorageChange::Drain { name, force } => node.drain_vault(principal, &name, force == Some(true)).await,
+            StorageChange::Remove { name, force } => {
+                Box::pin(node.remove_vault(principal, &name, force == Some(true))).await
+            }
+            StorageChange::Placement { bucket, vaults, data, parity, force } => {
+                let rule = vaults.map(|vaults| {
+                    let data = data.unwrap_or(1);
+                    let others = u8::try_from(vaults.len()).unwrap_or(u8::MAX).saturating_sub(data);
+                    Rule { vaults, data, parity: parity.unwrap_or(others) }
+                });
+                node.set_placement(principal, bucket, rule, force == Some(true)).await
+            }
+        };
+        changed.map_err(|error| refused(&error))?;
+        self.storage().await
+    }
+}
+
+fn refused(reason: &StorageError) -> S3Error {
+    let custom = |code, status| error::custom(code, status, error::sentence(&reason.to_string()));
+    match reason {
+        StorageError::Write(reason) => error::write(reason),
+        StorageError::Read(reason) => error::read(reason),
+        StorageError::NoSuchBucket => s3_error!(NoSuchBucket),
+        StorageError::Invalid(_) => custom("InvalidStorageChange", StatusCode::BAD_REQUEST),
+        StorageError::NoSuchVault(_) => custom("NoSuchVault", StatusCode::NOT_FOUND),
+        StorageError::Unusable(..) => custom("VaultUnusable", StatusCode::CONFLICT),
+        StorageError::InUse(..) => custom("VaultInUse", StatusCode::CONFLICT),
+        StorageError::Busy => custom("ScrubRunning", StatusCode::CONFLICT),
+    }
+}

@@ -1,0 +1,51 @@
+//! The status document of a node.
+
+use std::fmt;
+use std::sync::Arc;
+
+use node::{Node, NodeStatus};
+use serde::Serialize;
+use serde_json::Value;
+
+/// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
+#[derive(Clone)]
+pub struct LinksReport(Arc<dyn Fn() -> Value + Send + Sync>);
+
+impl LinksReport {
+    /// Calls `report` whenever the status is read.
+    #[must_use]
+    pub fn from_fn(report: impl Fn() -> Value + Send + Sync + 'static) -> Self {
+        Self(Arc::new(report))
+    }
+
+    /// When the node's mesh certificate expires, in Unix seconds.
+    #[must_use]
+    pub fn certificate_expires_s(&self) -> Option<u64> {
+        self.read()["certificate_expires_s"].as_u64()
+    }
+
+    pub(crate) fn read(&self) -> Value {
+        (self.0)()
+    }
+}
+
+impl fmt::Debug for LinksReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LinksReport(..)")
+    }
+}
+
+/// The status of a node, with its links if it belongs to a cluster.
+#[derive(Serialize)]
+pub(crate) struct Status {
+    #[serde(flatten)]
+    node: NodeStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mesh: Option<Value>,
+}
+
+impl Status {
+    pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Self {
+        Self { node: node.status(), mesh: links.map(LinksReport::read) }
+    }
+}

@@ -1,0 +1,87 @@
+//! What a gateway is told when it is bound.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use access::limits::REVOCATION_BOUND;
+use admin::{LinksReport, TokenIssuer};
+use s3::limits::SENDING_LEN_MAX;
+use serving::TlsConfig;
+use serving::limits::{BODY_IDLE_TIMEOUT, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
+
+use crate::limits::{DOCUMENTS_LEN_MAX, KEEP_ALIVE_AFTER};
+
+/// Settings of a gateway. [`PortsConfig::new`] gives the defaults.
+#[derive(Clone, Debug)]
+pub struct PortsConfig {
+    /// Where S3 and the native routes are served.
+    pub s3: SocketAddr,
+    /// Where health, metrics, status and the console are served; `None`: nowhere.
+    pub admin: Option<SocketAddr>,
+    /// Serve the admin port over HTTPS.
+    pub admin_tls: Option<TlsConfig>,
+    /// Whether the admin port serves the web console.
+    pub console: bool,
+    /// Serve the S3 port over HTTPS.
+    pub tls: Option<TlsConfig>,
+    /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
+    pub domains: Vec<String>,
+    /// The region that `GetBucketLocation` answers. Any region is accepted in signatures.
+    pub region: String,
+    /// Whether checkpoint, tiles and entries of the ledger are served to anyone.
+    pub ledger_public: bool,
+    /// Whether S3 requests may be signed with Signature Version 2.
+    pub signature_v2: bool,
+    /// A file to which a line of JSON is appended for every request.
+    pub access_log: Option<PathBuf>,
+    /// How long a node without contact to a quorum serves stale reads to principals that are not administrators.
+    pub revocation_bound: Duration,
+    /// Time after which a copy or a completion sends the status 200 and keeps its connection alive.
+    pub keep_alive_after: Duration,
+    /// Time without a byte after which a request body counts as stalled.
+    pub body_idle_timeout: Duration,
+    /// Time that a connection may stay open while nothing happens on it, or the head of a request take.
+    pub idle_timeout: Duration,
+    /// Time that requests in flight are given when the gateway stops.
+    pub drain_timeout: Duration,
+    /// Connections served at once on the S3 port.
+    pub connections_max: usize,
+    /// Bytes of all request documents in memory together, and of what is made of them.
+    pub documents_len_max: usize,
+    /// Bytes of all long bodies that were read to be sent and wait for their clients to take them; at least 8 MiB.
+    pub sending_len_max: usize,
+    /// What the status shows as `mesh`, for a node that has links to others.
+    pub links: Option<LinksReport>,
+    /// Issues tokens at a node of a cluster.
+    pub tokens: Option<TokenIssuer>,
+}
+
+impl PortsConfig {
+    /// Defaults: plain HTTP on `s3`, no admin port, path-style addressing, region `us-east-1`.
+    #[must_use]
+    pub fn new(s3: SocketAddr) -> Self {
+        Self {
+            s3,
+            admin: None,
+            admin_tls: None,
+            console: true,
+            tls: None,
+            domains: Vec::new(),
+            region: "us-east-1".to_owned(),
+            ledger_public: false,
+            signature_v2: true,
+            access_log: None,
+            revocation_bound: REVOCATION_BOUND,
+            keep_alive_after: KEEP_ALIVE_AFTER,
+            body_idle_timeout: BODY_IDLE_TIMEOUT,
+            idle_timeout: IDLE_TIMEOUT,
+            drain_timeout: DRAIN_TIMEOUT,
+            connections_max: CONNECTIONS_MAX,
+            documents_len_max: DOCUMENTS_LEN_MAX,
+            sending_len_max: SENDING_LEN_MAX,
+            links: None,
+            tokens: None,
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The ports of a node: S3 and the native API on one, health, metrics, status and the console on another. Also the port of a witness.
+//!
+//! This crate assembles `serving`, `access`, `s3` and `admin`. `pipeline` takes each request on the S3 port through these stages:
+//!
+//! 1. `access::auth` verifies the signature, or `s3::form` does for a browser upload.
+//! 2. `s3wire::request` normalizes the head, and `documents` reads an XML or JSON body.
+//! 3. s3s routes the request to `s3` or to the native routes of `admin`, which authorize it and run the operation.
+//! 4. `response` and `cors` complete the response.
+//!
+//! Turn off the logs of s3s (`s3s=off` in a filter): it logs every refused request as an error.
+
+mod access_log;
+mod config;
+mod cors;
+mod documents;
+mod forwarded;
+mod health;
+mod keep_alive;
+pub mod limits;
+mod pipeline;
+mod ports;
+mod response;
+mod witness_port;
+
+pub use admin::{LinksReport, TokenIssuer, TokenRequest, TokenRole};
+pub use config::PortsConfig;
+pub use forwarded::ForwardedRequests;
+pub use ports::Ports;
+pub use s3wire::host::DomainError;
+pub use serving::{BindError, TlsConfig};
+pub use witness_port::WitnessPort;

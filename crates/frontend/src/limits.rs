@@ -1,0 +1,24 @@
+//! Limits of the request pipeline, the access log and the witness port.
+
+use std::time::Duration;
+
+/// Connections served at once on the port of a witness.
+pub const WITNESS_CONNECTIONS_MAX: usize = 256;
+/// Bytes of all request documents in memory together, and of what is made of them; one more answers `SlowDown`.
+pub const DOCUMENTS_LEN_MAX: usize = 128 * 1024 * 1024;
+/// Bytes of the document of an anonymous request: tags or an ACL.
+pub const ANONYMOUS_DOCUMENT_LEN_MAX: usize = 64 * 1024;
+/// Bytes of the documents of all anonymous requests in memory together, in addition to [`DOCUMENTS_LEN_MAX`].
+pub const ANONYMOUS_DOCUMENTS_LEN_MAX: usize = 16 * 1024 * 1024;
+/// Time after which a copy or a completion sends the status 200 and keeps its connection alive.
+pub const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(10);
+/// Time between the spaces that keep such a connection alive.
+pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// Bytes, about, that are made of each tag of an XML document.
+pub const TAG_HELD_LEN: usize = 128;
+/// Tags of an XML document. A completion of 10,000 parts has about 80,000.
+pub const TAGS_MAX: usize = 512 * 1024;
+/// Lines of the access log that wait for the disk; more are dropped.
+pub const ACCESS_LOG_LINES_MAX: usize = 8192;
+/// Bytes of a path or a header in the access log; the rest is cut off.
+pub const ACCESS_LOG_TEXT_LEN_MAX: usize = 2048;

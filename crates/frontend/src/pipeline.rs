@@ -1,0 +1,262 @@
+//! The edge of the S3 port. Every request is authenticated and normalized here before s3s sees it, and every response is completed
+//! here.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use access::auth::{Authenticator, Identities, SignedIn, requires_v4};
+use access::sts::{self, Sts};
+use access::{ConditionValues, RequestContext, head_condition_values};
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, Response, Version, header};
+use hyper::body::Incoming;
+use node::Node;
+use s3::{form, scheme};
+use s3s::service::S3Service;
+use s3s::{Body, S3Result, s3_error};
+use s3wire::body::{BodyFault, Inbound, Payload, discard};
+use s3wire::forwarded::Forwarded;
+use s3wire::host::Domains;
+use s3wire::limits::UNRESERVED_LEN_MAX;
+use s3wire::request::{Address, Query, RequestIds, Resource, normalize};
+use s3wire::response::of_error;
+use s3wire::signature;
+use s3wire::summary::HeadSummary;
+use serving::{Metrics, Peer};
+use tokio::time::timeout;
+
+use crate::access_log::AccessLog;
+use crate::cors::CorsHandler;
+use crate::documents::Documents;
+use crate::limits::KEEP_ALIVE_INTERVAL;
+use crate::response::{self, CountedBody};
+use crate::{health, keep_alive};
+
+/// The service of the S3 port.
+#[derive(Clone)]
+pub(crate) struct PipelineService(pub(crate) Arc<Pipeline>);
+
+/// The stages that a request passes through.
+pub(crate) struct Pipeline {
+    pub(crate) authenticator: Authenticator,
+    pub(crate) documents: Documents,
+    pub(crate) domains: Domains,
+    pub(crate) node: Node,
+    pub(crate) identities: Identities,
+    pub(crate) service: S3Service,
+    pub(crate) cors: CorsHandler,
+    pub(crate) sts: Sts,
+    pub(crate) access_log: Option<AccessLog>,
+    pub(crate) ids: RequestIds,
+    pub(crate) metrics: Arc<Metrics>,
+    /// The canonical ID of the owner of all buckets.
+    pub(crate) owner_id: String,
+    /// Whether the S3 port has TLS.
+    pub(crate) is_secure: bool,
+    /// Time without a byte after which a request body counts as stalled.
+    pub(crate) body_idle: Duration,
+    /// Time after which a copy or a completion sends its status before its outcome.
+    pub(crate) keep_alive_after: Duration,
+}
+
+/// What becomes of a request once its head has been read.
+enum Plan {
+    /// The edge has the response.
+    Respond(Response<Body>),
+    Call,
+    /// A copy or a completion, which can outlast a client's read timeout.
+    CallLong,
+    /// A form upload, rewritten as a PutObject.
+    CallForm(Box<form::Success>),
+}
+
+impl PipelineService {
+    pub(crate) async fn respond(self, request: Request<Incoming>) -> Response<CountedBody> {
+        let started = Instant::now();
+        let pipeline = &self.0;
+        let in_flight = pipeline.metrics.request_started();
+        let (mut head, incoming) = request.into_parts();
+        let (method, version) = (head.method.clone(), head.version);
+        let path = head.uri.path().to_owned();
+        let asked = pipeline.cors.note(&head);
+        let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
+        context.delegate = head.extensions.remove();
+        let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
+        if logged.is_some() {
+            context.enable_logging();
+        }
+        let plan = pipeline.prepare(&mut head, &mut context).await;
+        let context = Arc::new(context);
+        let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
+            Plan::Respond(response) => response,
+            Plan::Call => pipeline.call(head, &context).await,
+            Plan::CallLong => self.call_long(head, &context, &path).await,
+            Plan::CallForm(success) => {
+                let response = pipeline.call(head, &context).await;
+                context.set_operation("PostObject");
+                success.respond(response)
+            }
+        };
+        let mut response = response::complete(response, &method, &path, &context);
+        if method != Method::OPTIONS {
+            pipeline.cors.complete(&asked, &method, &context, response.headers_mut());
+        }
+        drop(context.take_form_file());
+        settle(&context.inbound, version, &mut response);
+        let status = response.status();
+        response.map(|body| CountedBody::new(body, in_flight, context, status, started, logged))
+    }
+
+    async fn call_long(&self, head: Parts, context: &Arc<RequestContext>, path: &str) -> Response<Body> {
+        let (pipeline, method, called) = (Arc::clone(&self.0), head.method.clone(), Arc::clone(context));
+        let mut work: keep_alive::Work = Box::pin(async move { pipeline.call(head, &called).await });
+        // Until its operation has begun, a request may still be refused access. That refusal keeps its status.
+        loop {
+            match timeout(self.0.keep_alive_after, &mut work).await {
+                Ok(response) => return response,
+                Err(_) if context.permission().is_ok() => break,
+                Err(_) => {}
+            }
+        }
+        let (context, path) = (Arc::clone(context), path.to_owned());
+        let completed = async move {
+            let response = response::complete(work.await, &method, &path, &context);
+            context.set_late_status(response.status());
+            response
+        };
+        keep_alive::respond(Box::pin(completed), KEEP_ALIVE_INTERVAL)
+    }
+}
+
+impl Pipeline {
+    /// Authenticates and normalizes a request, reads its document if it has one, and fills in its context.
+    async fn prepare(&self, head: &mut Parts, context: &mut RequestContext) -> S3Result<Plan> {
+        if head.method == Method::OPTIONS {
+            return Box::pin(self.cors.preflight(head)).await.map(Plan::Respond);
+        }
+        let (mut address, mut query) = (Address::of(head, &self.domains), Query::of(&head.uri));
+        let signed_in = head.extensions.remove::<SignedIn>();
+        if signed_in.is_none()
+            && let Some(response) = health::probe(&self.node, head, &address, &query)
+        {
+            context.set_operation("Health");
+            return Ok(Plan::Respond(response));
+        }
+        let forwarded = head.extensions.get::<Forwarded>();
+        let secure = forwarded.map_or(self.is_secure, |forwarded| forwarded.is_secure);
+        if signed_in.is_none() && sts::is_addressed(head, &address, &query) {
+            return Box::pin(self.call_sts(head, &query, context)).await.map(Plan::Respond);
+        }
+        let mut plan = Plan::Call;
+        if let Some(SignedIn { signer, caller }) = signed_in {
+            context.set_signer(Some((signer, caller)));
+        } else if let Some(parser) = form::parser(head, &address, &query)? {
+            context.set_operation("PostObject");
+            let body = (parser, Payload::of_form(&context.inbound, self.body_idle));
+            let upload = Box::pin(form::accept(head, &address, body, &self.authenticator, scheme(secure))).await?;
+            context.set_signer(upload.signer);
+            context.set_form_file(upload.file);
+            (address.resource, query, plan) =
+                (Resource::Object, Query::default(), Plan::CallForm(Box::new(upload.success)));
+        } else {
+            context.set_signer(self.authenticator.verify_head(head, &query, address.host_bucket.as_deref()).await?);
+        }
+        let signer = context.signer.as_ref();
+        context.removed_headers = normalize(head, &query, signer, &self.owner_id)?;
+        context.summary = HeadSummary::of(&head.headers, signer)?;
+        let source = head.extensions.get::<Peer>().map(|peer| peer.0);
+        let condition_values = head_condition_values(&head.headers, &context.removed_headers, signer);
+        context.condition_values = ConditionValues { source, secure, ..condition_values };
+        self.refuse_unprotected(&address, context)?;
+        let is_completion = head.method == Method::POST && query.get("uploadId").is_some();
+        if address.takes_document(&head.method, &query) && context.inbound.is_unread() {
+            let document = Box::pin(self.documents.read(&head.headers, context, is_completion)).await?;
+            context.set_document(document);
+        }
+        let is_copy = head.method == Method::PUT && head.headers.contains_key("x-amz-copy-source");
+        // Clients of the native routes rely on the status.
+        if address.resource == Resource::Object
+            && !address.takes_document(&Method::PUT, &query)
+            && (is_copy || is_completion)
+        {
+            plan = Plan::CallLong;
+        }
+        Ok(plan)
+    }
+
+    /// The signature of an STS request covers its body, so the body is read first, within the limits for anonymous clients.
+    async fn call_sts(&self, head: &Parts, query: &Query, context: &mut RequestContext) -> S3Result<Response<Body>> {
+        if context.inbound.is_unread() {
+            context.set_document(self.documents.read(&head.headers, context, false).await?);
+        }
+        let response = self.sts.respond((head, query), &self.authenticator, context).await;
+        context.drop_document();
+        Ok(response)
+    }
+
+    /// Refuses requests that the transport or the signature does not protect well enough.
+    fn refuse_unprotected(&self, address: &Address, context: &RequestContext) -> S3Result<()> {
+        if address.is_native() && context.signer.as_ref().is_some_and(|signer| signer.version == signature::Version::V2)
+        {
+            return Err(requires_v4());
+        }
+        if context.removed_headers.customer_keys.is_empty() {
+            Ok(())
+        } else if !context.condition_values.secure {
+            Err(s3_error!(
+                InvalidArgument,
+                "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure connection."
+            ))
+        } else if address.resource == Resource::Native {
+            Err(s3_error!(InvalidArgument, "This route does not support customer-provided encryption keys."))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn call(&self, mut head: Parts, context: &Arc<RequestContext>) -> Response<Body> {
+        head.extensions.insert(Arc::clone(context));
+        let is_read = head.method == Method::GET;
+        let result = self.service.call(Request::from_parts(head, Body::from(context.document()))).await;
+        context.drop_document();
+        let response = result.unwrap_or_else(|error| of_error(s3wire::error::unbuildable(error)));
+        // GetObject has reserved its own memory.
+        if is_read && context.operation() != "GetObject" { self.charge(response) } else { response }
+    }
+
+    /// Counts a long response, such as a listing, against the memory budget until the client has read it.
+    fn charge(&self, response: Response<Body>) -> Response<Body> {
+        let Some(bytes) = response.body().bytes().filter(|bytes| bytes.len() as u64 > UNRESERVED_LEN_MAX) else {
+            return response;
+        };
+        match self.node.memory().charge(bytes) {
+            Ok(bytes) => response.map(|_| Body::from(bytes)),
+            Err(error) => of_error(s3wire::error::write(&error)),
+        }
+    }
+}
+
+/// A body that was not read to its end. A client that sends all of it before it reads would never see an
+/// answer followed by a reset, so it is read on for a while; one that waits for `100 Continue` sends none.
+fn settle(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
+    let Some(unread) = inbound.take_body().filter(|_| version <= Version::HTTP_11) else { return };
+    let waits = inbound.expects_continue && inbound.received_len() == 0;
+    if waits || inbound.fault() == Some(BodyFault::Stalled) {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        return;
+    }
+    discard(unread);
+}
+
+impl hyper::service::Service<Request<Incoming>> for PipelineService {
+    type Response = Response<CountedBody>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let service = self.clone();
+        Box::pin(async move { Ok(service.respond(request).await) })
+    }
+}

@@ -1,0 +1,205 @@
+//! The ports: bound at once, served until told to stop, then drained.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use access::Authorizer;
+use access::auth::Authenticator;
+use access::sts::Sts;
+use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
+use futures::FutureExt as _;
+use node::Node;
+use s3::{S3Api, S3Config};
+use s3s::Body;
+use s3wire::host::Domains;
+use s3wire::request::RequestIds;
+use serving::limits::ADMIN_CONNECTIONS_MAX;
+use serving::{BindError, Certificates, Metrics, Port, Tls, listen};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::access_log::AccessLog;
+use crate::config::PortsConfig;
+use crate::cors::CorsHandler;
+use crate::documents::Documents;
+use crate::forwarded::ForwardedRequests;
+use crate::pipeline::{Pipeline, PipelineService};
+
+/// A bound gateway: clients may connect, and are served once it runs.
+pub struct Ports {
+    config: PortsConfig,
+    node: Node,
+    s3: TcpListener,
+    s3_address: SocketAddr,
+    admin: Option<(TcpListener, SocketAddr)>,
+    tls: Option<Tls>,
+    admin_tls: Option<Tls>,
+    domains: Domains,
+    forwarded: ForwardedRequests,
+    access_log: Option<(AccessLog, std::thread::JoinHandle<()>)>,
+}
+
+impl std::fmt::Debug for Ports {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Ports").field("s3", &self.s3_address).finish_non_exhaustive()
+    }
+}
+
+impl Ports {
+    /// Binds the ports and reads the TLS files.
+    pub async fn bind(config: PortsConfig, node: Node) -> Result<Self, BindError> {
+        let domains = Domains::new(&config.domains).map_err(|error| BindError::Domain(error.into()))?;
+        let tls = config.tls.as_ref().map(Tls::load).transpose()?;
+        let admin_tls = config.admin.and(config.admin_tls.as_ref()).map(Tls::load).transpose()?;
+        let (s3, s3_address) = listen(config.s3).await?;
+        let admin = match config.admin {
+            Some(address) => Some(listen(address).await?),
+            None => None,
+        };
+        if tls.is_none() && !s3_address.ip().is_loopback() {
+            tracing::warn!(
+                address = %s3_address,
+                "the S3 port is served without TLS to other machines: anyone on the network path can read the objects; give --s3-tls-cert and --s3-tls-key"
+            );
+        }
+        let forwarded = ForwardedRequests::new(node.clone());
+        let open = |path: &PathBuf| {
+            AccessLog::open(path).map_err(|source| BindError::AccessLog { path: path.clone(), source })
+        };
+        let access_log = config.access_log.as_ref().map(open).transpose()?;
+        Ok(Self { config, node, s3, s3_address, admin, tls, admin_tls, domains, forwarded, access_log })
+    }
+
+    /// Serves the requests of stateless gateways while this node's ports are served.
+    #[must_use]
+    pub fn forwarded(&self) -> ForwardedRequests {
+        self.forwarded.clone()
+    }
+
+    /// Where the S3 port listens (the port that was chosen, if 0 was asked for).
+    #[must_use]
+    pub fn s3_address(&self) -> SocketAddr {
+        self.s3_address
+    }
+
+    /// Where the admin port listens, if there is one.
+    #[must_use]
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin.as_ref().map(|(_, address)| *address)
+    }
+
+    /// Serves until `shutdown` resolves; then takes no more connections, lets the requests in flight end
+    /// within the drain time-out, and returns.
+    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
+        let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
+        let mesh = self.config.links.clone().map(|links| Box::new(move || links.certificate_expires_s()) as _);
+        let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), mesh };
+        let metrics = node_metrics(self.node.clone(), self.config.links.clone()).with_access_log(dropped);
+        let metrics = Arc::new(metrics.with_certificates(certificates));
+        let (stop, stopped) = watch::channel(false);
+        let service = self.pipeline(&metrics, stopped.clone());
+        let console = self.config.console.then(|| self.console(&service));
+        self.forwarded.start(service.clone());
+        let (forwarded, drain) = (self.forwarded, self.config.drain_timeout);
+        let s3 = Port {
+            name: "s3",
+            listener: self.s3,
+            connections_max: self.config.connections_max.min(self.node.memory().plan().connections),
+            tls: self.tls,
+            drain: self.config.drain_timeout,
+            idle: self.config.idle_timeout,
+            metrics: Some(Arc::clone(&metrics)),
+        };
+
+        let admin = self.admin.map(|(listener, _)| {
+            let port = Port {
+                name: "admin",
+                listener,
+                connections_max: ADMIN_CONNECTIONS_MAX,
+                tls: self.admin_tls,
+                drain: self.config.drain_timeout,
+                idle: self.config.idle_timeout,
+                metrics: None,
+            };
+            port.serve(
+                AdminService::new(self.node.clone(), metrics, self.config.links.clone(), console),
+                stopped.clone(),
+            )
+        });
+        let serve_admin = async {
+            if let Some(admin) = admin {
+                admin.await;
+            }
+        };
+        let told = async move {
+            shutdown.await;
+            tracing::info!("the ports are draining");
+            stop.send_replace(true);
+            forwarded.drain(drain).await;
+        };
+        tokio::join!(s3.serve(service, stopped), serve_admin, told);
+        if let Some((log, writer)) = self.access_log {
+            // `close` reports its own failure.
+            let _ = tokio::task::spawn_blocking(move || log.close(writer)).await;
+        }
+    }
+
+    fn pipeline(&self, metrics: &Arc<Metrics>, stopped: watch::Receiver<bool>) -> PipelineService {
+        let (node, config) = (&self.node, &self.config);
+        let authorizer = Authorizer::new(node.clone(), config.revocation_bound);
+        let s3_config = S3Config {
+            region: config.region.clone(),
+            body_idle_timeout: config.body_idle_timeout,
+            sending_len_max: config.sending_len_max,
+        };
+        let s3 = S3Api::new(node.clone(), authorizer.clone(), &s3_config);
+        let mut builder = s3.service_builder();
+        builder.set_host(self.domains.clone());
+        builder.set_route(NativeRoutes {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            objects: s3.service_builder().build(),
+            transactions: Arc::new(s3.clone()),
+            domains: self.domains.clone(),
+            ledger_public: config.ledger_public,
+            links: config.links.clone(),
+            tokens: config.tokens.clone(),
+            stopped,
+        });
+        let documents_len_max = config.documents_len_max.min(node.memory().plan().documents_len);
+        PipelineService(Arc::new(Pipeline {
+            node: node.clone(),
+            authenticator: Authenticator::new(authorizer.identities.clone(), config.signature_v2),
+            sts: Sts::new(node.clone(), authorizer.identities.clone()),
+            access_log: self.access_log.as_ref().map(|(log, _)| log.clone()),
+            documents: Documents::new(config.body_idle_timeout, documents_len_max),
+            domains: self.domains.clone(),
+            service: builder.build(),
+            identities: authorizer.identities.clone(),
+            cors: CorsHandler::new(node.clone(), authorizer, self.domains.clone()),
+            ids: RequestIds::new(RandomState::new().hash_one(self.s3_address)),
+            metrics: Arc::clone(metrics),
+            owner_id: s3.owner_id().to_owned(),
+            is_secure: config.tls.is_some(),
+            body_idle: config.body_idle_timeout,
+            keep_alive_after: config.keep_alive_after,
+        }))
+    }
+
+    fn console(&self, service: &PipelineService) -> Console {
+        let relayed = service.clone();
+        let s3 = S3Port {
+            service: Arc::new(move |request| {
+                Box::pin(relayed.clone().respond(request).map(|response| response.map(Body::http_body_unsync)))
+            }),
+            authenticator: service.0.authenticator.clone(),
+            identities: service.0.identities.clone(),
+            region: self.config.region.clone(),
+            port: self.s3_address.port(),
+            has_tls: self.config.tls.is_some(),
+        };
+        Console::new(self.node.clone(), s3, self.admin_tls.is_some())
+    }
+}

@@ -1,0 +1,315 @@
+//! Every operation and route against every kind of principal.
+//!
+//! Each row names the IAM action that AWS requires for the operation, and the lowest grant that includes it. The expected outcomes are
+//! generated from those two columns, and none is taken from the gateway's own tables.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::json;
+
+use crate::client::{Answer, Client, Request};
+use crate::principals::{SECRET, add_key, allow, assume, iam, native, put_role, session};
+use crate::server::Server;
+
+/// The least that a request needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Needs {
+    Signature,
+    /// Any grant in the bucket, whatever its prefix.
+    AnyGrant,
+    Read,
+    Write,
+    /// The level `owner` on the object.
+    OwnObject,
+    /// The level `owner` on the whole bucket.
+    OwnBucket,
+    Monitor,
+    Admin,
+}
+use Needs::{Admin, AnyGrant, Monitor, OwnBucket, OwnObject, Read, Signature, Write};
+
+/// The operation, the request, its body, what it needs, and the actions that a policy must allow.
+type Row = (&'static str, &'static str, &'static str, Needs, &'static str);
+
+const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+const PARTS: &str =
+    "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>x</ETag></Part></CompleteMultipartUpload>";
+const CORS: &str = "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>";
+const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256\
+    </SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+const OWNERSHIP: &str =
+    "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+const PAYER: &str = "<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>";
+const PUT_IN_TXN: &str = r#"{"operations":[{"put":{"bucket":"bkt","key":"in/t"}}]}"#;
+const COPY_IN_TXN: &str =
+    r#"{"operations":[{"copy":{"source":{"bucket":"bkt","key":"in/k"},"bucket":"bkt","key":"in/t"}}]}"#;
+const DELETE_IN_TXN: &str = r#"{"operations":[{"delete":{"bucket":"bkt","key":"in/t"}}]}"#;
+
+/// Words after the target are headers. `$ID` is a well-formed upload ID and order key, and `$N` the root of the native routes.
+/// Where AWS requires a `Put` action for a setting that is fixed here, the request changes nothing and needs the `Get` action.
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    ("ListBuckets", "GET /", "", Signature, ""),
+    ("CreateBucket", "PUT /bkt", "", OwnBucket, "CreateBucket"),
+    ("DeleteBucket", "DELETE /bkt", "", OwnBucket, "DeleteBucket"),
+    ("HeadBucket", "HEAD /bkt", "", AnyGrant, "ListBucket"),
+    ("GetBucketLocation", "GET /bkt?location", "", AnyGrant, "GetBucketLocation"),
+    ("ListObjects", "GET /bkt?prefix=in/", "", Read, "ListBucket"),
+    ("ListObjectsV2", "GET /bkt?list-type=2&prefix=in/", "", Read, "ListBucket"),
+    ("ListObjectVersions", "GET /bkt?versions&prefix=in/", "", Read, "ListBucketVersions"),
+    ("ListMultipartUploads", "GET /bkt?uploads&prefix=in/", "", Write, "ListBucketMultipartUploads"),
+    ("GetObject", "GET /bkt/in/k", "", Read, "GetObject"),
+    ("GetObject", "GET /bkt/in/k?versionId=null", "", Read, "GetObjectVersion"),
+    ("GetObject", "PRESIGNED-GET /bkt/in/k", "", Read, "GetObject"),
+    ("HeadObject", "HEAD /bkt/in/k", "", Read, "GetObject"),
+    ("GetObjectAttributes", "GET /bkt/in/k?attributes x-amz-object-attributes:ETag", "", Read, "GetObjectAttributes GetObject"),
+    ("GetObjectAcl", "GET /bkt/in/k?acl", "", Read, "GetObjectAcl"),
+    ("GetObjectTagging", "GET /bkt/in/k?tagging", "", Read, "GetObjectTagging"),
+    ("GetObjectLegalHold", "GET /bkt/in/k?legal-hold", "", Read, "GetObjectLegalHold"),
+    ("GetObjectRetention", "GET /bkt/in/k?retention", "", Read, "GetObjectRetention"),
+    ("PutObject", "PUT /bkt/in/n", "x", Write, "PutObject"),
+    ("PutObject", "PRESIGNED-PUT /bkt/in/n", "x", Write, "PutObject"),
+    ("PutObject", "PUT /bkt/in/n x-amz-acl:private", "x", Write, "PutObject PutObjectAcl"),
+    ("PutObject", "PUT /bkt/in/n x-amz-acl:public-read", "x", OwnObject, "PutObject PutObjectAcl"),
+    ("PutObject", "PUT /bkt/in/n x-amz-tagging:a=b", "x", Write, "PutObject PutObjectTagging"),
+    ("PutObject", "PUT /bkt/in/n if-match:\"x\"", "x", Write, "PutObject GetObject"),
+    ("PostObject", "FORM /bkt", "", Write, "PutObject"),
+    ("CopyObject", "PUT /bkt/in/n x-amz-copy-source:/bkt/in/k", "", Write, "PutObject GetObject"),
+    ("CopyObject", "PUT /bkt/in/n x-amz-copy-source:/private/k", "", Admin, ""),
+    ("DeleteObject", "DELETE /bkt/in/n", "", Write, "DeleteObject"),
+    ("DeleteObject", "DELETE /bkt/in/n?versionId=null", "", Write, "DeleteObjectVersion"),
+    ("DeleteObject", "DELETE /bkt/in/n x-amz-bypass-governance-retention:true", "", OwnObject, "DeleteObject BypassGovernanceRetention"),
+    ("DeleteObjects", "POST /bkt?delete", "<Delete><Object><Key>in/n</Key></Object></Delete>", Write, "DeleteObject"),
+    ("PutObjectTagging", "PUT /bkt/in/k?tagging", TAGS, Write, "PutObjectTagging"),
+    ("DeleteObjectTagging", "DELETE /bkt/in/k?tagging", "", Write, "DeleteObjectTagging"),
+    ("PutObjectAcl", "PUT /bkt/in/k?acl x-amz-acl:private", "", OwnObject, "PutObjectAcl"),
+    ("PutObjectLegalHold", "PUT /bkt/in/k?legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>", OwnObject, "PutObjectLegalHold"),
+    ("PutObjectRetention", "PUT /bkt/in/k?retention", "<Retention/>", OwnObject, "PutObjectRetention"),
+    ("CreateMultipartUpload", "POST /bkt/in/n?uploads", "", Write, "PutObject"),
+    ("UploadPart", "PUT /bkt/in/n?partNumber=1&uploadId=$ID", "x", Write, "PutObject"),
+    ("UploadPartCopy", "PUT /bkt/in/n?partNumber=1&uploadId=$ID x-amz-copy-source:/bkt/in/k", "", Write, "PutObject GetObject"),
+    ("ListParts", "GET /bkt/in/n?uploadId=$ID", "", Write, "ListMultipartUploadParts"),
+    ("CompleteMultipartUpload", "POST /bkt/in/n?uploadId=$ID", PARTS, Write, "PutObject"),
+    ("AbortMultipartUpload", "DELETE /bkt/in/n?uploadId=$ID", "", Write, "AbortMultipartUpload"),
+    ("GetBucketAcl", "GET /bkt?acl", "", OwnBucket, "GetBucketAcl"),
+    ("PutBucketAcl", "PUT /bkt?acl x-amz-acl:private", "", OwnBucket, "PutBucketAcl"),
+    ("GetBucketCors", "GET /bkt?cors", "", OwnBucket, "GetBucketCORS"),
+    ("PutBucketCors", "PUT /bkt?cors", CORS, OwnBucket, "PutBucketCORS"),
+    ("DeleteBucketCors", "DELETE /bkt?cors", "", OwnBucket, "PutBucketCORS"),
+    ("GetBucketEncryption", "GET /bkt?encryption", "", OwnBucket, "GetEncryptionConfiguration"),
+    ("PutBucketEncryption", "PUT /bkt?encryption", ENCRYPTION, OwnBucket, "PutEncryptionConfiguration"),
+    ("DeleteBucketEncryption", "DELETE /bkt?encryption", "", OwnBucket, "PutEncryptionConfiguration"),
+    ("GetBucketLifecycleConfiguration", "GET /bkt?lifecycle", "", OwnBucket, "GetLifecycleConfiguration"),
+    ("PutBucketLifecycleConfiguration", "PUT /bkt?lifecycle", "<LifecycleConfiguration/>", OwnBucket, "PutLifecycleConfiguration"),
+    ("DeleteBucketLifecycle", "DELETE /bkt?lifecycle", "", OwnBucket, "PutLifecycleConfiguration"),
+    ("GetBucketOwnershipControls", "GET /bkt?ownershipControls", "", OwnBucket, "GetBucketOwnershipControls"),
+    ("PutBucketOwnershipControls", "PUT /bkt?ownershipControls", OWNERSHIP, OwnBucket, "PutBucketOwnershipControls"),
+    ("DeleteBucketOwnershipControls", "DELETE /bkt?ownershipControls", "", OwnBucket, "PutBucketOwnershipControls"),
+    ("GetBucketPolicy", "GET /bkt?policy", "", OwnBucket, "GetBucketPolicy"),
+    ("GetBucketPolicyStatus", "GET /bkt?policyStatus", "", OwnBucket, "GetBucketPolicyStatus"),
+    ("PutBucketPolicy", "PUT /bkt?policy", "{}", OwnBucket, "PutBucketPolicy"),
+    ("DeleteBucketPolicy", "DELETE /bkt?policy", "", OwnBucket, "DeleteBucketPolicy"),
+    ("GetPublicAccessBlock", "GET /bkt?publicAccessBlock", "", OwnBucket, "GetBucketPublicAccessBlock"),
+    ("PutPublicAccessBlock", "PUT /bkt?publicAccessBlock", "<PublicAccessBlockConfiguration/>", OwnBucket, "PutBucketPublicAccessBlock"),
+    ("DeletePublicAccessBlock", "DELETE /bkt?publicAccessBlock", "", OwnBucket, "PutBucketPublicAccessBlock"),
+    ("GetBucketTagging", "GET /bkt?tagging", "", OwnBucket, "GetBucketTagging"),
+    ("PutBucketTagging", "PUT /bkt?tagging", TAGS, OwnBucket, "PutBucketTagging"),
+    ("DeleteBucketTagging", "DELETE /bkt?tagging", "", OwnBucket, "PutBucketTagging"),
+    ("GetBucketVersioning", "GET /bkt?versioning", "", OwnBucket, "GetBucketVersioning"),
+    ("PutBucketVersioning", "PUT /bkt?versioning", "<VersioningConfiguration/>", OwnBucket, "PutBucketVersioning"),
+    ("GetObjectLockConfiguration", "GET /bkt?object-lock", "", OwnBucket, "GetBucketObjectLockConfiguration"),
+    ("PutObjectLockConfiguration", "PUT /bkt?object-lock", "<ObjectLockConfiguration/>", OwnBucket, "PutBucketObjectLockConfiguration"),
+    ("GetBucketAccelerateConfiguration", "GET /bkt?accelerate", "", OwnBucket, "GetAccelerateConfiguration"),
+    ("PutBucketAccelerateConfiguration", "PUT /bkt?accelerate", "<AccelerateConfiguration/>", OwnBucket, "GetAccelerateConfiguration"),
+    ("GetBucketLogging", "GET /bkt?logging", "", OwnBucket, "GetBucketLogging"),
+    ("PutBucketLogging", "PUT /bkt?logging", "<BucketLoggingStatus/>", OwnBucket, "GetBucketLogging"),
+    ("GetBucketNotificationConfiguration", "GET /bkt?notification", "", OwnBucket, "GetBucketNotification"),
+    ("PutBucketNotificationConfiguration", "PUT /bkt?notification", "<NotificationConfiguration/>", OwnBucket, "GetBucketNotification"),
+    ("GetBucketRequestPayment", "GET /bkt?requestPayment", "", OwnBucket, "GetBucketRequestPayment"),
+    ("PutBucketRequestPayment", "PUT /bkt?requestPayment", PAYER, OwnBucket, "GetBucketRequestPayment"),
+    ("GetBucketReplication", "GET /bkt?replication", "", OwnBucket, "GetReplicationConfiguration"),
+    ("DeleteBucketReplication", "DELETE /bkt?replication", "", OwnBucket, "GetReplicationConfiguration"),
+    ("GetBucketWebsite", "GET /bkt?website", "", OwnBucket, "GetBucketWebsite"),
+    ("DeleteBucketWebsite", "DELETE /bkt?website", "", OwnBucket, "GetBucketWebsite"),
+    ("GetBucketAnalyticsConfiguration", "GET /bkt?analytics&id=a", "", OwnBucket, "GetAnalyticsConfiguration"),
+    ("ListBucketAnalyticsConfigurations", "GET /bkt?analytics", "", OwnBucket, "GetAnalyticsConfiguration"),
+    ("GetBucketIntelligentTieringConfiguration", "GET /bkt?intelligent-tiering&id=a", "", OwnBucket, "GetIntelligentTieringConfiguration"),
+    ("ListBucketIntelligentTieringConfigurations", "GET /bkt?intelligent-tiering", "", OwnBucket, "GetIntelligentTieringConfiguration"),
+    ("GetBucketInventoryConfiguration", "GET /bkt?inventory&id=a", "", OwnBucket, "GetInventoryConfiguration"),
+    ("ListBucketInventoryConfigurations", "GET /bkt?inventory", "", OwnBucket, "GetInventoryConfiguration"),
+    ("GetBucketMetricsConfiguration", "GET /bkt?metrics&id=a", "", OwnBucket, "GetMetricsConfiguration"),
+    ("ListBucketMetricsConfigurations", "GET /bkt?metrics", "", OwnBucket, "GetMetricsConfiguration"),
+    ("NativeObject", "GET $N/o/bkt/in/k", "", Read, "GetObject"),
+    ("NativeObject", "PUT $N/o/bkt/in/n", "x", Write, "PutObject"),
+    ("NativeObject", "DELETE $N/o/bkt/in/n", "", Write, "DeleteObject"),
+    ("NativeTransaction", "POST $N/txn", PUT_IN_TXN, Write, "PutObject"),
+    ("NativeTransaction", "POST $N/txn", COPY_IN_TXN, Write, "PutObject GetObject"),
+    ("NativeTransaction", "POST $N/txn", DELETE_IN_TXN, Write, "DeleteObject"),
+    ("NativeOutcome", "GET $N/outcome?bucket=bkt&key=in/k&id=a", "", Read, "GetObject"),
+    ("NativeReceipt", "GET $N/receipt/bkt/in/k", "", Read, "GetObject"),
+    ("NativeReceipt", "GET $N/receipt/bkt/in/k?order=$ID", "", Read, "GetObjectVersion"),
+    // The position is invalid, so that the response ends.
+    ("NativeWatch", "GET $N/watch?bucket=bkt&prefix=in/&after=x", "", Read, "ListBucketVersions"),
+    ("NativeUsage", "GET $N/usage", "", Signature, ""),
+    ("NativeCheckpoint", "GET $N/checkpoint", "", Signature, ""),
+    ("NativePolicy", "GET $N/policy", "", Signature, ""),
+    ("NativePolicy", "GET $N/handover/2", "", Signature, ""),
+    ("NativeProof", "GET $N/proof/$ID", "", Signature, ""),
+    ("NativePlace", "GET $N/place/$ID", "", Signature, ""),
+    ("NativeStatus", "GET $N/status", "", Monitor, ""),
+    ("NativeActivity", "GET $N/activity", "", Monitor, ""),
+    ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
+    ("NativeMembers", "GET $N/members", "", Monitor, ""),
+    ("NativeMembers", "GET $N/qkd", "", Monitor, ""),
+    ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
+    ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
+    ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
+    ("NativeBackup", "POST $N/backup", "", Admin, ""),
+    ("NativeScrub", "GET $N/scrub", "", Admin, ""),
+    ("NativeScrub", "POST $N/scrub", "7", Admin, ""),
+    ("NativeStorage", "GET $N/storage", "", Monitor, ""),
+    ("NativeStorage", "POST $N/storage", "{}", Admin, ""),
+    ("NativeAutopilot", "GET $N/autopilot", "", Admin, ""),
+    ("NativeAutopilot", "POST $N/autopilot", "{}", Admin, ""),
+    ("NativeTokens", "POST $N/tokens", "{}", Admin, ""),
+    ("NativeTokens", "DELETE $N/tokens/none", "", Admin, ""),
+    ("NativeMembers", "POST $N/members", "{}", Admin, ""),
+    ("NativeZones", "GET $N/zones", "", Monitor, ""),
+    ("NativeZones", "POST $N/zones", "{}", Admin, ""),
+    ("NativeErasure", "GET $N/erasures/$ID", "", Monitor, ""),
+    ("NativeErasure", "POST $N/erasures", r#"{"bucket":"bkt","key":"in/erased"}"#, Admin, ""),
+    ("NativeKeys", "GET $N/keys", "", Monitor, ""),
+    ("NativeKeys", "GET $N/keys/read", "", Monitor, ""),
+    ("NativeKeys", "POST $N/keys", "{}", Admin, ""),
+    ("NativeKeys", "PUT $N/keys/none", "{}", Admin, ""),
+    ("NativeKeys", "POST $N/keys/none/secret", "{}", Admin, ""),
+    ("NativeKeys", "DELETE $N/keys/none", "", Admin, ""),
+    ("NativeRoles", "GET $N/roles", "", Monitor, ""),
+    ("NativeRoles", "GET $N/roles/writer", "", Monitor, ""),
+    ("NativeRoles", "PUT $N/roles/none", "{}", Admin, ""),
+    ("NativeRoles", "DELETE $N/roles/none", "", Admin, ""),
+    ("NativeLog", "GET $N/log?limit=1", "", Admin, ""),
+    ("NativeQuota", "PUT $N/quotas/bkt", "{}", Admin, ""),
+    // Last, because it ends the sessions.
+    ("NativeRotation", "POST $N/rotation", "", Admin, ""),
+];
+
+fn form(client: &Client, is_anonymous: bool) -> Request {
+    let (access_key, secret, token) = client.credentials();
+    let conditions = r#"[{"bucket":"bkt"},{"key":"in/n"},["starts-with","$x-amz-security-token",""]]"#;
+    let policy = BASE64.encode(format!(r#"{{"expiration":"2999-01-01T00:00:00Z","conditions":{conditions}}}"#));
+    let key = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
+    let signature = BASE64.encode(aws_lc_rs::hmac::sign(&key, policy.as_bytes()));
+    let mut fields = vec![("key", "in/n")];
+    if !is_anonymous {
+        fields.extend([("AWSAccessKeyId", access_key), ("Policy", &*policy), ("Signature", &*signature)]);
+        fields.push(("x-amz-security-token", token.unwrap_or_default()));
+    }
+    crate::forms::form(client, &fields, b"x")
+}
+
+/// Whether a request got past authorization. It may still fail for another reason.
+async fn is_allowed(client: &Client, is_anonymous: bool, (name, request, body, ..): &Row) -> bool {
+    let request = request.replace("$N", "/_entangle/v1").replace("$ID", &"0".repeat(56));
+    let mut words = request.split(' ');
+    let (method, target) = (words.next().unwrap(), words.next().unwrap());
+    let request = client.request(method.trim_start_matches("PRESIGNED-"), target).body(*body);
+    let request = words
+        .map(|word| word.split_once(':').unwrap())
+        .fold(request, |request, (name, value)| request.header(name, value));
+    let answer: Answer = match method {
+        "FORM" => form(client, is_anonymous).send().await,
+        _ if is_anonymous => request.anonymous().send().await,
+        "PRESIGNED-GET" | "PRESIGNED-PUT" => request.send_presigned(60, &[]).await,
+        _ => request.send().await,
+    };
+    let code = answer.element("Code");
+    assert!(
+        answer.status < 500 && !["SignatureDoesNotMatch", "InvalidToken", "NoSuchRoute"].contains(&&*code),
+        "{name}: {}",
+        answer.text()
+    );
+    // DeleteObjects reports a denial for each key, under the status 200.
+    answer.status != 403 && code != "AccessDenied"
+}
+
+async fn start() -> (Server, Client) {
+    let (server, admin) = Server::with_bucket().await;
+    for path in ["/bkt/in/k", "/private", "/private/k", "/other"] {
+        admin.put(path).send().await.expect_status(200);
+    }
+    (server, admin)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_principal_may_do_what_the_table_says() {
+    let (server, admin) = start().await;
+    put_role(&admin, "writer", json!({ "rights": allow("write:s3://bkt") })).await;
+    put_role(&admin, "operator", json!({ "rights": { "admin": true } })).await;
+    let expired = json!({ "access_key": "expired", "secret_key": SECRET, "expires_ms": 1 });
+    native(&admin, "POST", "keys", &expired).send().await.expect_status(201);
+    let key = async |id, rights| add_key(&admin, id, rights).await;
+    let temporary = async |role, more: &[(&str, &str)]| session(&admin, assume(&admin, role, more).send().await);
+    let everything = iam(&[("Allow", "*", "bkt*")]);
+    let (reading, writing) = (&[Signature, AnyGrant, Read][..], &[Signature, AnyGrant, Read, Write][..]);
+    let owning = &[Signature, AnyGrant, Read, Write, OwnObject, OwnBucket][..];
+    let principals: [(&str, Client, &[Needs]); 15] = [
+        ("anonymous", admin.clone(), &[]),
+        ("expired", admin.with_credentials("expired", SECRET), &[]),
+        ("read", key("read", allow("read:s3://bkt")).await, reading),
+        ("write", key("write", allow("write:s3://bkt")).await, writing),
+        ("owner", key("owner", allow("owner:s3://bkt")).await, owning),
+        ("owner of the prefix", key("prefix", allow("owner:s3://bkt/in/")).await, &owning[..5]),
+        ("other prefix", key("elsewhere", allow("owner:s3://bkt/out/")).await, &[Signature, AnyGrant]),
+        ("other bucket", key("other", allow("owner:s3://other")).await, &[Signature]),
+        ("policy for everything", key("wildcard", json!({ "policy": everything })).await, owning),
+        ("temporary", temporary("writer", &[]).await, writing),
+        ("temporary, with a wider policy", temporary("writer", &[("Policy", &everything)]).await, writing),
+        ("temporary administrator, narrowed", temporary("operator", &[("Policy", &everything)]).await, owning),
+        ("monitor", key("monitor", json!({ "monitor": true })).await, &[Signature, Monitor]),
+        ("no rights", key("nothing", json!({})).await, &[Signature]),
+        ("administrator", admin.clone(), &[Signature, AnyGrant, Read, Write, OwnObject, OwnBucket, Monitor, Admin]),
+    ];
+    let mut wrong = Vec::new();
+    for row in ROWS {
+        for (who, client, may) in &principals {
+            if is_allowed(client, *who == "anonymous", row).await != may.contains(&row.3) {
+                wrong.push(format!("{who}: {}", row.1));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operation_needs_exactly_the_actions_that_aws_requires() {
+    let (server, admin) = start().await;
+    let mut wrong = Vec::new();
+    for row in ROWS.iter().filter(|row| !row.4.is_empty()) {
+        let actions: Vec<String> = row.4.split(' ').map(|action| format!("s3:{action}")).collect();
+        let exactly: Vec<_> = actions.iter().map(|action| ("Allow", action.as_str(), "bkt*")).collect();
+        let all_but = actions.iter().map(|action| (iam(&[("Allow", "s3:*", "*"), ("Deny", action, "*")]), false));
+        for (policy, expected) in all_but.chain([(iam(&exactly), true)]) {
+            if is_allowed(&add_key(&admin, "probe", json!({ "policy": policy })).await, false, row).await != expected {
+                wrong.push(format!("{}: {policy}", row.1));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    server.stop().await;
+}
+
+#[test]
+fn the_table_has_every_operation_and_route() {
+    let after = |source: &'static str, marker: &'static str| {
+        source.split(marker).skip(1).filter_map(|rest| rest.split('"').next())
+    };
+    let operations = after(include_str!("../../../s3/src/service.rs"), "Output as \"").map(str::to_owned);
+    let routes =
+        after(include_str!("../../../admin/src/native/mod.rs"), "\"Native").map(|name| format!("Native{name}"));
+    let names: Vec<String> = operations.chain(routes).collect();
+    assert!(names.len() > 90, "the names were not found in the source");
+    let missing: Vec<_> = names.iter().filter(|name| !ROWS.iter().any(|row| row.0 == *name)).collect();
+    assert!(missing.is_empty(), "add rows for {missing:?}");
+}

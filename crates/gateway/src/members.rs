@@ -1,0 +1,34 @@
+//! A gateway's view of the members. `server` implements it over the mesh.
+
+use s3wire::delegation::Duplex;
+use serde::Serialize;
+
+/// The members that a gateway is connected to.
+#[async_trait::async_trait]
+pub trait Members: Send + Sync + 'static {
+    /// Opens a stream to the best ready member that is not in `tried`, and returns it with the member's replica number.
+    async fn open(&self, tried: &[u32]) -> Option<(u32, Box<dyn Duplex>)>;
+
+    /// Opens a stream to this member, ready or not.
+    async fn open_to(&self, replica: u32) -> Option<Box<dyn Duplex>>;
+
+    /// The state of each connected member.
+    fn status(&self) -> Vec<MemberStatus>;
+}
+
+/// A member as a gateway sees it.
+#[derive(Clone, Debug, Serialize)]
+pub struct MemberStatus {
+    /// Its replica number.
+    pub replica: u32,
+    /// Its mesh address.
+    pub address: String,
+    /// Whether it accepts requests.
+    pub ready: bool,
+    /// Whether the gateway sends requests to it now.
+    pub used: bool,
+    /// Whether it reports that it cannot keep up.
+    pub busy: bool,
+    /// The round-trip time in microseconds.
+    pub round_trip_us: u64,
+}

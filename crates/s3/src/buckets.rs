@@ -1,0 +1,226 @@
+//! Buckets: make, look at, remove, list; their versioning.
+
+use access::RequestContext;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as TOKEN;
+use catalog::query;
+use s3s::dto::{
+    Bucket, BucketLocationConstraint, BucketVersioningStatus, CreateBucketInput, CreateBucketOutput, DeleteBucketInput,
+    DeleteBucketOutput, GetBucketLocationInput, GetBucketLocationOutput, GetBucketVersioningInput,
+    GetBucketVersioningOutput, HeadBucketInput, HeadBucketOutput, ListBucketsInput, ListBucketsOutput,
+    PutBucketVersioningInput, PutBucketVersioningOutput,
+};
+use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3wire::names::is_bucket_name;
+use s3wire::reads;
+use types::Op;
+use types::attributes::{BucketChange, CannedAcl, DocumentKind, Ownership};
+use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
+use types::limits::BUCKETS_MAX;
+
+use crate::call::Call;
+use crate::convert::timestamp;
+use crate::list::of_view;
+use crate::permissions::ownership;
+use crate::state::S3Api;
+use crate::tags;
+
+/// The region whose location is the empty string.
+const NAMELESS_REGION: &str = "us-east-1";
+
+impl S3Api {
+    pub(crate) async fn create_bucket(
+        &self,
+        mut request: S3Request<CreateBucketInput>,
+    ) -> S3Result<S3Response<CreateBucketOutput>> {
+        let mut call = Call::of(&mut request)?;
+        let input = request.input;
+        if !is_bucket_name(&input.bucket) {
+            return Err(s3_error!(InvalidBucketName));
+        }
+        let configuration = input.create_bucket_configuration.unwrap_or_default();
+        if configuration.bucket.is_some() || configuration.location.is_some() {
+            return Err(s3_error!(NotImplemented, "Directory buckets are not implemented"));
+        }
+        let region = configuration.location_constraint.map(|region| region.as_str().to_owned());
+        let location = format!("/{}", input.bucket);
+        let asked = input.object_ownership.as_ref().and_then(|asked| ownership(asked.as_str()));
+        let (acl, ownership) = (call.take_acl(), asked.unwrap_or_default());
+        if ownership == Ownership::Enforced && acl != CannedAcl::Private {
+            return Err(s3_error!(
+                InvalidBucketAclWithObjectOwnership,
+                "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
+            ));
+        }
+        let lock = input.object_lock_enabled_for_bucket.unwrap_or(false);
+        let tags = tags::bucket_document(tags::of_bucket_configuration(&call.context.document())?)?;
+        let create = CreateBucket { bucket: input.bucket, region, lock, acl, ownership };
+        let headers = match self.write(&call, Op::CreateBucket(create.clone())).await {
+            Ok((_, headers)) => headers,
+            Err(error) if tags.is_none() && self.is_repetition(&call, &create, &error).await? => {
+                error.headers().cloned().unwrap_or_default()
+            }
+            Err(error) => return Err(error),
+        };
+        if tags.is_some() {
+            call.is_follow_up = true;
+            self.configure(&call, create.bucket, BucketChange::Document(DocumentKind::Tagging, tags)).await?;
+        }
+        Ok(S3Response::with_headers(CreateBucketOutput { location: Some(location) }, headers))
+    }
+
+    /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here it also has to be the bucket that
+    /// the request asks for.
+    async fn is_repetition(&self, call: &Call, asked: &CreateBucket, error: &s3s::S3Error) -> S3Result<bool> {
+        let signed_for = call.context.signer.as_ref().and_then(|signer| signer.region());
+        let regions = [Some(&*self.region), signed_for, asked.region.as_deref().filter(|region| !region.is_empty())];
+        if *error.code() != S3ErrorCode::BucketAlreadyOwnedByYou
+            || regions.into_iter().flatten().any(|region| region != NAMELESS_REGION)
+        {
+            return Ok(false);
+        }
+        let row = reads::read_bucket(&self.node, &asked.bucket).await?;
+        let same_ownership = asked.ownership == Ownership::Unsaid || asked.ownership == row.ownership;
+        Ok(row.acl == asked.acl && same_ownership && (row.lock.is_some() || !asked.lock))
+    }
+
+    pub(crate) async fn delete_bucket(
+        &self,
+        mut request: S3Request<DeleteBucketInput>,
+    ) -> S3Result<S3Response<DeleteBucketOutput>> {
+        let call = Call::of(&mut request)?;
+        let op = Op::DeleteBucket(DeleteBucket { bucket: request.input.bucket });
+        let (_, headers) = self.write(&call, op).await?;
+        Ok(S3Response::with_headers(DeleteBucketOutput {}, headers))
+    }
+
+    pub(crate) async fn head_bucket(
+        &self,
+        request: S3Request<HeadBucketInput>,
+    ) -> S3Result<S3Response<HeadBucketOutput>> {
+        reads::read_bucket(&self.node, &request.input.bucket).await?;
+        let output = HeadBucketOutput { bucket_region: Some(self.region.to_string()), ..HeadBucketOutput::default() };
+        Ok(S3Response::new(output))
+    }
+
+    pub(crate) async fn get_bucket_location(
+        &self,
+        request: S3Request<GetBucketLocationInput>,
+    ) -> S3Result<S3Response<GetBucketLocationOutput>> {
+        reads::read_bucket(&self.node, &request.input.bucket).await?;
+        let region =
+            (&*self.region != NAMELESS_REGION).then(|| BucketLocationConstraint::from(self.region.to_string()));
+        Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region }))
+    }
+
+    pub(crate) async fn list_buckets(
+        &self,
+        request: S3Request<ListBucketsInput>,
+    ) -> S3Result<S3Response<ListBucketsOutput>> {
+        let context = RequestContext::of(&request)?;
+        let input = request.input;
+        let max = match input.max_buckets {
+            None => BUCKETS_MAX,
+            Some(max) => usize::try_from(max)
+                .ok()
+                .filter(|max| (1..=BUCKETS_MAX).contains(max))
+                .ok_or_else(|| s3_error!(InvalidArgument, "max-buckets must be between 1 and {BUCKETS_MAX}"))?,
+        };
+        let after = input.continuation_token.as_deref().map(read_token).transpose()?;
+        // Only commands on every slot change buckets, so one slot is enough to be current.
+        reads::catch_up_shared(&self.node).await?;
+        let all = of_view(self.node.read(), |view| query::buckets(view)).await?;
+        let (principal, permission) = (self.authorizer.identities.principal(&context.caller)?, context.permission()?);
+        let prefix = input.prefix.as_deref().unwrap_or_default();
+        // Every bucket is in the region of this node.
+        let elsewhere = input.bucket_region.as_deref().is_some_and(|region| region != &*self.region);
+        let mut found: Vec<Bucket> = all
+            .into_iter()
+            .filter(|(name, _)| {
+                !elsewhere && name.starts_with(prefix) && after.as_ref().is_none_or(|after| name > after)
+            })
+            .filter(|(name, _)| self.authorizer.may_use(&principal, permission, name))
+            .take(max + 1)
+            .map(|(name, row)| Bucket {
+                creation_date: Some(timestamp(row.created_ms())),
+                bucket_region: input.max_buckets.is_some().then(|| self.region.to_string()),
+                name: Some(name),
+            })
+            .collect();
+        let more = found.len() > max;
+        found.truncate(max);
+        let token = found.last().filter(|_| more).and_then(|bucket| bucket.name.as_deref()).map(write_token);
+        Ok(S3Response::new(ListBucketsOutput {
+            buckets: Some(found),
+            continuation_token: token,
+            owner: Some(self.owner()),
+            prefix: input.prefix,
+        }))
+    }
+
+    pub(crate) async fn get_bucket_versioning(
+        &self,
+        request: S3Request<GetBucketVersioningInput>,
+    ) -> S3Result<S3Response<GetBucketVersioningOutput>> {
+        let status = match reads::read_bucket(&self.node, &request.input.bucket).await?.versioning {
+            Versioning::Off => None,
+            Versioning::Enabled => Some(BucketVersioningStatus::ENABLED),
+            Versioning::Suspended => Some(BucketVersioningStatus::SUSPENDED),
+        };
+        let status = status.map(BucketVersioningStatus::from_static);
+        Ok(S3Response::new(GetBucketVersioningOutput { status, mfa_delete: None }))
+    }
+
+    pub(crate) async fn put_bucket_versioning(
+        &self,
+        mut request: S3Request<PutBucketVersioningInput>,
+    ) -> S3Result<S3Response<PutBucketVersioningOutput>> {
+        let call = Call::of(&mut request)?;
+        let input = request.input;
+        if input.versioning_configuration.mfa_delete.is_some_and(|mfa| mfa.as_str() != "Disabled") {
+            return Err(s3_error!(NotImplemented, "MFA delete is not implemented"));
+        }
+        let versioning = match input.versioning_configuration.status.as_ref().map(BucketVersioningStatus::as_str) {
+            Some(BucketVersioningStatus::ENABLED) => Versioning::Enabled,
+            Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
+            Some(_) => return Err(s3_error!(MalformedXML)),
+            None => {
+                return Err(s3_error!(
+                    IllegalVersioningConfigurationException,
+                    "The Versioning element must be specified"
+                ));
+            }
+        };
+        let op = Op::SetVersioning(SetVersioning { bucket: input.bucket, versioning });
+        let (_, headers) = self.write(&call, op).await?;
+        Ok(S3Response::with_headers(PutBucketVersioningOutput {}, headers))
+    }
+}
+
+/// A paging token: opaque to clients, the last name or key that was given.
+pub(crate) fn write_token(last: &str) -> String {
+    TOKEN.encode(format!("1{last}"))
+}
+
+/// The inverse of [`write_token`].
+pub(crate) fn read_token(token: &str) -> S3Result<String> {
+    let bytes = TOKEN.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let last = bytes.as_deref().and_then(|text| text.strip_prefix('1'));
+    last.map(str::to_owned).ok_or_else(|| s3_error!(InvalidArgument, "The continuation token provided is incorrect"))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_opaque_and_checked() {
+        for last in ["a", "", "ü/\u{1}", "1"] {
+            assert_eq!(read_token(&write_token(last)).unwrap(), last);
+        }
+        for bad in ["a", "%%", "", "Mg"] {
+            assert_eq!(read_token(bad).unwrap_err().code().as_str(), "InvalidArgument", "{bad}");
+        }
+    }
+}

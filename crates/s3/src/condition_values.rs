@@ -1,0 +1,66 @@
+//! What policy conditions see of a request beyond its head: the tags that it writes, and the settings of the upload that it continues.
+
+use access::{Permission, RequestContext, documents};
+use s3s::S3Result;
+use s3s::access::S3AccessContext;
+use s3s::dto::Tagging;
+use s3wire::outcome::version_selector;
+use types::OrderKey;
+
+use crate::state::S3Api;
+use crate::{storage_class, tags};
+
+impl S3Api {
+    /// Completes a claim. Malformed input adds nothing here; the operation refuses it.
+    pub(crate) async fn describe(
+        &self,
+        permission: &mut Permission,
+        request: &S3AccessContext<'_>,
+        context: &RequestContext,
+    ) -> S3Result<()> {
+        permission.version = version_selector(permission.condition_values.value("versionId")).unwrap_or_default();
+        let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+        let header_tags = || tags::of_header(header("x-amz-tagging")).unwrap_or_default();
+        let (creates_object, request_tags) = match request.s3_op().name() {
+            "PutObject" => (Some(true), header_tags()),
+            "CopyObject" if header("x-amz-tagging-directive") == Some("REPLACE") => (Some(true), header_tags()),
+            "CopyObject" => (Some(true), Vec::new()),
+            "CreateMultipartUpload" => (Some(false), header_tags()),
+            "UploadPart" | "UploadPartCopy" => (Some(false), self.inherit_from_upload(permission, request).await?),
+            "CompleteMultipartUpload" => (Some(true), self.inherit_from_upload(permission, request).await?),
+            "PutObjectTagging" => {
+                let tag_set = documents::read::<Tagging>(&context.document()).map(|tagging| tagging.tag_set);
+                (None, tag_set.into_iter().flatten().filter_map(|tag| tag.key.zip(tag.value)).collect())
+            }
+            _ => return Ok(()),
+        };
+        permission.condition_values.request_tags = request_tags;
+        permission.condition_values.set("creates-object", creates_object.map(|creates| creates.to_string()));
+        Ok(())
+    }
+
+    /// Parts and completions do not repeat the headers of their upload. A policy that demands encryption must still let them through.
+    /// Returns the tags of the upload.
+    async fn inherit_from_upload(
+        &self,
+        permission: &mut Permission,
+        request: &S3AccessContext<'_>,
+    ) -> S3Result<tags::Tags> {
+        let mut parameters = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
+        let id = parameters.find(|(name, _)| name == "uploadId").and_then(|(_, id)| OrderKey::from_hex(&id));
+        let (Some(id), Some(key)) = (id, &permission.object) else { return Ok(Vec::new()) };
+        let Some((attributes, is_encrypted)) = self
+            .upload_settings(&permission.bucket, key, id)
+            .await?
+            .map(|found| (found.attributes, found.is_encrypted))
+        else {
+            return Ok(Vec::new());
+        };
+        let condition_values = &mut permission.condition_values;
+        let has_customer_key = attributes.customer_key.is_some();
+        condition_values.set("x-amz-server-side-encryption", (is_encrypted && !has_customer_key).then_some("AES256"));
+        condition_values.set("x-amz-server-side-encryption-customer-algorithm", has_customer_key.then_some("AES256"));
+        condition_values.set("x-amz-storage-class", Some(storage_class::name(attributes.storage_class)));
+        Ok(attributes.tags)
+    }
+}

@@ -1,0 +1,108 @@
+//! Documents of a bucket's configuration, and settings that cannot be changed here: reads return the AWS default, and only writes of
+//! that default are accepted.
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use s3s::dto::{
+    BucketAccelerateStatus, DeleteBucketReplicationInput, DeleteBucketReplicationOutput, DeleteBucketWebsiteInput,
+    DeleteBucketWebsiteOutput, GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput,
+    GetBucketAnalyticsConfigurationInput, GetBucketAnalyticsConfigurationOutput,
+    GetBucketIntelligentTieringConfigurationInput, GetBucketIntelligentTieringConfigurationOutput,
+    GetBucketInventoryConfigurationInput, GetBucketInventoryConfigurationOutput, GetBucketLoggingInput,
+    GetBucketLoggingOutput, GetBucketMetricsConfigurationInput, GetBucketMetricsConfigurationOutput,
+    GetBucketNotificationConfigurationInput, GetBucketNotificationConfigurationOutput, GetBucketReplicationInput,
+    GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput, GetBucketWebsiteInput,
+    GetBucketWebsiteOutput, ListBucketAnalyticsConfigurationsInput, ListBucketAnalyticsConfigurationsOutput,
+    ListBucketIntelligentTieringConfigurationsInput, ListBucketIntelligentTieringConfigurationsOutput,
+    ListBucketInventoryConfigurationsInput, ListBucketInventoryConfigurationsOutput,
+    ListBucketMetricsConfigurationsInput, ListBucketMetricsConfigurationsOutput, NotificationConfiguration, Payer,
+    PutBucketAccelerateConfigurationInput, PutBucketAccelerateConfigurationOutput, PutBucketLoggingInput,
+    PutBucketLoggingOutput, PutBucketNotificationConfigurationInput, PutBucketNotificationConfigurationOutput,
+    PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
+};
+use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::error::{self, custom};
+use s3wire::reads;
+use types::Op;
+use types::attributes::{BucketChange, ConfigureBucket, DocumentKind};
+
+use crate::call::Call;
+use crate::state::S3Api;
+
+fn no_such_configuration() -> S3Error {
+    custom("NoSuchConfiguration", StatusCode::NOT_FOUND, "The specified configuration does not exist.")
+}
+
+/// Reads of a bucket's configuration that answer an error, or an empty document.
+macro_rules! unset {
+    ($($method:ident($input:ident) -> $output:ident = $response:expr;)*) => {
+        impl S3Api {
+            $(pub(crate) async fn $method(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                reads::read_bucket(&self.node, &request.input.bucket).await?;
+                let response: S3Result<$output> = $response;
+                response.map(S3Response::new)
+            })*
+        }
+
+        #[cfg(test)]
+        pub(crate) const UNSET: &[&str] = &[$(stringify!($method)),*];
+    };
+}
+
+unset! {
+    get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput) -> GetBucketAccelerateConfigurationOutput = Ok(Default::default());
+    get_bucket_analytics_configuration(GetBucketAnalyticsConfigurationInput) -> GetBucketAnalyticsConfigurationOutput = Err(no_such_configuration());
+    get_bucket_intelligent_tiering_configuration(GetBucketIntelligentTieringConfigurationInput) -> GetBucketIntelligentTieringConfigurationOutput = Err(no_such_configuration());
+    get_bucket_inventory_configuration(GetBucketInventoryConfigurationInput) -> GetBucketInventoryConfigurationOutput = Err(no_such_configuration());
+    get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput = Ok(Default::default());
+    get_bucket_metrics_configuration(GetBucketMetricsConfigurationInput) -> GetBucketMetricsConfigurationOutput = Err(no_such_configuration());
+    get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput = Ok(Default::default());
+    get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput = Err(s3_error!(ReplicationConfigurationNotFoundError));
+    get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput = Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
+    get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput = Err(s3_error!(NoSuchWebsiteConfiguration));
+    list_bucket_analytics_configurations(ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput = Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    list_bucket_intelligent_tiering_configurations(ListBucketIntelligentTieringConfigurationsInput) -> ListBucketIntelligentTieringConfigurationsOutput = Ok(ListBucketIntelligentTieringConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    list_bucket_inventory_configurations(ListBucketInventoryConfigurationsInput) -> ListBucketInventoryConfigurationsOutput = Ok(ListBucketInventoryConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    list_bucket_metrics_configurations(ListBucketMetricsConfigurationsInput) -> ListBucketMetricsConfigurationsOutput = Ok(ListBucketMetricsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+}
+
+/// Writes that are accepted if they ask for the default, which tools such as Terraform do.
+macro_rules! defaults {
+    ($($method:ident($name:ident: $input:ident) -> $output:ident if $is_default:expr;)*) => {
+        impl S3Api {
+            $(pub(crate) async fn $method(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                let $name = request.input;
+                reads::read_bucket(&self.node, &$name.bucket).await?;
+                if $is_default {
+                    Ok(S3Response::new($output::default()))
+                } else {
+                    Err(s3_error!(NotImplemented, "Only the default of this setting is implemented"))
+                }
+            })*
+        }
+    };
+}
+
+defaults! {
+    delete_bucket_replication(input: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput if true;
+    delete_bucket_website(input: DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput if true;
+    put_bucket_accelerate_configuration(input: PutBucketAccelerateConfigurationInput) -> PutBucketAccelerateConfigurationOutput if input.accelerate_configuration.status.is_none_or(|status| status.as_str() == BucketAccelerateStatus::SUSPENDED);
+    put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput if input.bucket_logging_status.logging_enabled.is_none();
+    put_bucket_notification_configuration(input: PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput if input.notification_configuration == NotificationConfiguration::default();
+    put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput if input.request_payment_configuration.payer.as_str() == Payer::BUCKET_OWNER;
+}
+
+impl S3Api {
+    /// Changes a part of a bucket's configuration.
+    pub(crate) async fn configure(&self, call: &Call, bucket: String, change: BucketChange) -> S3Result<HeaderMap> {
+        let (_, headers) = self.write(call, Op::ConfigureBucket(ConfigureBucket { bucket, change })).await?;
+        Ok(headers)
+    }
+
+    /// A document of a bucket's configuration, if it was set.
+    pub(crate) async fn document(&self, bucket: &str, kind: DocumentKind) -> S3Result<Option<Bytes>> {
+        reads::read_bucket(&self.node, bucket).await?;
+        let row = self.node.document(bucket, kind).map_err(|error| error::read(&error))?;
+        Ok(row.map(|row| row.document.0))
+    }
+}

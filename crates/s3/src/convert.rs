@@ -1,0 +1,36 @@
+//! Conversions between the types of s3s and those of the catalog.
+
+use std::time::{Duration, SystemTime};
+
+use s3s::dto::{ETag, Timestamp};
+use s3s::{S3Result, s3_error};
+use types::OrderKey;
+
+/// The scheme by which a client has reached the cluster.
+pub fn scheme(is_secure: bool) -> &'static str {
+    if is_secure { "https" } else { "http" }
+}
+
+/// The upload id as clients send it. One that cannot be one names no upload.
+pub(crate) fn upload_id(text: &str) -> S3Result<OrderKey> {
+    OrderKey::from_hex(text).ok_or_else(|| s3_error!(NoSuchUpload))
+}
+
+/// What is beyond the year 9999 (a lifecycle may count days without end) counts as its end: S3 cannot write it down.
+pub(crate) fn timestamp(unix_ms: u64) -> Timestamp {
+    Timestamp::from(SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms))
+}
+
+/// Milliseconds since the Unix epoch; times before it count as the epoch.
+pub(crate) fn unix_ms(timestamp: &Timestamp) -> u64 {
+    let at = time::OffsetDateTime::from(timestamp.clone());
+    u64::try_from(at.unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
+}
+
+pub(crate) fn etag(value: impl Into<String>) -> ETag {
+    ETag::Strong(value.into())
+}
+
+pub(crate) fn len_i64(len: u64) -> i64 {
+    i64::try_from(len).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,292 @@
+//! CopyObject: the body is shared in the catalog; the gateway reads it only when another checksum is asked
+//! for, when the copy has to be encrypted and the source is not, or when a customer's key is involved.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use http::HeaderMap;
+use node::memory::Transfer;
+use node::{BodyStream, CachedObject};
+use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, MetadataDirective, TaggingDirective};
+use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3wire::body::{DigestChoice, Digests, Hashes, Sink, Stored};
+use s3wire::outcome::{version_selector, version_text};
+use s3wire::{error, reads};
+use types::command::{Condition, CopyObject, PutObject, Source};
+use types::limits::PUT_LEN_MAX;
+use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
+use types::outcome::Written;
+use types::{Op, OrderKey, Outcome, Refusal};
+
+use crate::attributes::{self, lock_headers, named_tags};
+use crate::call::Call;
+use crate::checksums::{self, set_checksum};
+use crate::convert::{etag, timestamp};
+use crate::customer_keys::CustomerKey;
+use crate::put::{Encryption, checksum_of};
+use crate::state::S3Api;
+use crate::write::unexpected;
+use crate::{conditions, encryption, headers};
+
+/// What a gateway makes of the bytes of a source, and the content for which it holds.
+#[derive(Default)]
+pub(crate) struct Derived {
+    pub(crate) checksum: Option<Checksum>,
+    pub(crate) expect: Option<[u8; 32]>,
+    pub(crate) anew: Option<Box<EncryptedBody>>,
+}
+
+impl S3Api {
+    pub(crate) async fn copy_object(
+        &self,
+        mut request: S3Request<CopyObjectInput>,
+    ) -> S3Result<S3Response<CopyObjectOutput>> {
+        let (asked_encryption, customer_key) = encryption::take_choice(&mut request)?;
+        let mut call = Call::of(&mut request)?;
+        let input = request.input;
+        let source = source(
+            &input.copy_source,
+            Condition {
+                if_match: input.copy_source_if_match.as_ref().map(conditions::etag_match),
+                if_none_match: input.copy_source_if_none_match.as_ref().map(conditions::etag_match),
+                if_modified_since: input.copy_source_if_modified_since.as_ref().map(conditions::unix_secs),
+                if_unmodified_since: input.copy_source_if_unmodified_since.as_ref().map(conditions::unix_secs),
+                ..Condition::default()
+            },
+        )?;
+        self.authorize_source(&mut call, &source).await?;
+        let metadata = match input.metadata_directive.as_ref().map(MetadataDirective::as_str) {
+            None | Some(MetadataDirective::COPY) if call.headers.contains_key("x-amz-website-redirect-location") => {
+                return Err(s3_error!(
+                    NotImplemented,
+                    "A copy takes a website redirect only with the metadata directive REPLACE."
+                ));
+            }
+            None | Some(MetadataDirective::COPY) => None,
+            Some(MetadataDirective::REPLACE) => Some(headers::metadata(&call.headers, input.metadata)?),
+            Some(_) => return Err(s3_error!(InvalidArgument, "Unknown metadata directive.")),
+        };
+        let replaces_tags = match input.tagging_directive.as_ref().map(TaggingDirective::as_str) {
+            None | Some(TaggingDirective::COPY) => false,
+            Some(TaggingDirective::REPLACE) => true,
+            Some(_) => return Err(s3_error!(InvalidArgument, "Unknown tagging directive.")),
+        };
+        let given = attributes::of_write(
+            // As in AWS, tags count only where they replace those of the source.
+            named_tags(input.tagging.as_ref().filter(|_| replaces_tags))?,
+            &lock_headers!(input),
+        )?;
+        let attributes = self.attributes(&mut call, given)?;
+        let asked =
+            input.checksum_algorithm.as_ref().map(|name| checksums::named_algorithm(name.as_str())).transpose()?;
+        let is_encrypted = asked_encryption || self.demands_encryption(&input.bucket)?;
+        let copy = CopyObject {
+            source,
+            bucket: input.bucket,
+            key: input.key,
+            metadata,
+            condition: conditions::raw_destination(&call.headers)?,
+            attributes,
+            replaces_tags,
+            encrypted: asked_encryption,
+            ..CopyObject::default()
+        };
+        let source_key = CustomerKey::of_source(&call.context)?;
+        let (written, headers) = if source_key.is_some() || customer_key.is_some() {
+            // As with the node's own encryption, the copy of an encrypted object is never stored in plain.
+            let encryption =
+                Encryption { by_node: is_encrypted || customer_key.is_none(), customer_key: customer_key.as_ref() };
+            Box::pin(self.reencrypt(&mut call, copy, asked, source_key, encryption)).await?
+        } else {
+            let Derived { checksum, expect, anew } =
+                self.derive(&copy.source, &copy.bucket, asked, is_encrypted).await?;
+            let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
+            let (outcome, headers) = self.write(&call, op).await?;
+            let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };
+            (written, headers)
+        };
+        let mut result = CopyObjectResult {
+            e_tag: Some(etag(written.etag)),
+            last_modified: Some(timestamp(written.modified_ms)),
+            ..CopyObjectResult::default()
+        };
+        if let Some(checksum) = &written.checksum {
+            set_checksum!(result, checksum.algorithm, checksums::text(checksum, written.parts));
+            result.checksum_type = Some(checksums::kind(checksum.kind));
+        }
+        let output = CopyObjectOutput {
+            copy_object_result: Some(result),
+            copy_source_version_id: written.source_version.map(OrderKey::to_hex),
+            version_id: version_text(written.version, written.null_version),
+            server_side_encryption: encryption::shown(written.encrypted),
+            ..CopyObjectOutput::default()
+        };
+        Ok(S3Response::with_headers(output, headers))
+    }
+
+    /// A copy from or to a customer's key: the source is read, and written as a new object.
+    async fn reencrypt(
+        &self,
+        call: &mut Call,
+        copy: CopyObject,
+        asked: Option<ChecksumAlgorithm>,
+        source_key: Option<CustomerKey>,
+        encryption: Encryption<'_>,
+    ) -> S3Result<(Written, HeaderMap)> {
+        let CopyObject { source, bucket, key, metadata, mut condition, mut attributes, replaces_tags, .. } = copy;
+        reads::expect_bucket(&self.node, &bucket).await?;
+        let version = source.version.map(crate::versions::selector_text);
+        let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
+        let row = &object.row;
+        let source_key = CustomerKey::verify(source_key, &row.attributes)?;
+        if !catalog::may_copy(&source.condition, row) {
+            return Err(conditions::refusal(&Refusal::SourcePreconditionFailed, &call.headers));
+        }
+        expect_copyable(row.len)?;
+        let present =
+            row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
+        let algorithm = asked.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        let pieces = self.plain_body(&object, 0..row.len, source_key);
+        let stored = self.take_stored(&bucket, pieces, row.len, Some(algorithm), encryption).await?;
+        if !replaces_tags {
+            attributes.tags.clone_from(&row.attributes.tags);
+        }
+        let is_unconditional = condition == Condition::default();
+        // A key rotation must not put the old content over a write that arrived meanwhile.
+        if (&source.bucket, &source.key, source.version) == (&bucket, &key, None) {
+            condition.if_version = Some(row.order);
+        }
+        let metadata = metadata.unwrap_or_else(|| row.metadata.clone());
+        let put = PutObject { bucket, key, metadata, condition, attributes, ..PutObject::default() };
+        match self.write_object(call, put, stored, encryption.customer_key).await {
+            Ok((written, headers)) => Ok((Written { source_version: row.version_id(), ..written }, headers)),
+            Err(error)
+                if is_unconditional
+                    && matches!(error.code(), S3ErrorCode::PreconditionFailed | S3ErrorCode::NoSuchKey) =>
+            {
+                Err(error::refusal(&Refusal::SourceChanged))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What a copy needs of the source's bytes. What is wrong with the source otherwise the command itself finds, so that
+    /// the ledger has it.
+    pub(crate) async fn derive(
+        &self,
+        source: &Source,
+        bucket: &str,
+        asked: Option<ChecksumAlgorithm>,
+        is_encrypted: bool,
+    ) -> S3Result<Derived> {
+        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
+        let found =
+            self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
+        let found = found.filter(|object| !object.row.marker && catalog::may_copy(&source.condition, &object.row));
+        let Some(object) = found else { return Ok(Derived::default()) };
+        CustomerKey::verify(None, &object.row.attributes)?;
+        expect_copyable(object.row.len)?;
+        if is_encrypted && !object.row.encrypted {
+            self.encrypt_stored(bucket, &object, asked).await
+        } else {
+            self.checksum_stored(&object, asked).await
+        }
+    }
+
+    /// A checksum that the source does not have yet, if one is asked for.
+    async fn checksum_stored(&self, object: &Arc<CachedObject>, asked: Option<ChecksumAlgorithm>) -> S3Result<Derived> {
+        let has = |algorithm| {
+            object.row.checksum.as_ref().is_some_and(|c| c.algorithm == algorithm && c.kind == ChecksumKind::FullObject)
+        };
+        let Some(algorithm) = asked.filter(|&algorithm| !has(algorithm)) else { return Ok(Derived::default()) };
+        let value = self.hash_stored(object, algorithm).await?;
+        let checksum = Checksum { algorithm, kind: ChecksumKind::FullObject, value };
+        Ok(Derived { checksum: Some(checksum), expect: Some(object.row.digest), anew: None })
+    }
+
+    /// The source's bytes, encrypted, in one piece: so the copy has the MD5 of the whole for its ETag, and a checksum of the
+    /// whole, as AWS gives it to any copy.
+    async fn encrypt_stored(
+        &self,
+        bucket: &str,
+        object: &Arc<CachedObject>,
+        asked: Option<ChecksumAlgorithm>,
+    ) -> S3Result<Derived> {
+        let present = object.row.checksum.as_ref().map(|checksum| checksum.algorithm);
+        let algorithm = asked.or(present).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        let (pieces, encryption) =
+            (self.node.body(object, 0..object.row.len), Encryption { by_node: true, customer_key: None });
+        let stored = self.take_stored(bucket, pieces, object.row.len, Some(algorithm), encryption).await?;
+        let checksum = checksum_of(&stored);
+        let Stored { body, digest, md5, sealed_key, .. } = stored;
+        let anew = sealed_key.map(|sealed_key| Box::new(EncryptedBody { body, digest, md5, sealed_key }));
+        Ok(Derived { checksum, expect: Some(object.row.digest), anew })
+    }
+
+    /// Takes stored bytes in once more, as a body of their own.
+    pub(crate) async fn take_stored(
+        &self,
+        bucket: &str,
+        mut pieces: BodyStream,
+        len: u64,
+        checksum: Option<ChecksumAlgorithm>,
+        encryption: Encryption<'_>,
+    ) -> S3Result<Stored> {
+        let _memory = self.node.memory().reserve(Transfer::Copy(len)).await.map_err(|error| error::write(&error))?;
+        let wanted = DigestChoice { payload_sha256: false, checksum };
+        let keystream = encryption.customer_key.map(CustomerKey::keystream);
+        let sink = Sink::with_customer_key(&self.node, len, wanted, encryption.by_node, keystream);
+        let mut sink = sink.map_err(|error| error::write(&error))?;
+        sink.set_bucket(bucket);
+        while let Some(piece) = pieces.next().await {
+            let piece = piece.map_err(|error| error::stored_body(&error))?;
+            sink.push(piece).await.map_err(|error| error::write(&error))?;
+        }
+        sink.finish().await.map_err(|error| error::write(&error))
+    }
+
+    async fn hash_stored(&self, object: &Arc<CachedObject>, algorithm: ChecksumAlgorithm) -> S3Result<Bytes> {
+        let wanted = DigestChoice { payload_sha256: false, checksum: Some(algorithm) };
+        let reserved = self.node.memory().reserve(Transfer::Download(object.row.len)).await;
+        let _memory = reserved.map_err(|error| error::write(&error))?;
+        let mut hashes = Box::new(Hashes::without_md5(wanted));
+        let mut pieces = self.node.body(object, 0..object.row.len);
+        while let Some(piece) = pieces.next().await {
+            let piece = piece.map_err(|error| error::stored_body(&error))?;
+            let hashed = tokio::task::spawn_blocking(move || {
+                hashes.update(&piece);
+                hashes
+            });
+            hashes = hashed.await.map_err(|_| s3_error!(ServiceUnavailable))?;
+        }
+        let mut digests = Digests::default();
+        hashes.finish(wanted, &mut digests);
+        digests.checksum.map(|(_, value)| value.into()).ok_or_else(|| s3_error!(InternalError))
+    }
+}
+
+pub(crate) fn expect_copyable(len: u64) -> S3Result<()> {
+    if len > PUT_LEN_MAX {
+        return Err(s3_error!(
+            InvalidRequest,
+            "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_LEN_MAX}"
+        ));
+    }
+    Ok(())
+}
+
+/// The source of a copy, as the command names it.
+pub(crate) fn source(source: &CopySource, condition: Condition) -> S3Result<Source> {
+    match source {
+        CopySource::Bucket { bucket, key, version_id } => Ok(Source {
+            bucket: bucket.to_string(),
+            key: key.to_string(),
+            version: version_selector(version_id.as_deref())?,
+            condition,
+        }),
+        CopySource::AccessPoint { .. } | CopySource::Outpost { .. } => {
+            Err(s3_error!(NotImplemented, "Access points are not implemented"))
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Encryption at rest (SSE-S3): what requests ask for, what answers say of it, and the default of a bucket. The node encrypts.
+
+use access::RequestContext;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use s3s::dto::{
+    DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, GetBucketEncryptionInput, GetBucketEncryptionOutput,
+    PutBucketEncryptionInput, PutBucketEncryptionOutput, ServerSideEncryption, ServerSideEncryptionByDefault,
+    ServerSideEncryptionConfiguration, ServerSideEncryptionRule,
+};
+use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::error::{self, custom};
+use s3wire::reads;
+use types::attributes::BucketChange;
+
+use crate::call::Call;
+use crate::customer_keys::CustomerKey;
+use crate::state::S3Api;
+
+/// How a client asks for a body to be encrypted.
+const HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
+
+/// Whether a write asks to be encrypted. The header is taken out: where it is left, it asks for what the operation does not do.
+pub(crate) fn take_asked(headers: &mut HeaderMap) -> S3Result<bool> {
+    headers.get_all(HEADER).iter().map(HeaderValue::as_bytes).try_for_each(check)?;
+    Ok(headers.remove(HEADER).is_some())
+}
+
+/// How a write asks for its body to be encrypted: by the node (`true`), with the customer's key, or not at all.
+pub(crate) fn take_choice<T>(request: &mut S3Request<T>) -> S3Result<(bool, Option<CustomerKey>)> {
+    let asked = take_asked(&mut request.headers)?;
+    let key = CustomerKey::of_object(&*RequestContext::of(request)?)?;
+    if asked && key.is_some() {
+        return Err(s3_error!(
+            InvalidArgument,
+            "Server Side Encryption with Customer provided key is incompatible with the encryption method specified"
+        ));
+    }
+    Ok((asked, key))
+}
+
+/// What answers say of an object, an upload or a part.
+pub(crate) fn shown(is_encrypted: bool) -> Option<ServerSideEncryption> {
+    is_encrypted.then(|| ServerSideEncryption::from_static(ServerSideEncryption::AES256))
+}
+
+fn check(algorithm: &[u8]) -> S3Result<()> {
+    match algorithm {
+        b"AES256" => Ok(()),
+        b"aws:kms" | b"aws:kms:dsse" | b"aws:fsx" => Err(no_other_keys()),
+        _ => Err(custom(
+            "InvalidEncryptionAlgorithmError",
+            StatusCode::BAD_REQUEST,
+            "The encryption request that you specified is not valid. The valid value is AES256.",
+        )),
+    }
+}
+
+fn no_other_keys() -> S3Error {
+    s3_error!(NotImplemented, "KMS keys are not implemented; request AES256, which uses the cluster's own key")
+}
+
+/// Whether a configuration is the one that there is: AES256 for everything.
+fn check_rules(configuration: &ServerSideEncryptionConfiguration) -> S3Result<()> {
+    let [rule] = configuration.rules.as_slice() else { return Err(s3_error!(MalformedXML)) };
+    let Some(default) = &rule.apply_server_side_encryption_by_default else { return Err(s3_error!(MalformedXML)) };
+    check(default.sse_algorithm.as_str().as_bytes())?;
+    // `BucketKeyEnabled` only affects KMS.
+    if default.kms_master_key_id.as_ref().is_some_and(|id| !id.is_empty()) {
+        return Err(no_other_keys());
+    }
+    Ok(())
+}
+
+impl S3Api {
+    /// Whether a bucket demands encryption, as far as it is known here; execution judges again.
+    pub(crate) fn demands_encryption(&self, bucket: &str) -> S3Result<bool> {
+        let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
+        Ok(row.is_some_and(|row| row.encrypted))
+    }
+
+    pub(crate) async fn get_bucket_encryption(
+        &self,
+        request: S3Request<GetBucketEncryptionInput>,
+    ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
+        if !reads::read_bucket(&self.node, &request.input.bucket).await?.encrypted {
+            let code = "ServerSideEncryptionConfigurationNotFoundError";
+            return Err(custom(code, StatusCode::NOT_FOUND, "The server side encryption configuration was not found"));
+        }
+        let default = ServerSideEncryptionByDefault {
+            kms_master_key_id: None,
+            sse_algorithm: ServerSideEncryption::from_static(ServerSideEncryption::AES256),
+        };
+        let rule = ServerSideEncryptionRule {
+            apply_server_side_encryption_by_default: Some(default),
+            bucket_key_enabled: Some(false),
+        };
+        let configuration = ServerSideEncryptionConfiguration { rules: vec![rule] };
+        let output = GetBucketEncryptionOutput { server_side_encryption_configuration: Some(configuration) };
+        Ok(S3Response::new(output))
+    }
+
+    pub(crate) async fn put_bucket_encryption(
+        &self,
+        mut request: S3Request<PutBucketEncryptionInput>,
+    ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
+        let call = Call::of(&mut request)?;
+        check_rules(&request.input.server_side_encryption_configuration)?;
+        let headers = self.configure(&call, request.input.bucket, BucketChange::Encrypted(true)).await?;
+        Ok(S3Response::with_headers(PutBucketEncryptionOutput {}, headers))
+    }
+
+    pub(crate) async fn delete_bucket_encryption(
+        &self,
+        mut request: S3Request<DeleteBucketEncryptionInput>,
+    ) -> S3Result<S3Response<DeleteBucketEncryptionOutput>> {
+        let call = Call::of(&mut request)?;
+        let headers = self.configure(&call, request.input.bucket, BucketChange::Encrypted(false)).await?;
+        Ok(S3Response::with_headers(DeleteBucketEncryptionOutput {}, headers))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn asked(values: &[&'static str]) -> Result<bool, String> {
+        let mut headers = HeaderMap::new();
+        for value in values {
+            headers.append(HEADER, HeaderValue::from_static(value));
+        }
+        let asked = take_asked(&mut headers).map_err(|error| error.code().as_str().to_owned())?;
+        assert!(headers.is_empty());
+        Ok(asked)
+    }
+
+    #[test]
+    fn only_the_own_keys_are_there() {
+        assert_eq!(asked(&[]), Ok(false));
+        assert_eq!(asked(&["AES256"]), Ok(true));
+        assert_eq!(asked(&["AES256", "aws:kms"]), Err("NotImplemented".to_owned()));
+        assert_eq!(asked(&["aws:kms:dsse"]), Err("NotImplemented".to_owned()));
+        for wrong in ["", "aes256", "AES128"] {
+            assert_eq!(asked(&[wrong]), Err("InvalidEncryptionAlgorithmError".to_owned()), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_bucket_has_one_rule_and_it_is_ours() {
+        let rule = |algorithm: &'static str, key: Option<&str>, bucket_key| ServerSideEncryptionRule {
+            apply_server_side_encryption_by_default: Some(ServerSideEncryptionByDefault {
+                kms_master_key_id: key.map(str::to_owned),
+                sse_algorithm: ServerSideEncryption::from_static(algorithm),
+            }),
+            bucket_key_enabled: bucket_key,
+        };
+        let code = |rules| {
+            check_rules(&ServerSideEncryptionConfiguration { rules }).map_err(|error| error.code().as_str().to_owned())
+        };
+        assert_eq!(code(vec![rule("AES256", None, None)]), Ok(()));
+        assert_eq!(code(vec![rule("AES256", Some(""), Some(true))]), Ok(()));
+        for refused in [rule("aws:kms", None, None), rule("AES256", Some("key"), None)] {
+            assert_eq!(code(vec![refused]), Err("NotImplemented".to_owned()));
+        }
+        let none = ServerSideEncryptionRule { apply_server_side_encryption_by_default: None, bucket_key_enabled: None };
+        for malformed in [vec![], vec![none], vec![rule("AES256", None, None), rule("AES256", None, None)]] {
+            assert_eq!(code(malformed), Err("MalformedXML".to_owned()));
+        }
+    }
+}

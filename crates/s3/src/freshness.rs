@@ -1,0 +1,113 @@
+//! How fresh the answer to a read has to be: `x-entangle-read`.
+
+use access::RequestContext;
+use http::{HeaderMap, HeaderName};
+use node::{Position, ReadView};
+use s3s::{S3Result, s3_error};
+use s3wire::signature::Version;
+use s3wire::{error, reads};
+use types::OrderKey;
+
+use crate::state::S3Api;
+
+/// What a read asks for.
+const READ_HEADER: HeaderName = HeaderName::from_static("x-entangle-read");
+
+/// How fresh an answer has to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Freshness {
+    /// It has every write that anyone was told of before the request.
+    Linearizable,
+    /// It is what the node has, at once.
+    Stale,
+    /// It has what is in the ledger up to a position.
+    After(Position),
+}
+
+impl Freshness {
+    fn of(headers: &HeaderMap) -> S3Result<Self> {
+        let Some(value) = headers.get(READ_HEADER) else { return Ok(Self::Linearizable) };
+        let wrong = || {
+            s3_error!(
+                InvalidArgument,
+                "x-entangle-read must be linearizable, stale, or at= and the x-entangle-order of a write or a size of the ledger"
+            )
+        };
+        match value.to_str().map_err(|_| wrong())? {
+            "linearizable" => Ok(Self::Linearizable),
+            "stale" => Ok(Self::Stale),
+            text => {
+                let position = text.strip_prefix("at=").ok_or_else(wrong)?;
+                let size = || position.parse().ok().map(Position::Size);
+                OrderKey::from_hex(position).map(Position::Order).or_else(size).map(Self::After).ok_or_else(wrong)
+            }
+        }
+    }
+}
+
+impl S3Api {
+    /// Returns when the state here is as fresh as a read of this key asks for; an empty key: of the whole bucket. The answer tells how
+    /// old it may be.
+    pub(crate) async fn refresh(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        bucket: &str,
+        key: &str,
+    ) -> S3Result<()> {
+        let freshness = Freshness::of(headers)?;
+        if freshness == Freshness::Linearizable {
+            return reads::catch_up(&self.node, bucket, key).await;
+        }
+        // What is read as it was is judged by the rules as they were. Others must see nothing of a bucket once it is closed.
+        // SigV2 does not cover this header, so anyone on the path could add it.
+        let is_v4 = context.signer.as_ref().is_some_and(|signer| signer.version == Version::V4);
+        if !context.summary.is_signed_by_key || !is_v4 {
+            return Err(s3_error!(
+                AccessDenied,
+                "Access Denied: x-entangle-read needs a SigV4 signature in the Authorization header, unless it is linearizable"
+            ));
+        }
+        if let Freshness::After(position) = freshness {
+            self.node.reach(position, bucket, key).await.map_err(|error| error::write(&error))?;
+        }
+        self.authorizer.bound_staleness(context, bucket, key).await?;
+        context.set_as_of(self.node.as_of(bucket, key));
+        Ok(())
+    }
+
+    /// The state that a listing of the keys with a prefix asks for.
+    pub(crate) async fn view(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        bucket: &str,
+        prefix: &str,
+    ) -> S3Result<ReadView> {
+        if Freshness::of(headers)? == Freshness::Linearizable {
+            return self.node.read_prefix(bucket, prefix).await.map_err(|error| error::write(&error));
+        }
+        self.refresh(context, headers, bucket, "").await?;
+        Ok(self.node.read())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_reads_ask_for() {
+        let of = |value: &str| Freshness::of(&HeaderMap::from_iter([(READ_HEADER, value.parse().unwrap())]));
+        assert_eq!(Freshness::of(&HeaderMap::new()).unwrap(), Freshness::Linearizable);
+        assert_eq!(of("linearizable").unwrap(), Freshness::Linearizable);
+        assert_eq!(of("stale").unwrap(), Freshness::Stale);
+        assert_eq!(of("at=17").unwrap(), Freshness::After(Position::Size(17)));
+        let order = OrderKey { item: 3, ..OrderKey::default() };
+        assert_eq!(of(&format!("at={}", order.to_hex())).unwrap(), Freshness::After(Position::Order(order)));
+        for wrong in ["", "Stale", "at=", "at=x", "at=-1", "at 17", "fresh"] {
+            assert_eq!(of(wrong).unwrap_err().code().as_str(), "InvalidArgument", "{wrong}");
+        }
+    }
+}

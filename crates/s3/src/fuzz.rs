@@ -1,0 +1,89 @@
+//! Entry points for the fuzz targets in `fuzz/`. Each takes any bytes, and panics only if a parser breaks one of its invariants.
+
+use access::{Action, ConditionValues, Observed, Policy, PolicyQuery};
+use s3wire::body::parse_in_steps;
+
+use crate::form::FormPolicy;
+
+/// Parses bytes as a bucket policy and as the policy of a form upload, and evaluates what parses.
+pub fn policy(bytes: &[u8]) {
+    if let Ok(policy) = FormPolicy::parse(bytes) {
+        let unmentioned = [("\u{0}unmentioned\u{0}\u{fffd}".repeat(bytes.len()), String::new())];
+        assert!(policy.check(&unmentioned, i64::MIN).is_err(), "a field without a condition passed");
+    }
+    let Ok(text) = core::str::from_utf8(bytes) else { return };
+    let Ok(policy) = Policy::read(text, "bkt") else { return };
+    let tags = [("a".to_owned(), "1".to_owned())];
+    let condition_values = ConditionValues {
+        source: Some([192, 0, 2, 1].into()),
+        prefix: Some("a/".to_owned()),
+        request_tags: tags.to_vec(),
+        ..ConditionValues::default()
+    };
+    let observed = Observed { now_secs: 1_800_000_000, object_tags: &tags };
+    for (action, object) in [(Action::GetObject, Some("a/b")), (Action::ListBucket, None)] {
+        let anonymous =
+            PolicyQuery { key: None, action, bucket: "bkt", object, condition_values: &condition_values, observed };
+        // A statement that applies to anonymous clients applies to everyone.
+        let signed = policy.evaluate(&PolicyQuery { key: Some("key"), ..anonymous });
+        assert!(
+            policy.evaluate(&anonymous).is_none() || signed.is_some(),
+            "a statement for everyone skipped an access key"
+        );
+    }
+}
+
+/// Parses bytes as a form with the boundary `xx`, whole and in small pieces. Both ways must give the same form.
+pub fn form(bytes: &[u8]) {
+    let Some((&step, body)) = bytes.split_first() else { return };
+    let parse = |step| parse_in_steps("multipart/form-data; boundary=xx", body, step).ok();
+    assert!(parse(usize::from(step) + 1) == parse(bytes.len()), "the result depends on how the form arrives");
+    let _ = parse_in_steps(&String::from_utf8_lossy(body), body, bytes.len());
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    const BUCKET_POLICY: &str = r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:Get*","Resource":"arn:aws:s3:::bkt/*",
+        "Condition":{"NumericLessThanIfExists":{"s3:ExistingObjectTag/a":2},"DateGreaterThan":{"aws:CurrentTime":"2020-01-01T00:00:00Z"},
+        "ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["a*"]},"Null":{"s3:x-amz-acl":true}}}]}"#;
+    const FORM_POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[{"a":"\$"},["eq","$key","k"],["content-length-range",1,2],]}"#;
+    const FORM: &str = "\u{3}--xx\r\nContent-Disposition: form-data; name=\"key\"\r\n\r\nk\r\n--xx\r\n\
+        Content-Disposition: form-data; name=file; filename=\"a\\\"b\"\r\n\r\nda\r\n--xta\r\n--xx--\r\n";
+
+    /// A valid input with a few bytes replaced, removed or repeated.
+    fn mutated(valid: &'static str) -> impl Strategy<Value = Vec<u8>> {
+        prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3), 0..4).prop_map(move |edits| {
+            let mut bytes = valid.as_bytes().to_vec();
+            for (index, byte, kind) in edits {
+                let at = index.index(bytes.len());
+                match kind {
+                    0 => bytes[at] = byte,
+                    1 => drop(bytes.remove(at)),
+                    _ => bytes.insert(at, bytes[at]),
+                }
+            }
+            bytes
+        })
+    }
+
+    #[test]
+    fn the_unmutated_inputs_are_valid() {
+        assert!(super::Policy::read(BUCKET_POLICY, "bkt").is_ok());
+        assert!(super::FormPolicy::parse(FORM_POLICY.as_bytes()).is_ok());
+        assert!(super::parse_in_steps("multipart/form-data; boundary=xx", &FORM.as_bytes()[1..], 7).is_ok());
+    }
+
+    proptest! {
+        #[test]
+        fn policy_parsers_keep_their_invariants(bytes in prop_oneof![mutated(BUCKET_POLICY), mutated(FORM_POLICY), any::<Vec<u8>>()]) {
+            super::policy(&bytes);
+        }
+
+        #[test]
+        fn the_form_parser_keeps_its_invariants(bytes in prop_oneof![mutated(FORM), any::<Vec<u8>>()]) {
+            super::form(&bytes);
+        }
+    }
+}

@@ -1,0 +1,469 @@
+//! GetObject, HeadObject, GetObjectAttributes.
+
+use std::ops::Range as Bytes;
+use std::sync::Arc;
+
+use access::RequestContext;
+use catalog::rows::{IndexedPart, ObjectRow};
+use futures::{StreamExt as _, TryFutureExt as _};
+use http::{HeaderMap, HeaderValue, Uri};
+use node::CachedObject;
+use node::memory::{Transfer, holding};
+use s3s::dto::{
+    Checksum as ChecksumDto, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
+    GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ObjectPart, Range, StreamingBlob,
+    TimestampFormat,
+};
+use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3wire::limits::UNRESERVED_LEN_MAX;
+use s3wire::outcome::{order_header, version_selector};
+use s3wire::{error, reads};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use types::command::{VersionSelector, Versioning};
+use types::limits::{LIST_PAGE_MAX, PARTS_MAX};
+use types::object::Checksum;
+
+use crate::attributes::Shown;
+use crate::checksums::{self, set_checksum};
+use crate::conditions::{ReadCondition, Verdict, is_range_wanted};
+use crate::convert::{etag, len_i64, timestamp};
+use crate::customer_keys::CustomerKey;
+use crate::limits::{SEND_ROOM_TIMEOUT, SENT_HELD_LEN};
+use crate::state::S3Api;
+use crate::{encryption, headers, storage_class};
+
+/// What of an object is asked for.
+struct Selection {
+    bytes: Bytes<u64>,
+    /// It is a part of the whole: 206.
+    partial: bool,
+    /// Number of parts, where one was asked for.
+    parts: Option<i32>,
+    /// The checksum of the part that was asked for.
+    part_checksum: Option<Checksum>,
+}
+
+impl S3Api {
+    pub(crate) async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
+        headers::refuse_unbuilt(&request.headers)?;
+        let context = RequestContext::of(&request)?;
+        let input = request.input;
+        self.refresh(&context, &request.headers, &input.bucket, &input.key).await?;
+        let object = self.look(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let row = &object.row;
+        context.set_shown(&object);
+        let mut customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
+        expect_known_to_override(&context, &request.uri)?;
+        evaluate(
+            &ReadCondition {
+                if_match: input.if_match.as_ref(),
+                if_none_match: input.if_none_match.as_ref(),
+                if_modified_since: input.if_modified_since.as_ref(),
+                if_unmodified_since: input.if_unmodified_since.as_ref(),
+            },
+            row,
+        )?;
+        let range = input.range.as_ref();
+        let range = range.filter(|_| is_range_wanted(&request.headers, &row.etag(), row.modified_ms() / 1000));
+        let selection = select(&object, range, input.part_number)?;
+        let shown = Shown::of(&row.attributes);
+        let mut output = GetObjectOutput {
+            accept_ranges: Some("bytes".to_owned()),
+            content_length: Some(len_i64(selection.bytes.end - selection.bytes.start)),
+            content_range: content_range(&selection, row.len),
+            parts_count: selection.parts,
+            e_tag: Some(etag(row.etag())),
+            last_modified: Some(timestamp(row.modified_ms())),
+            version_id: self.shown_version(&object, input.version_id.is_some())?,
+            content_type: Some(content_type(row)),
+            content_encoding: row.metadata.content_encoding.clone(),
+            content_disposition: row.metadata.content_disposition.clone(),
+            content_language: row.metadata.content_language.clone(),
+            cache_control: row.metadata.cache_control.clone(),
+            storage_class: storage_class::shown(row.attributes.storage_class),
+            website_redirect_location: row.metadata.website_redirect.clone(),
+            metadata: user_metadata(row),
+            server_side_encryption: encryption::shown(row.encrypted && customer_key.is_none()),
+            object_lock_mode: shown.mode,
+            object_lock_retain_until_date: shown.retain_until,
+            object_lock_legal_hold_status: shown.legal_hold,
+            tag_count: shown.tag_count,
+            expiration: if input.version_id.is_none() { self.expiration(&object)? } else { None },
+            ..GetObjectOutput::default()
+        };
+        if input.checksum_mode.is_some_and(|mode| mode.as_str() == "ENABLED")
+            && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
+        {
+            set_checksum!(output, checksum.algorithm, text);
+            output.checksum_type = Some(checksums::kind(checksum.kind));
+        }
+        let headers = own_headers(&context, row, customer_key.as_ref());
+        output.body = Some(match self.delegate_download(&context, &object, &selection.bytes, &mut customer_key) {
+            Some(body) => body.into(),
+            None => self.blob(&object, selection.bytes, customer_key, context.summary.is_signed_by_key).await?,
+        });
+        Ok(S3Response::with_headers(output, headers))
+    }
+
+    pub(crate) async fn head_object(
+        &self,
+        request: S3Request<HeadObjectInput>,
+    ) -> S3Result<S3Response<HeadObjectOutput>> {
+        headers::refuse_unbuilt(&request.headers)?;
+        let context = RequestContext::of(&request)?;
+        let input = request.input;
+        self.refresh(&context, &request.headers, &input.bucket, &input.key).await?;
+        let object = self.look(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let row = &object.row;
+        context.set_shown(&object);
+        let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
+        expect_known_to_override(&context, &request.uri)?;
+        evaluate(
+            &ReadCondition {
+                if_match: input.if_match.as_ref(),
+                if_none_match: input.if_none_match.as_ref(),
+                if_modified_since: input.if_modified_since.as_ref(),
+                if_unmodified_since: input.if_unmodified_since.as_ref(),
+            },
+            row,
+        )?;
+        let range = input.range.as_ref();
+        let range = range.filter(|_| is_range_wanted(&request.headers, &row.etag(), row.modified_ms() / 1000));
+        let selection = select(&object, range, input.part_number)?;
+        let shown = Shown::of(&row.attributes);
+        let mut headers = shown.tag_count_header();
+        headers.extend(own_headers(&context, row, customer_key.as_ref()));
+        let kept = &row.metadata;
+        let mut output = HeadObjectOutput {
+            accept_ranges: Some("bytes".to_owned()),
+            content_length: Some(len_i64(selection.bytes.end - selection.bytes.start)),
+            content_range: content_range(&selection, row.len),
+            parts_count: selection.parts,
+            e_tag: Some(etag(row.etag())),
+            last_modified: Some(timestamp(row.modified_ms())),
+            version_id: self.shown_version(&object, input.version_id.is_some())?,
+            content_type: input.response_content_type.or_else(|| Some(content_type(row))),
+            content_encoding: input.response_content_encoding.or_else(|| kept.content_encoding.clone()),
+            content_disposition: input.response_content_disposition.or_else(|| kept.content_disposition.clone()),
+            content_language: input.response_content_language.or_else(|| kept.content_language.clone()),
+            cache_control: input.response_cache_control.or_else(|| kept.cache_control.clone()),
+            storage_class: storage_class::shown(row.attributes.storage_class),
+            website_redirect_location: kept.website_redirect.clone(),
+            metadata: user_metadata(row),
+            server_side_encryption: encryption::shown(row.encrypted && customer_key.is_none()),
+            object_lock_mode: shown.mode,
+            object_lock_retain_until_date: shown.retain_until,
+            object_lock_legal_hold_status: shown.legal_hold,
+            expiration: if input.version_id.is_none() { self.expiration(&object)? } else { None },
+            ..HeadObjectOutput::default()
+        };
+        if input.checksum_mode.is_some_and(|mode| mode.as_str() == "ENABLED")
+            && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
+        {
+            set_checksum!(output, checksum.algorithm, text);
+            output.checksum_type = Some(checksums::kind(checksum.kind));
+        }
+        Ok(S3Response::with_headers(output, headers))
+    }
+
+    pub(crate) async fn get_object_attributes(
+        &self,
+        request: S3Request<GetObjectAttributesInput>,
+    ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
+        headers::refuse_unbuilt(&request.headers)?;
+        let context = RequestContext::of(&request)?;
+        let input = request.input;
+        let object = self.find(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let row = &object.row;
+        let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
+        // s3s takes each header line for one attribute; clients send one line with commas.
+        let wanted: Vec<String> = input
+            .object_attributes
+            .iter()
+            .flat_map(|line| line.as_str().split(','))
+            .map(|name| name.trim().to_owned())
+            .collect();
+        let known = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
+        if wanted.is_empty() || wanted.iter().any(|name| !known.contains(&name.as_str())) {
+            return Err(s3_error!(InvalidArgument, "Invalid attribute name specified."));
+        }
+        let wants = |name: &str| wanted.iter().any(|wanted| wanted == name);
+        let mut output = GetObjectAttributesOutput {
+            last_modified: Some(timestamp(row.modified_ms())),
+            version_id: self.shown_version(&object, input.version_id.is_some())?,
+            e_tag: wants("ETag").then(|| etag(row.etag())),
+            object_size: wants("ObjectSize").then(|| len_i64(row.len)),
+            storage_class: wants("StorageClass").then(|| storage_class::listed(row.attributes.storage_class)),
+            ..GetObjectAttributesOutput::default()
+        };
+        if wants("Checksum")
+            && let Some(checksum) = &whole_checksum(row, customer_key.as_ref())
+        {
+            let mut dto = ChecksumDto { checksum_type: Some(checksums::kind(checksum.kind)), ..ChecksumDto::default() };
+            set_checksum!(dto, checksum.algorithm, checksums::text(checksum, row.parts));
+            output.checksum = Some(dto);
+        }
+        if wants("ObjectParts") && row.parts > 0 {
+            output.object_parts = Some(attribute_parts(&object, input.max_parts, input.part_number_marker)?);
+        }
+        Ok(S3Response::new(output))
+    }
+
+    /// The object version that a read names, or why there is none.
+    pub(crate) async fn find(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
+        reads::catch_up(&self.node, bucket, key).await?;
+        self.look(bucket, key, version).await
+    }
+
+    /// The same in the state as it is here.
+    async fn look(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
+        let selector = version_selector(version)?;
+        let found = self.node.object(bucket, key, selector).map_err(|error| error::read(&error))?;
+        let Some(object) = found else {
+            reads::expect_bucket(&self.node, bucket).await?;
+            return Err(match selector {
+                None => s3_error!(NoSuchKey),
+                Some(_) => s3_error!(NoSuchVersion),
+            });
+        };
+        if object.row.marker { Err(marker_error(&object.row, selector)) } else { Ok(object) }
+    }
+
+    /// The version id that answers show: none in a bucket that never was versioned, unless it was asked for.
+    pub(crate) fn shown_version(&self, object: &CachedObject, asked: bool) -> S3Result<Option<String>> {
+        if !object.row.null || asked {
+            return Ok(Some(object.row.version_text()));
+        }
+        let bucket = self.node.bucket(&object.bucket).map_err(|error| error::read(&error))?;
+        let versioned = bucket.is_some_and(|bucket| bucket.versioning != Versioning::Off);
+        Ok(versioned.then(|| object.row.version_text()))
+    }
+
+    async fn blob(
+        &self,
+        object: &Arc<CachedObject>,
+        bytes: Bytes<u64>,
+        customer_key: Option<CustomerKey>,
+        has_key: bool,
+    ) -> S3Result<StreamingBlob> {
+        let transfer = Transfer::Download(object.row.len);
+        let reserve = || self.node.memory().reserve(transfer).map_err(|error| error::write(&error));
+        if let Some(inline) = object.inline().filter(|_| customer_key.is_none())
+            && let (Ok(start), Ok(end)) = (usize::try_from(bytes.start), usize::try_from(bytes.end))
+            && end <= inline.len()
+        {
+            let mut body = inline.slice(start..end);
+            if object.row.len > UNRESERVED_LEN_MAX {
+                body = holding(body, reserve().await?);
+            }
+            return Ok(StreamingBlob::from(Body::from(body)));
+        }
+        let len = object.row.len;
+        let share = if has_key { None } else { Some(room_to_send(&self.untrusted_sending, len).await?) };
+        let room = Arc::new((share, room_to_send(&self.sending, len).await?, reserve().await?));
+        let mut pieces = self.plain_body(object, bytes, customer_key);
+        // The status goes out with the first bytes, so that an unreadable object is an error and not a broken 200.
+        let first = pieces.next().await.transpose().map_err(|error| error::stored_body(&error))?;
+        let pieces = futures::stream::iter(first.map(Ok))
+            .chain(pieces)
+            .map(move |piece| piece.map(|piece| http_body::Frame::data(holding(piece, Arc::clone(&room)))));
+        Ok(StreamingBlob::from(Body::http_body_unsync(http_body_util::StreamBody::new(pieces))))
+    }
+}
+
+impl Selection {
+    /// The checksum of the object, and the text of the checksum of the selected bytes. A range has none.
+    fn checksum(&self, row: &ObjectRow, customer_key: Option<&CustomerKey>) -> Option<(Checksum, String)> {
+        let whole = whole_checksum(row, customer_key)?;
+        let text = match &self.part_checksum {
+            Some(part) if part.algorithm == whole.algorithm => checksums::text(part, 0),
+            _ if !self.partial || (row.parts == 0 && self.bytes == (0..row.len)) => checksums::text(&whole, row.parts),
+            _ => return None,
+        };
+        Some((whole, text))
+    }
+}
+
+fn whole_checksum(row: &ObjectRow, customer_key: Option<&CustomerKey>) -> Option<Checksum> {
+    row.checksum.clone().or_else(|| customer_key?.checksum(&row.attributes))
+}
+
+/// The headers that s3s has no field for. It would write `Expires` as a date, but the header is any text.
+fn own_headers(context: &RequestContext, row: &ObjectRow, customer_key: Option<&CustomerKey>) -> HeaderMap {
+    let mut headers = order_header(row.order);
+    headers.extend(CustomerKey::confirmation(customer_key));
+    let stored = || HeaderValue::from_bytes(row.metadata.expires.as_ref()?.as_bytes()).ok();
+    headers.extend(
+        context.removed_headers.response_expires.clone().or_else(stored).map(|value| (http::header::EXPIRES, value)),
+    );
+    headers
+}
+
+/// Room for what is read of a body and not sent yet. Clients that take their answers slowly hold it, so it is bounded for all of them.
+async fn room_to_send(rooms: &Arc<Semaphore>, len: u64) -> S3Result<OwnedSemaphorePermit> {
+    let held = u32::try_from(len).unwrap_or(u32::MAX).min(SENT_HELD_LEN);
+    let room = Arc::clone(rooms).acquire_many_owned(held);
+    match timeout(SEND_ROOM_TIMEOUT, room).await {
+        Ok(Ok(room)) => Ok(room),
+        Ok(Err(_)) | Err(_) => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
+    }
+}
+
+/// Strangers do not choose the headers of answers (AWS): a link to a public object would make a page of it.
+fn expect_known_to_override(context: &RequestContext, uri: &Uri) -> S3Result<()> {
+    let mut names = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).map(|(name, _)| name);
+    let mut overrides =
+        || context.removed_headers.response_expires.is_some() || names.any(|name| name.starts_with("response-"));
+    if context.caller.is_anonymous() && overrides() {
+        return Err(s3_error!(
+            InvalidRequest,
+            "Request specific response headers cannot be used for anonymous GET requests."
+        ));
+    }
+    Ok(())
+}
+
+fn attribute_parts(object: &CachedObject, max: Option<i32>, marker: Option<i32>) -> S3Result<GetObjectAttributesParts> {
+    let max = usize::try_from(max.unwrap_or(1000)).map_err(|_| s3_error!(InvalidArgument))?.min(LIST_PAGE_MAX);
+    let marker = marker.unwrap_or(0);
+    let mut page: Vec<&IndexedPart> = object.parts.iter().filter(|part| i32::from(part.number) > marker).collect();
+    let truncated = page.len() > max;
+    page.truncate(max);
+    let dto = |part: &&IndexedPart| {
+        let mut dto = ObjectPart {
+            part_number: Some(i32::from(part.number)),
+            size: Some(len_i64(part.len)),
+            ..ObjectPart::default()
+        };
+        if let Some(checksum) = &part.checksum {
+            set_checksum!(dto, checksum.algorithm, checksums::text(checksum, 0));
+        }
+        dto
+    };
+    // AWS lists the parts only where they have checksums; their number it always says.
+    let listed = object.parts.iter().any(|part| part.checksum.is_some());
+    Ok(GetObjectAttributesParts {
+        is_truncated: Some(truncated),
+        max_parts: i32::try_from(max).ok(),
+        next_part_number_marker: page.last().map(|part| i32::from(part.number)).or(Some(0)),
+        part_number_marker: Some(marker),
+        parts: listed.then(|| page.iter().map(dto).collect()),
+        total_parts_count: Some(i32::from(object.row.parts)),
+    })
+}
+
+fn select(object: &CachedObject, range: Option<&Range>, part: Option<i32>) -> S3Result<Selection> {
+    let row = &object.row;
+    match (range, part) {
+        (Some(_), Some(_)) => {
+            Err(s3_error!(InvalidRequest, "Cannot specify both Range header and partNumber query parameter."))
+        }
+        (None, None) => Ok(Selection { bytes: 0..row.len, partial: false, parts: None, part_checksum: None }),
+        (Some(range), None) => {
+            let bytes = range.check(row.len).map_err(|_| invalid_range(row.len))?;
+            Ok(Selection { bytes, partial: true, parts: None, part_checksum: None })
+        }
+        (None, Some(number)) => select_part(object, number),
+    }
+}
+
+fn select_part(object: &CachedObject, number: i32) -> S3Result<Selection> {
+    if !(1..=i32::from(PARTS_MAX)).contains(&number) {
+        return Err(s3_error!(InvalidArgument, "Part number must be an integer between 1 and 10000, inclusive"));
+    }
+    let row = &object.row;
+    if row.parts == 0 {
+        // An object that was put whole is its own first part.
+        let whole = Selection { bytes: 0..row.len, partial: row.len > 0, parts: None, part_checksum: None };
+        return if number == 1 { Ok(whole) } else { Err(invalid_part_number()) };
+    }
+    let mut offset = 0;
+    for part in &object.parts {
+        let end = offset + part.len;
+        if i32::from(part.number) == number {
+            return Ok(Selection {
+                bytes: offset..end,
+                partial: true,
+                parts: Some(i32::from(row.parts)),
+                part_checksum: part.checksum.clone(),
+            });
+        }
+        offset = end;
+    }
+    Err(invalid_part_number())
+}
+
+fn evaluate(condition: &ReadCondition<'_>, row: &ObjectRow) -> S3Result<()> {
+    let tag = row.etag();
+    let verdict = condition.evaluate(&tag, row.modified_ms() / 1000);
+    let error = match verdict {
+        Verdict::Go => return Ok(()),
+        Verdict::Failed => return Err(error::precondition(condition.name(verdict))),
+        Verdict::NotModified => {
+            let mut headers = HeaderMap::new();
+            if let Ok(tag) = HeaderValue::from_str(&format!("\"{tag}\"")) {
+                headers.insert(http::header::ETAG, tag);
+            }
+            let mut modified = Vec::new();
+            if timestamp(row.modified_ms()).format(TimestampFormat::HttpDate, &mut modified).is_ok()
+                && let Ok(modified) = HeaderValue::from_bytes(&modified)
+            {
+                headers.insert(http::header::LAST_MODIFIED, modified);
+            }
+            let mut error = S3Error::new(S3ErrorCode::NotModified);
+            error.set_headers(headers);
+            error
+        }
+    };
+    Err(error)
+}
+
+fn marker_error(row: &ObjectRow, selector: Option<VersionSelector>) -> S3Error {
+    let mut error = match selector {
+        None => s3_error!(NoSuchKey),
+        Some(_) => s3_error!(MethodNotAllowed),
+    };
+    let mut headers = HeaderMap::new();
+    headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));
+    if let Ok(version) = HeaderValue::from_str(&row.version_text()) {
+        headers.insert("x-amz-version-id", version);
+    }
+    if selector.is_some() {
+        headers.insert(http::header::ALLOW, HeaderValue::from_static("DELETE"));
+    }
+    error.set_headers(headers);
+    error
+}
+
+fn invalid_range(len: u64) -> S3Error {
+    let mut error = s3_error!(InvalidRange);
+    let mut headers = HeaderMap::new();
+    if let Ok(range) = HeaderValue::from_str(&format!("bytes */{len}")) {
+        headers.insert(http::header::CONTENT_RANGE, range);
+    }
+    error.set_headers(headers);
+    error
+}
+
+fn invalid_part_number() -> S3Error {
+    error::custom(
+        "InvalidPartNumber",
+        http::StatusCode::RANGE_NOT_SATISFIABLE,
+        "The requested partnumber is not satisfiable",
+    )
+}
+
+fn content_range(selection: &Selection, len: u64) -> Option<String> {
+    let Bytes { start, end } = selection.bytes;
+    (selection.partial && end > start).then(|| format!("bytes {start}-{}/{len}", end - 1))
+}
+
+fn content_type(row: &ObjectRow) -> String {
+    row.metadata.content_type.clone().unwrap_or_else(|| "binary/octet-stream".to_owned())
+}
+
+fn user_metadata(row: &ObjectRow) -> Option<s3s::dto::Metadata> {
+    let user = &row.metadata.user;
+    (!user.is_empty()).then(|| user.iter().cloned().collect())
+}

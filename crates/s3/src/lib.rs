@@ -1,0 +1,46 @@
+//! The S3 operations, implemented on the `s3s` crate. `docs/s3.md` is the reference.
+//!
+//! `service.rs` lists the operations and checks access before each one. Most other modules implement a group of operations as methods
+//! of [`S3Api`], and all writes go through `write.rs`.
+
+mod acls;
+mod attributes;
+mod authorization;
+mod buckets;
+mod call;
+mod checksums;
+mod condition_values;
+mod conditions;
+mod configuration;
+mod convert;
+mod copy;
+mod cors;
+mod customer_keys;
+mod delegate;
+mod delete;
+mod encryption;
+pub mod form;
+mod freshness;
+pub mod fuzz;
+mod get;
+mod headers;
+mod lifecycle;
+pub mod limits;
+mod list;
+mod locks;
+mod multipart;
+mod permissions;
+mod put;
+mod quota;
+mod retries;
+mod service;
+mod state;
+mod storage_class;
+mod tags;
+mod transaction;
+mod uploads;
+mod versions;
+mod write;
+
+pub use convert::scheme;
+pub use state::{S3Api, S3Config};

@@ -1,0 +1,154 @@
+//! Transactions: what they need to be granted, and what becomes of their bodies on the way. Execution judges the rest.
+
+use std::collections::BTreeSet;
+
+use access::{Action, Permission};
+use http::HeaderMap;
+use s3s::{S3Request, S3Result, s3_error};
+use s3wire::body::{DigestChoice, Sink, Stored};
+use s3wire::error;
+use s3wire::transaction::{Transactions, abort_error, failed_header};
+use types::command::PutObject;
+use types::limits::{INLINE_BODY_LEN_MAX, JUDGED_MAX, TRANSACTION_LEN_MAX};
+use types::object::{Body, ChecksumAlgorithm};
+use types::outcome::Changed;
+use types::transaction::{Operation, Transact};
+use types::{Op, Outcome};
+
+use crate::attributes;
+use crate::call::Call;
+use crate::copy::Derived;
+use crate::put::checksum_of;
+use crate::state::S3Api;
+use crate::write::unexpected;
+
+#[async_trait::async_trait]
+impl Transactions for S3Api {
+    async fn transact(
+        &self,
+        mut request: S3Request<s3s::Body>,
+        mut op: Transact,
+    ) -> S3Result<(Vec<Changed>, HeaderMap)> {
+        let mut call = Call::of(&mut request)?;
+        check(&op)?;
+        call.others = permissions(call.context.permission()?, &op);
+        // Nothing is read or stored for whom it will be refused.
+        self.authorize_write(&call).await?;
+        for index in 0..op.operations.len() {
+            let derived = self.derive_copy(&op.operations, index).await?;
+            match &mut op.operations[index] {
+                Operation::Put(put) => self.place(&call, put).await?,
+                Operation::Copy(copy) => {
+                    (copy.checksum, copy.expect, copy.anew) = (derived.checksum, derived.expect, derived.anew);
+                }
+                Operation::Delete { .. } => {}
+            }
+        }
+        let (outcome, mut headers) = self.write(&call, Op::Transact(op)).await?;
+        match outcome {
+            Outcome::Transacted(changes) => Ok((changes, headers)),
+            Outcome::Aborted(aborted) => {
+                headers.extend(failed_header(aborted.part));
+                let mut response = abort_error(&aborted);
+                response.set_headers(headers);
+                Err(response)
+            }
+            outcome => Err(unexpected(&outcome)),
+        }
+    }
+}
+
+impl S3Api {
+    /// Hashes the body of a put, and encrypts it where its bucket demands that.
+    async fn place(&self, call: &Call, put: &mut PutObject) -> S3Result<()> {
+        let bucket = self.node.bucket(&put.bucket).map_err(|error| error::read(&error))?;
+        if bucket.as_ref().is_some_and(|bucket| attributes::locks(&put.attributes, bucket)) {
+            attributes::expect_checksum(&call.headers, "transaction")?;
+        }
+        let Body::Inline(bytes) = core::mem::take(&mut put.body) else { return Err(s3_error!(InternalError)) };
+        let wanted = DigestChoice { payload_sha256: false, checksum: Some(ChecksumAlgorithm::Crc64Nvme) };
+        let is_encrypted = bucket.is_some_and(|bucket| bucket.encrypted);
+        let failed = |error| error::write(&error);
+        let mut sink = Sink::new(&self.node, bytes.len() as u64, wanted, is_encrypted).map_err(failed)?;
+        sink.set_bucket(&put.bucket);
+        sink.push(bytes).await.map_err(failed)?;
+        let stored = sink.finish().await.map_err(failed)?;
+        put.checksum = checksum_of(&stored);
+        let Stored { body, len, digest, md5, sealed_key, digests: _ } = stored;
+        (put.body, put.len, put.digest, put.md5, put.sealed_key) = (body, len, digest, md5, sealed_key);
+        Ok(())
+    }
+
+    /// What a copy needs of its source's bytes: nothing, but where they have to be encrypted.
+    async fn derive_copy(&self, operations: &[Operation], index: usize) -> S3Result<Derived> {
+        let Operation::Copy(copy) = &operations[index] else { return Ok(Derived::default()) };
+        if !self.demands_encryption(&copy.bucket)? {
+            return Ok(Derived::default());
+        }
+        let source = (copy.source.bucket.as_str(), copy.source.key.as_str());
+        let is_changed_before = operations[..index].iter().any(|before| before.key() == source);
+        // Who names a version means one that there is already.
+        if !is_changed_before || copy.source.version.is_some() {
+            return self.derive(&copy.source, &copy.bucket, None, true).await;
+        }
+        // What the transaction writes there is encrypted.
+        if self.demands_encryption(source.0)? {
+            return Ok(Derived::default());
+        }
+        Err(s3_error!(
+            InvalidRequest,
+            "Operation {index} copies an object that this transaction changes from a bucket without encryption to \
+             one that requires it; put the object there instead."
+        ))
+    }
+}
+
+/// Refuses what is beyond the limits before anything is done for it.
+fn check(op: &Transact) -> S3Result<()> {
+    if op.operations.is_empty() {
+        return Err(s3_error!(InvalidArgument, "A transaction has at least one operation."));
+    }
+    if op.keys().map(|(bucket, _)| bucket).collect::<BTreeSet<_>>().len() > JUDGED_MAX {
+        return Err(s3_error!(InvalidArgument, "A transaction may use at most {JUDGED_MAX} buckets."));
+    }
+    let bodies = op.operations.iter().map(|operation| match operation {
+        Operation::Put(PutObject { body: Body::Inline(bytes), .. }) => bytes.len(),
+        _ => 0,
+    });
+    if bodies.clone().any(|len| len > INLINE_BODY_LEN_MAX) {
+        return Err(s3_error!(
+            EntityTooLarge,
+            "A body in a transaction has at most {INLINE_BODY_LEN_MAX} bytes. Put a longer one under a key of its own first, and have the transaction copy it."
+        ));
+    }
+    if bodies.sum::<usize>() > TRANSACTION_LEN_MAX {
+        return Err(s3_error!(
+            EntityTooLarge,
+            "The bodies in a transaction have at most {TRANSACTION_LEN_MAX} bytes together."
+        ));
+    }
+    Ok(())
+}
+
+/// All that a transaction reads and writes. A compare tells of an object what its head does.
+fn permissions(base: &Permission, op: &Transact) -> Vec<Permission> {
+    let compares = op.compares.iter().map(|compare| base.to(Action::GetObject, &compare.bucket, &compare.key));
+    let operations = op.operations.iter().flat_map(|operation| {
+        let (bucket, key) = operation.key();
+        match operation {
+            Operation::Put(_) => vec![base.to(Action::PutObject, bucket, key)],
+            Operation::Delete { item, .. } => {
+                let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
+                vec![base.to(action, bucket, key).of_version(item.version)]
+            }
+            Operation::Copy(copy) => {
+                let source = &copy.source;
+                let read = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
+                let mut write = base.to(Action::PutObject, bucket, key);
+                write.condition_values.set("x-amz-copy-source", Some(format!("{}/{}", source.bucket, source.key)));
+                vec![base.to(read, &source.bucket, &source.key).of_version(source.version), write]
+            }
+        }
+    });
+    compares.chain(operations).collect()
+}

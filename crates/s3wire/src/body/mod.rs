@@ -1,0 +1,151 @@
+//! Request bodies: read with an idle time-out, decoded, hashed, checked, and either collected or placed.
+//!
+//! An object's body never passes through s3s. The edge hands s3s an empty one, and the operation takes the real body from the
+//! request context. So a chunk of any declared size streams, every failure has its own error, and hashing overlaps with placement.
+
+mod chunked;
+mod cipher;
+mod digest;
+
+mod expected;
+mod form;
+mod inbound;
+mod reader;
+mod sink;
+
+use std::fmt;
+
+pub use cipher::Keystream;
+pub use digest::{DigestChoice, Digests, Hashes};
+use node::WriteError;
+use types::object::ChecksumAlgorithm;
+
+pub use expected::{ALGORITHMS, Expected, checksum_name, parse_checksum};
+pub use form::{Form, FormError, FormParser, parse_in_steps};
+pub use inbound::{Inbound, discard};
+pub use reader::Payload;
+pub use sink::{Hasher, Sink, Stored};
+
+/// Why a body was refused. Nothing of it is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BodyFault {
+    /// It ended before, or goes beyond, the declared length.
+    Incomplete {
+        /// Declared.
+        declared: u64,
+        /// What came.
+        came: u64,
+    },
+    /// No byte came for the idle time-out.
+    Stalled,
+    /// The connection ended within a body of undeclared length.
+    Truncated,
+    /// The document is larger than the operation takes.
+    TooLarge,
+    /// The object is larger than S3 or the policy of its form allows.
+    AboveMaximum,
+    /// The object is smaller than the policy of its form allows.
+    BelowMinimum,
+    /// The documents of other requests take all the room that there is for them.
+    NoRoom,
+    /// The form around the file is wrong.
+    Form(FormError),
+    /// The aws-chunked framing is wrong.
+    Framing(&'static str),
+    /// A chunk's or the trailer's signature is wrong.
+    ChunkSignature,
+    /// It is not what `x-amz-content-sha256` says.
+    PayloadHash,
+    /// It is not what `Content-MD5` says.
+    Md5,
+    /// It is not what the checksum says.
+    Checksum(ChecksumAlgorithm),
+    /// A checksum was announced as a trailer and did not come, or is malformed.
+    Trailer(ChecksumAlgorithm),
+}
+
+impl fmt::Display for BodyFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Incomplete { declared, came } => {
+                write!(f, "You declared a body of {declared} bytes, but sent {came}.")
+            }
+            Self::Stalled => f.write_str(
+                "Your socket connection to the server was not read from or written to within the timeout period.",
+            ),
+            Self::TooLarge => f.write_str("Your request was too big."),
+            Self::Truncated => f.write_str("The request body terminated unexpectedly."),
+            Self::AboveMaximum => f.write_str("Your proposed upload exceeds the maximum allowed size."),
+            Self::BelowMinimum => f.write_str("Your proposed upload is smaller than the minimum allowed size."),
+            Self::Form(error) => error.fmt(f),
+            Self::NoRoom => f.write_str("Please reduce your request rate."),
+            Self::Framing(what) => write!(f, "The aws-chunked body is malformed: {what}."),
+            Self::ChunkSignature => f.write_str("The signature of a chunk does not match the signature you provided."),
+            Self::PayloadHash => {
+                f.write_str("The provided 'x-amz-content-sha256' header does not match what was computed.")
+            }
+            Self::Md5 => f.write_str("The Content-MD5 you specified did not match what we received."),
+            Self::Checksum(algorithm) => {
+                write!(f, "The {} you specified did not match the calculated checksum.", algorithm_name(*algorithm))
+            }
+            Self::Trailer(algorithm) => {
+                write!(f, "The trailer {} is missing or malformed.", checksum_name(*algorithm))
+            }
+        }
+    }
+}
+
+impl std::error::Error for BodyFault {}
+
+impl From<FormError> for BodyFault {
+    fn from(error: FormError) -> Self {
+        Self::Form(error)
+    }
+}
+
+/// Why a body was not taken in.
+#[derive(Debug)]
+pub enum ReceiveError {
+    /// The client's side.
+    Fault(BodyFault),
+    /// Our side.
+    Write(WriteError),
+}
+
+impl From<BodyFault> for ReceiveError {
+    fn from(fault: BodyFault) -> Self {
+        Self::Fault(fault)
+    }
+}
+
+impl From<WriteError> for ReceiveError {
+    fn from(error: WriteError) -> Self {
+        Self::Write(error)
+    }
+}
+
+/// The name that S3's XML and messages give an algorithm.
+pub fn algorithm_name(algorithm: ChecksumAlgorithm) -> &'static str {
+    match algorithm {
+        ChecksumAlgorithm::Crc32 => "CRC32",
+        ChecksumAlgorithm::Crc32c => "CRC32C",
+        ChecksumAlgorithm::Crc64Nvme => "CRC64NVME",
+        ChecksumAlgorithm::Sha1 => "SHA1",
+        ChecksumAlgorithm::Sha256 => "SHA256",
+    }
+}
+
+/// The inverse of [`algorithm_name`], in any case.
+pub fn algorithm_of(name: &str) -> Option<ChecksumAlgorithm> {
+    ALGORITHMS.into_iter().find(|&algorithm| algorithm_name(algorithm).eq_ignore_ascii_case(name))
+}
+
+/// Takes a whole object body in: reads, decodes, hashes, checks; stores what passes.
+pub async fn receive(mut payload: Payload, mut sink: Sink, expected: &Expected) -> Result<Stored, ReceiveError> {
+    while let Some(bytes) = payload.next().await? {
+        sink.push(bytes).await?;
+    }
+    let stored = sink.finish().await?;
+    expected.check(&stored.digests, payload.trailers())?;
+    Ok(stored)
+}

@@ -1,0 +1,242 @@
+//! Where a body goes: small ones into memory, to travel in their command; larger ones to the vaults while
+//! their hashes are computed on blocking threads.
+
+use bytes::Bytes;
+use node::{BodyWriter, Node, PlacedBody, WriteError};
+use tokio::task::{JoinHandle, spawn_blocking};
+use types::limits::INLINE_BODY_LEN_MAX;
+use types::object::{Body, SealedKey};
+
+use super::digest::Hashes;
+use super::{DigestChoice, Digests, Keystream};
+use crate::limits::HASH_BATCH_LEN;
+
+/// A body that was taken in.
+#[derive(Debug)]
+pub struct Stored {
+    /// As a command carries it.
+    pub body: Body,
+    /// Length in bytes.
+    pub len: u64,
+    /// Content digest.
+    pub digest: [u8; 32],
+    /// The ETag: the MD5 of the plain bytes, or of the encrypted ones under a customer's key.
+    pub md5: [u8; 16],
+    /// The other hashes, of the plain bytes.
+    pub digests: Digests,
+    /// What the bytes are encrypted with, if they are.
+    pub sealed_key: Option<SealedKey>,
+}
+
+impl Stored {
+    pub(crate) fn new(placed: PlacedBody, digests: Digests) -> Self {
+        let PlacedBody { body, len, digest, sealed_key } = placed;
+        Self { body, len, digest, md5: digests.md5, digests, sealed_key }
+    }
+}
+
+/// Takes one body.
+pub enum Sink {
+    /// At most [`INLINE_BODY_LEN_MAX`] bytes, hashed at the end without leaving the thread.
+    Inline {
+        /// The bytes so far.
+        bytes: Vec<u8>,
+        /// The hashes to make.
+        wanted: DigestChoice,
+        /// Who encrypts them, if they are to be.
+        encrypts: Option<Node>,
+    },
+    /// More.
+    Placed(Box<Placing>),
+    /// Encrypted with a customer's key before it reaches another sink.
+    Customer(Box<Encrypting>),
+}
+
+/// A body on its way to the vaults.
+pub struct Placing {
+    writer: BodyWriter,
+    hasher: Hasher,
+}
+
+/// A body that is hashed, then encrypted, then stored.
+pub struct Encrypting {
+    hasher: Hasher,
+    keystream: Keystream,
+    offset: u64,
+    inner: Sink,
+}
+
+/// Hashes a body in batches on blocking threads.
+pub struct Hasher {
+    batch: Vec<Bytes>,
+    batch_len: usize,
+    lanes: Vec<Lane>,
+    wanted: DigestChoice,
+}
+
+impl Sink {
+    /// A sink for a body of at most `len` bytes, which the node encrypts if it is told to. Dropping it unfinished stores nothing.
+    pub fn new(node: &Node, len: u64, wanted: DigestChoice, is_encrypted: bool) -> Result<Self, WriteError> {
+        match usize::try_from(len) {
+            Ok(len) if len <= INLINE_BODY_LEN_MAX => {
+                let encrypts = is_encrypted.then(|| node.clone());
+                Ok(Self::Inline { bytes: Vec::with_capacity(len), wanted, encrypts })
+            }
+            _ => Ok(Self::Placed(Box::new(Placing {
+                writer: if is_encrypted { node.place_encrypted()? } else { node.place()? },
+                hasher: Hasher::new(wanted),
+            }))),
+        }
+    }
+
+    /// The same, but with a `keystream` the bytes are first encrypted with a customer's key. The node never sees that key.
+    pub fn with_customer_key(
+        node: &Node,
+        len: u64,
+        wanted: DigestChoice,
+        is_encrypted: bool,
+        keystream: Option<Keystream>,
+    ) -> Result<Self, WriteError> {
+        let Some(keystream) = keystream else { return Self::new(node, len, wanted, is_encrypted) };
+        let inner = Self::new(node, len, DigestChoice::default(), is_encrypted)?;
+        Ok(Self::Customer(Box::new(Encrypting { hasher: Hasher::new(wanted), keystream, offset: 0, inner })))
+    }
+
+    /// Stores a large body as the placement of this bucket says.
+    pub fn set_bucket(&mut self, bucket: &str) {
+        match self {
+            Self::Inline { .. } => {}
+            Self::Placed(placing) => placing.writer.set_bucket(bucket),
+            Self::Customer(sink) => sink.inner.set_bucket(bucket),
+        }
+    }
+
+    /// Adds bytes.
+    pub async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
+        match self {
+            Self::Inline { bytes: all, .. } => {
+                all.extend_from_slice(&bytes);
+                Ok(())
+            }
+            Self::Placed(placing) => {
+                placing.hasher.push(bytes.clone()).await?;
+                placing.writer.write(bytes).await
+            }
+            Self::Customer(sink) => {
+                let encrypted = sink.keystream.apply(sink.offset, &bytes);
+                sink.offset += bytes.len() as u64;
+                sink.hasher.push(bytes).await?;
+                Box::pin(sink.inner.push(encrypted)).await
+            }
+        }
+    }
+
+    /// Ends the body.
+    pub async fn finish(self) -> Result<Stored, WriteError> {
+        match self {
+            Self::Inline { bytes, wanted, encrypts } => {
+                let mut digests = Digests::default();
+                let mut hashes = Hashes::all(wanted);
+                hashes.update(&bytes);
+                hashes.finish(wanted, &mut digests);
+                let bytes = Bytes::from(bytes);
+                let placed = match encrypts {
+                    None => node::inline(bytes),
+                    Some(node) => node.inline_encrypted(bytes),
+                };
+                Ok(Stored::new(placed, digests))
+            }
+            // Boxed: every small write would carry, and copy, a future of this size.
+            Self::Placed(placing) => Box::pin(placing.finish()).await,
+            Self::Customer(sink) => {
+                let stored = Box::pin(sink.inner.finish()).await?;
+                Ok(Stored { digests: Box::pin(sink.hasher.finish()).await?, ..stored })
+            }
+        }
+    }
+}
+
+impl Placing {
+    async fn finish(self) -> Result<Stored, WriteError> {
+        let (placed, digests) = tokio::try_join!(self.writer.finish(), self.hasher.finish())?;
+        Ok(Stored::new(placed, digests))
+    }
+}
+
+impl Hasher {
+    /// Computes the MD5, and the digests in `wanted`.
+    pub fn new(wanted: DigestChoice) -> Self {
+        Self { batch: Vec::new(), batch_len: 0, lanes: Lane::of(wanted), wanted }
+    }
+
+    /// Hashes the next bytes.
+    pub async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
+        self.batch_len += bytes.len();
+        self.batch.push(bytes);
+        if self.batch_len >= HASH_BATCH_LEN { self.hash_batch().await } else { Ok(()) }
+    }
+
+    /// Hands the batch to the lanes; waits for the batch before, which bounds what is in memory.
+    async fn hash_batch(&mut self) -> Result<(), WriteError> {
+        self.batch_len = 0;
+        let batch = core::mem::take(&mut self.batch);
+        let last = self.lanes.len() - 1;
+        for lane in &mut self.lanes[..last] {
+            lane.start(batch.clone()).await?;
+        }
+        self.lanes[last].start(batch).await
+    }
+
+    /// Returns the digests of all bytes.
+    pub async fn finish(mut self) -> Result<Digests, WriteError> {
+        if !self.batch.is_empty() {
+            self.hash_batch().await?;
+        }
+        let mut digests = Digests::default();
+        for lane in self.lanes {
+            lane.finish().await?.finish(self.wanted, &mut digests);
+        }
+        Ok(digests)
+    }
+}
+
+/// Hashes that go over the batches one after the other, on blocking threads.
+enum Lane {
+    /// Between batches.
+    Idle(Box<Hashes>),
+    /// A batch is being hashed.
+    Busy(JoinHandle<Box<Hashes>>),
+    /// Only while it changes from one to the other, and after a failure.
+    Lost,
+}
+
+impl Lane {
+    /// MD5 is the slow one: what else is slow goes beside it.
+    fn of(wanted: DigestChoice) -> Vec<Self> {
+        if wanted.is_heavy() {
+            let lanes = [Hashes::md5_only(), Hashes::without_md5(wanted)];
+            lanes.into_iter().map(|hashes| Self::Idle(Box::new(hashes))).collect()
+        } else {
+            vec![Self::Idle(Box::new(Hashes::all(wanted)))]
+        }
+    }
+
+    async fn start(&mut self, batch: Vec<Bytes>) -> Result<(), WriteError> {
+        let mut hashes = core::mem::replace(self, Self::Lost).finish().await?;
+        *self = Self::Busy(spawn_blocking(move || {
+            for bytes in batch {
+                hashes.update(&bytes);
+            }
+            hashes
+        }));
+        Ok(())
+    }
+
+    async fn finish(self) -> Result<Box<Hashes>, WriteError> {
+        match self {
+            Self::Idle(hashes) => Ok(hashes),
+            Self::Busy(task) => task.await.map_err(|_| WriteError::Stopping),
+            Self::Lost => Err(WriteError::Stopping),
+        }
+    }
+}

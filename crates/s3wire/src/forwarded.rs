@@ -1,0 +1,74 @@
+//! The headers with which a stateless gateway and a member annotate a forwarded request and its response.
+
+use std::net::IpAddr;
+
+use http::{HeaderName, HeaderValue};
+
+use crate::delegation::Offer;
+
+/// Carries [`Forwarded`]. It has no meaning on a member's own S3 port.
+pub const FORWARDED: HeaderName = HeaderName::from_static("entangle-forwarded");
+
+/// Marks a response to a request that the member has not looked at, so that another member may serve it.
+pub const UNSERVED: HeaderName = HeaderName::from_static("entangle-unserved");
+
+/// Replaces `Content-Length` in a response whose body the gateway reads itself.
+pub const DELEGATED: HeaderName = HeaderName::from_static("entangle-delegated");
+
+/// What a gateway knows of a request and the member does not. It is among the extensions of a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Forwarded {
+    /// The address of the gateway's client.
+    pub client: Option<IpAddr>,
+    /// Whether the client uses TLS.
+    pub is_secure: bool,
+    /// Whether the administration routes may be used.
+    pub allows_administration: bool,
+    /// The gateway's offer to handle a large body.
+    pub offer: Option<Offer>,
+}
+
+impl Forwarded {
+    /// The value of the header [`FORWARDED`].
+    pub fn to_header(self) -> HeaderValue {
+        let client = self.client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
+        let scheme = if self.is_secure { "https" } else { "http" };
+        let scope = if self.allows_administration { "all" } else { "data" };
+        let access = |offer: Offer| if offer.has_vaults { "vaults" } else { "members" };
+        let offer = self.offer.map(|offer| format!(" {} {}", hex::encode(offer.id), access(offer))).unwrap_or_default();
+        HeaderValue::try_from(format!("{client} {scheme} {scope}{offer}")).unwrap_or(HeaderValue::from_static(""))
+    }
+
+    /// Anything that is missing counts as the less trusted value.
+    pub fn of_header(value: Option<&HeaderValue>) -> Self {
+        let mut words = value.and_then(|value| value.to_str().ok()).unwrap_or_default().split(' ');
+        Self {
+            client: words.next().and_then(|client| client.parse().ok()),
+            is_secure: words.next() == Some("https"),
+            allows_administration: words.next() == Some("all"),
+            offer: words
+                .next()
+                .and_then(|id| hex::FromHex::from_hex(id).ok())
+                .map(|id| Offer { id, has_vaults: words.next() == Some("vaults") }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_round_trips_and_defaults_to_distrust() {
+        let forwarded = Forwarded {
+            client: "2001:db8::1".parse().ok(),
+            is_secure: true,
+            allows_administration: true,
+            offer: Some(Offer { id: [7; 16], has_vaults: true }),
+        };
+        assert_eq!(Forwarded::of_header(Some(&forwarded.to_header())), forwarded);
+        let nothing = Forwarded { client: None, is_secure: false, allows_administration: false, offer: None };
+        assert_eq!(Forwarded::of_header(None), nothing);
+        assert_eq!(Forwarded::of_header(Some(&nothing.to_header())), nothing);
+    }
+}

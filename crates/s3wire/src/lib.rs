@@ -1,0 +1,19 @@
+//! The parts of the S3 wire protocol that members and stateless gateways share: request heads, bodies, errors and responses.
+//!
+//! The `s3s` crate routes requests and parses their XML. This crate prepares its input and completes its output. It also defines how
+//! a gateway forwards a request to a member, and how the member delegates the body back. It makes no access decisions.
+
+pub mod body;
+pub mod delegation;
+pub mod error;
+pub mod forwarded;
+pub mod host;
+pub mod limits;
+pub mod names;
+pub mod outcome;
+pub mod reads;
+pub mod request;
+pub mod response;
+pub mod signature;
+pub mod summary;
+pub mod transaction;

@@ -1,0 +1,52 @@
+//! How the outcome of a write appears in responses: order key, receipt and version ID.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use s3s::{S3Result, s3_error};
+use types::OrderKey;
+use types::command::VersionSelector;
+
+/// Base64 of the commit receipt.
+const RECEIPT_HEADER: HeaderName = HeaderName::from_static("x-entangle-receipt");
+
+/// The order key of the write, in hex.
+pub const ORDER_HEADER: HeaderName = HeaderName::from_static("x-entangle-order");
+
+/// Where the entry of a write stands in the ledger, and the receipt.
+pub fn receipt_headers(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
+    let mut headers = order_header(order);
+    if let Some(receipt) = receipt
+        && let Ok(receipt) = HeaderValue::try_from(base64_simd::STANDARD.encode_to_string(receipt))
+    {
+        headers.insert(RECEIPT_HEADER, receipt);
+    }
+    headers
+}
+
+/// The order key of a write, as answers to it and to reads of what it wrote tell it.
+pub fn order_header(order: OrderKey) -> HeaderMap {
+    /// The map usually becomes that of the response, so it has room for all its headers.
+    const RESPONSE_HEADERS: usize = 12;
+    let mut headers = HeaderMap::with_capacity(RESPONSE_HEADERS);
+    if let Ok(value) = HeaderValue::try_from(order.to_hex()) {
+        headers.insert(ORDER_HEADER, value);
+    }
+    headers
+}
+
+/// `versionId` as clients send it.
+pub fn version_selector(text: Option<&str>) -> S3Result<Option<VersionSelector>> {
+    match text {
+        None => Ok(None),
+        Some("") => Err(s3_error!(InvalidArgument, "Version id cannot be the empty string")),
+        Some("null") => Ok(Some(VersionSelector::Null)),
+        Some(text) => match OrderKey::from_hex(text) {
+            Some(order) => Ok(Some(VersionSelector::Id(order))),
+            None => Err(s3_error!(InvalidArgument, "Invalid version id specified")),
+        },
+    }
+}
+
+/// The version id of a write, as headers show it.
+pub fn version_text(version: Option<OrderKey>, null_version: bool) -> Option<String> {
+    version.map(OrderKey::to_hex).or_else(|| null_version.then(|| "null".to_owned()))
+}

@@ -1,0 +1,114 @@
+//! Requests between authentication and s3s: what they address, and their normal form.
+//!
+//! Clients send S3 in many spellings. [`normalize`] rewrites the head and [`xml::normalize`] the document into the one spelling
+//! that s3s and the operations read, so that no operation has to know the others.
+
+pub mod dates;
+mod grants;
+mod id;
+mod normalize;
+pub mod xml;
+
+use http::header::HOST;
+use http::request::Parts;
+use http::uri::Authority;
+use http::{Method, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str};
+
+use crate::host::Domains;
+use crate::names::NATIVE_SEGMENT;
+pub use grants::ALL_USERS;
+pub use id::{RequestId, RequestIds};
+pub use normalize::{RemovedHeaders, normalize};
+
+/// What AWS escapes in the name or value of a query parameter.
+pub const QUERY_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// What AWS escapes in a path.
+pub const PATH_ESCAPES: &AsciiSet = &QUERY_ESCAPES.remove(b'/');
+
+/// The decoded query parameters, in the order of the URL.
+#[derive(Debug, Default)]
+pub struct Query(Vec<(String, String)>);
+
+impl Query {
+    /// Decodes the query of `uri`.
+    pub fn of(uri: &Uri) -> Self {
+        Self(form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned().collect())
+    }
+
+    /// The first value of a parameter.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.pairs().find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
+
+    /// All names and values.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+}
+
+/// What the host and the path of a request name.
+#[derive(Debug)]
+pub struct Address {
+    /// The bucket in the host, with virtual-hosted addressing.
+    pub host_bucket: Option<String>,
+    /// What the path names.
+    pub resource: Resource,
+}
+
+/// The kind of resource that a request addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// The root path.
+    Service,
+    /// A bucket.
+    Bucket,
+    /// An object.
+    Object,
+    /// `/_entangle/v1/o/...`
+    NativeObject,
+    /// Any other native route.
+    Native,
+}
+
+impl Address {
+    /// Classifies a request. A host under one of `domains` names a bucket.
+    pub fn of(head: &Parts, domains: &Domains) -> Self {
+        let host_bucket = host(head).and_then(|host| domains.bucket(host));
+        let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
+        let path = path.strip_prefix('/').unwrap_or(&path);
+        let resource = match (&host_bucket, path.split_once('/').unwrap_or((path, ""))) {
+            (Some(_), _) if path.is_empty() => Resource::Bucket,
+            (Some(_), _) => Resource::Object,
+            (None, (NATIVE_SEGMENT, route)) if route.starts_with("v1/o/") => Resource::NativeObject,
+            (None, (NATIVE_SEGMENT, _)) => Resource::Native,
+            (None, ("", "")) => Resource::Service,
+            (None, (_, "")) => Resource::Bucket,
+            (None, _) => Resource::Object,
+        };
+        Self { host_bucket, resource }
+    }
+
+    /// Whether the path is under `/_entangle`.
+    pub fn is_native(&self) -> bool {
+        matches!(self.resource, Resource::Native | Resource::NativeObject)
+    }
+
+    /// Whether the body is a document (XML or JSON) that is read whole. Other bodies are object data, which is streamed, or are ignored.
+    pub fn takes_document(&self, method: &Method, query: &Query) -> bool {
+        let is_subresource =
+            || ["acl", "legal-hold", "retention", "tagging"].iter().any(|name| query.get(name).is_some());
+        match (method, self.resource) {
+            (_, Resource::NativeObject | Resource::Service) => false,
+            (&Method::PUT, Resource::Object) => is_subresource(),
+            (&Method::PUT | &Method::POST, _) => true,
+            _ => false,
+        }
+    }
+}
+
+/// The host of a request: the header, or the authority in HTTP/2.
+pub fn host(head: &Parts) -> Option<&str> {
+    let header = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+    header.or_else(|| head.uri.authority().map(Authority::as_str))
+}

@@ -1,0 +1,126 @@
+//! What the normalized head of a request says about its payload, and about retries.
+
+use http::HeaderMap;
+use s3s::{S3Result, s3_error};
+
+use crate::signature::{Chunking, Location, Signer};
+
+/// What `x-amz-content-sha256` says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum PayloadHash {
+    /// Nothing.
+    #[default]
+    Unsigned,
+    /// The SHA-256 of the payload.
+    Sha256([u8; 32]),
+    /// The payload is aws-chunked.
+    Chunked(Chunking),
+}
+
+/// An id by which a request can be known as a retry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Invocation {
+    /// `x-entangle-request-id`: who sends it means one request by it.
+    Request(String),
+    /// `amz-sdk-invocation-id`: one call of an SDK, which may be several requests. The AWS Common Runtime gives one id to all parts of
+    /// an upload.
+    Call(String),
+}
+
+/// What the head of a request says, as far as the gateway itself needs it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HeadSummary {
+    /// How the payload is vouched for.
+    pub payload: PayloadHash,
+    /// `x-amz-decoded-content-length`.
+    pub(crate) decoded_len: Option<u64>,
+    /// The id that marks retries of one call, if the client sent one that counts.
+    pub invocation: Option<Invocation>,
+    /// It is signed in the `Authorization` header: by who has the access key, not by who was given a URL.
+    pub is_signed_by_key: bool,
+}
+
+impl HeadSummary {
+    /// Reads the normalized headers. Fails if `x-amz-content-sha256` is invalid.
+    pub fn of(headers: &HeaderMap, signer: Option<&Signer>) -> S3Result<Self> {
+        let is_signed_by_key = signer.is_some_and(|signer| signer.location == Location::Header);
+        let decoded_len =
+            headers.get("x-amz-decoded-content-length").and_then(|value| value.to_str().ok()?.parse().ok());
+        Ok(Self {
+            payload: payload_hash(headers, signer)?,
+            decoded_len,
+            invocation: invocation(headers, is_signed_by_key),
+            is_signed_by_key,
+        })
+    }
+}
+
+fn payload_hash(headers: &HeaderMap, signer: Option<&Signer>) -> S3Result<PayloadHash> {
+    let Some(value) = headers.get("x-amz-content-sha256") else { return Ok(PayloadHash::Unsigned) };
+    let wrong = || {
+        s3_error!(
+            InvalidArgument,
+            "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-UNSIGNED-PAYLOAD-TRAILER, STREAMING-AWS4-HMAC-SHA256-PAYLOAD, STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER or a valid sha256 value."
+        )
+    };
+    let value = value.to_str().map_err(|_| wrong())?;
+    let signed_chunks = || signer.and_then(|signer| signer.scope.clone());
+    match value {
+        "UNSIGNED-PAYLOAD" => Ok(PayloadHash::Unsigned),
+        "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => Ok(PayloadHash::Chunked(Chunking { signed: None, trailer: true })),
+        "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" => {
+            Ok(PayloadHash::Chunked(Chunking { signed: signed_chunks(), trailer: false }))
+        }
+        "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
+            Ok(PayloadHash::Chunked(Chunking { signed: signed_chunks(), trailer: true }))
+        }
+        _ if value.starts_with("STREAMING-AWS4-ECDSA") => {
+            Err(s3_error!(NotImplemented, "AWS4-ECDSA-P256-SHA256 signatures are not implemented"))
+        }
+        _ => sha256_of(value).map(PayloadHash::Sha256).ok_or_else(wrong),
+    }
+}
+
+fn sha256_of(text: &str) -> Option<[u8; 32]> {
+    let mut hash = [0; 32];
+    hex::decode_to_slice(text, &mut hash).ok().map(|()| hash)
+}
+
+/// Our own header counts as it is; that of the SDKs where the call is signed in its head, as theirs are. It need not be among
+/// what is signed: botocore adds it afterwards (`DESIGN.md` says why that is safe).
+fn invocation(headers: &HeaderMap, is_sdk_call: bool) -> Option<Invocation> {
+    let id =
+        |name| headers.get(name).and_then(|value| value.to_str().ok()).filter(|id| !id.is_empty()).map(str::to_owned);
+    let call = || id("amz-sdk-invocation-id").filter(|_| is_sdk_call).map(Invocation::Call);
+    id("x-entangle-request-id").map(Invocation::Request).or_else(call)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
+        pairs.iter().map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap())).collect()
+    }
+
+    #[test]
+    fn payload_hashes() {
+        let hash = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+        let payload = |value: &str| payload_hash(&headers(&[("x-amz-content-sha256", value)]), None).ok();
+        assert!(matches!(payload(hash), Some(PayloadHash::Sha256([0xe3, 0xb0, ..]))));
+        assert_eq!(payload(&hash.to_uppercase()), payload(hash));
+        assert_eq!(payload("UNSIGNED-PAYLOAD"), Some(PayloadHash::Unsigned));
+        assert_eq!(payload(&hash[1..]), None);
+    }
+
+    #[test]
+    fn invocation_ids_of_sdks_count_where_the_head_is_signed() {
+        let (sdk, own) = (("amz-sdk-invocation-id", "7f"), ("x-entangle-request-id", "mine"));
+        assert_eq!(invocation(&headers(&[sdk]), true), Some(Invocation::Call("7f".to_owned())));
+        assert_eq!(invocation(&headers(&[sdk]), false), None, "the holder of a URL is no SDK");
+        for is_signed in [true, false] {
+            assert_eq!(invocation(&headers(&[own, sdk]), is_signed), Some(Invocation::Request("mine".to_owned())));
+        }
+    }
+}

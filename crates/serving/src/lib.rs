@@ -1,0 +1,21 @@
+//! HTTP serving: a bounded number of HTTP/1.1 and HTTP/2 connections on a port, with TLS, idle timeouts, draining and metrics.
+//!
+//! This crate knows nothing of S3 or of a node. Members, stateless gateways and witnesses all serve their ports with it.
+
+mod bind;
+mod idle;
+pub mod limits;
+mod metrics;
+mod peer;
+mod port;
+mod process_metrics;
+mod response;
+mod tls;
+
+pub use bind::{BindError, listen};
+pub use metrics::{Completed, InFlight, Metrics};
+pub use peer::Peer;
+pub use port::Port;
+pub use process_metrics::Certificates;
+pub use response::{metrics_response, plain_response};
+pub use tls::{Tls, TlsConfig};

@@ -1,0 +1,22 @@
+//! Limits of connections and ports.
+
+use std::time::Duration;
+
+/// Connections served at once on the S3 port; one more waits in the listener's queue.
+pub const CONNECTIONS_MAX: usize = 4096;
+/// Connections served at once on the admin port.
+pub const ADMIN_CONNECTIONS_MAX: usize = 256;
+/// Streams of one HTTP/2 connection.
+pub const HTTP2_STREAMS_MAX: u32 = 256;
+/// Bytes that an HTTP/1.1 connection buffers: the largest head of a request, and reads of a body.
+pub const HTTP1_BUF_LEN_MAX: usize = 128 * 1024;
+/// Time a client may take to send the head of a request; also how long a connection without a request is kept.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time a TLS handshake may take.
+pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without a byte after which a request body counts as stalled.
+pub const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time that requests in flight are given when the gateway stops.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time after which changed TLS files are noticed.
+pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
