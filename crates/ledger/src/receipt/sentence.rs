@@ -2,6 +2,7 @@
 
 use core::fmt;
 
+use time::UtcDateTime;
 use types::fact::{FactKind, FactOutcome};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::{OrderKey, Timestamp};
@@ -144,18 +145,10 @@ pub struct Utc(pub Timestamp);
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (secs, ms) = (self.0.unix_secs(), self.0.unix_ms() % 1000);
-        let (days, second) = (secs / 86_400, secs % 86_400);
-        // Days to a civil date: eras of 400 years that begin on 1 March of year 0.
-        let shifted = days + 719_468;
-        let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-        let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let shifted_month = (5 * day_of_year + 2) / 153;
-        let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-        let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-        let year = 400 * era + year_of_era + u64::from(month <= 2);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        // A timestamp ends in the year 2554, well within the calendar's range.
+        let time = UtcDateTime::UNIX_EPOCH + core::time::Duration::from_millis(self.0.unix_ms());
+        let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+        let (hour, minute, second, ms) = time.as_hms_milli();
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
     }
 }
@@ -186,5 +179,6 @@ mod tests {
             assert_eq!(Utc(Timestamp(secs * 1_000_000_000)).to_string(), text);
         }
         assert_eq!(Utc(Timestamp(1_234_567_890)).to_string(), "1970-01-01T00:00:01.234Z");
+        assert_eq!(Utc(Timestamp(u64::MAX)).to_string(), "2554-07-21T23:34:33.709Z");
     }
 }

@@ -32,6 +32,9 @@ const ALLOWED_IN_DRIVER: [&str; 4] = ["arc-swap", "catalog", "dace", "detector"]
 /// What the autopilot may use in addition: an atomic pointer for its counters, and the codecs of models and traces.
 const ALLOWED_IN_AUTOPILOT: [&str; 3] = ["arc-swap", "safetensors", "serde"];
 
+/// What the ledger may use in addition: calendar arithmetic. The source check refuses the calls that read the clock.
+const ALLOWED_IN_LEDGER: [&str; 1] = ["time"];
+
 /// Crates that do not know each other: only `node` knows them all.
 const STRANGERS: [&str; 3] = ["dace", "catalog", "ledger"];
 
@@ -93,6 +96,7 @@ fn check_crate(path: &str, name: &str, manifest: &Table, findings: &mut Vec<Find
         let is_development = section == "dev-dependencies";
         let mut refuse = |why: String| findings.push(Finding::error(path, 0, why));
         let is_allowed = ALLOWED_IN_CORES.contains(&dependency.as_str())
+            || (name == "ledger" && ALLOWED_IN_LEDGER.contains(&dependency.as_str()))
             || (name == "driver" && ALLOWED_IN_DRIVER.contains(&dependency.as_str()))
             || (name == "autopilot" && ALLOWED_IN_AUTOPILOT.contains(&dependency.as_str()));
         if is_core && !is_development && !is_allowed {

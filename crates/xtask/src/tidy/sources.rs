@@ -11,7 +11,7 @@ const LINES_MAX: usize = 1000;
 pub(super) const CORES: [&str; 8] = ["types", "dace", "catalog", "ledger", "verify", "detector", "driver", "autopilot"];
 
 /// Paths that a core's source may not name; `clippy.toml` in each core forbids the commonest calls besides.
-const ABSENT_FROM_CORES: [&str; 11] = [
+const ABSENT_FROM_CORES: [&str; 12] = [
     "std::fs",
     "std::net",
     "std::thread",
@@ -21,6 +21,7 @@ const ABSENT_FROM_CORES: [&str; 11] = [
     "std::time::SystemTime",
     "SystemTime::now",
     "Instant::now",
+    "DateTime::now",
     "std::io::stdin",
     "RandomState",
 ];
