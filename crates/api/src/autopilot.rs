@@ -1,0 +1,235 @@
+//! The routes under `autopilot`. `docs/autopilot.md` explains the terms.
+//!
+//! A predicted latency is `null` when it is not finite.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The names of nodes, by replica number.
+pub type Names = BTreeMap<u32, String>;
+
+/// The response of `GET autopilot`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Overview {
+    /// The responding node's state.
+    pub local: AutopilotStatus,
+    /// The pilot's state; `null` if there is no pilot or it does not respond.
+    pub pilot: Option<AutopilotStatus>,
+    /// The key ranges that the pilot tracks.
+    pub ranges: Vec<Range>,
+    /// The names of nodes.
+    pub names: Names,
+}
+
+/// The autopilot at one node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AutopilotStatus {
+    /// The cluster's mode.
+    pub mode: Mode,
+    /// The member that decides; `null` while the autopilot is off or there is one member.
+    pub pilot: Option<u32>,
+    /// Whether the node is allowed to hold leases.
+    pub may_hold_leases: bool,
+    /// The leases that it holds now, including those set by hand.
+    pub leases_held: u64,
+    /// The key ranges to which the autopilot has given lease holders or a home.
+    pub placements: u64,
+    /// The SHA-256 of the node's model file.
+    pub model: Option<String>,
+    /// Why the node has no model.
+    pub model_error: Option<String>,
+    /// The decisions that the node has recorded since its start.
+    pub decisions: u64,
+    /// How often a jump of the wall clock has ended the node's leases.
+    pub clock_jumps: u64,
+    /// Present at the pilot.
+    pub piloting: Option<Piloting>,
+}
+
+open_enum! {
+    /// The policy that decides.
+    Mode {
+        /// Only key ranges set by hand have leases and homes.
+        Off = "off",
+        /// The optimizer decides.
+        Optimizer = "optimizer",
+        /// The optimizer decides, and the learned policy is compared with it.
+        Shadow = "shadow",
+        /// The learned policy decides.
+        Learned = "learned",
+    }
+}
+
+/// The state that only the pilot has.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Piloting {
+    /// Tracked prefixes.
+    pub ranges: u64,
+    /// Why the optimizer stands in for the model.
+    pub fallback: Option<Fallback>,
+    /// The predicted mean latency of recent requests without the autopilot.
+    pub off_ms: Option<f64>,
+    /// The same under the optimizer.
+    pub optimizer_ms: Option<f64>,
+    /// The same under the learned policy.
+    pub learned_ms: Option<f64>,
+    /// The time that the last round of decisions took.
+    pub round_us: u64,
+}
+
+open_enum! {
+    /// Why the optimizer stands in for the model.
+    Fallback {
+        /// The pilot has no usable model.
+        NoModel = "no_model",
+        /// The model was not trained for this cluster's size or delays.
+        OutOfRange = "out_of_range",
+        /// The model was too slow.
+        Slow = "slow",
+        /// The model did worse than the optimizer.
+        Worse = "worse",
+    }
+}
+
+/// A key range, with its load and the choice in effect.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Range {
+    /// A prefix of `bucket/key`.
+    pub prefix: String,
+    /// Its ID in decisions and traces, in hex.
+    pub id: String,
+    /// How the autopilot treats it.
+    pub scope: Scope,
+    /// Reads per second.
+    pub reads: f64,
+    /// Writes per second.
+    pub writes: f64,
+    /// Writes per second that took the slow path or waited for another write.
+    pub conflicts: f64,
+    /// The choice in effect.
+    pub choice: Choice,
+}
+
+open_enum! {
+    /// How the autopilot treats a key range. One that is split, or is part of a larger one, has the value `other`.
+    Scope {
+        /// One choice applies to all its keys.
+        Whole = "whole",
+        /// It overlaps a key range that was set by hand.
+        Manual = "manual",
+    }
+}
+
+/// Lease holders and a home, with their predicted latencies.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Choice {
+    /// The lease holders.
+    pub leases: Vec<u32>,
+    /// The home.
+    pub home: Option<u32>,
+    /// The mean latency of reads.
+    pub read_ms: Option<f64>,
+    /// The mean latency of writes.
+    pub write_ms: Option<f64>,
+    /// The mean latency of all requests.
+    pub mean_ms: Option<f64>,
+}
+
+/// The body of `POST autopilot`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetMode {
+    /// The new mode.
+    pub mode: Mode,
+}
+
+/// The response of `POST autopilot`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ModeSet {
+    /// The mode now.
+    pub mode: Mode,
+    /// The names of nodes.
+    pub names: Names,
+}
+
+/// The response of `GET autopilot/explain`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Explanation {
+    /// The key range that contains the prefix.
+    pub range: ExplainedRange,
+    /// The names of nodes.
+    pub names: Names,
+}
+
+/// A key range, with the alternatives to its choice.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExplainedRange {
+    /// The range.
+    #[serde(flatten)]
+    pub summary: Range,
+    /// Its load by member.
+    pub members: Vec<MemberLoad>,
+    /// The next best choice.
+    pub runner_up: Option<Choice>,
+    /// The choice of neither leases nor a home.
+    pub without: Choice,
+    /// The selected ranges inside this one.
+    pub parts: Vec<Range>,
+}
+
+/// The requests to a key range that arrive at one member.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MemberLoad {
+    /// The member.
+    pub replica: u32,
+    /// Reads per second.
+    pub reads: f64,
+    /// Writes per second.
+    pub writes: f64,
+}
+
+/// The response of `GET autopilot/history`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct History {
+    /// The newest decisions, oldest first.
+    pub decisions: Vec<Decision>,
+    /// The names of nodes.
+    pub names: Names,
+}
+
+/// A decision of the autopilot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Decision {
+    /// The order key of its ledger entry, in hex.
+    pub order: String,
+    /// When it was made.
+    pub time_ms: u64,
+    /// The bucket of the key range.
+    pub bucket: String,
+    /// The ID of the key range, in hex.
+    pub id: String,
+    /// The prefix of `bucket/key`, while the pilot still tracks it.
+    pub prefix: Option<String>,
+    /// The new lease holders.
+    pub leases: Vec<u32>,
+    /// The new home.
+    pub home: Option<u32>,
+    /// Why the previous choice was left.
+    pub reason: String,
+    /// The predicted mean latency of the previous choice.
+    pub before_ms: f64,
+    /// The predicted mean latency of this one.
+    pub after_ms: f64,
+    /// The SHA-256 of the model file, if the learned policy decided.
+    pub model: Option<String>,
+}
+
+/// The response of `GET autopilot/trace`. Frames have a versioned format of their own, `autopilot::Frame`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Trace<Frame> {
+    /// The pilot's recent observations, oldest first.
+    pub frames: Vec<Frame>,
+    /// The names of nodes.
+    pub names: Names,
+}

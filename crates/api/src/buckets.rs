@@ -1,0 +1,46 @@
+//! The routes `usage` and `quotas`.
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `GET usage`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Usage {
+    /// The buckets that the caller may see.
+    pub buckets: Vec<Bucket>,
+}
+
+/// The usage of a bucket, and the response of `PUT quotas/BUCKET`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Bucket {
+    /// Its name.
+    pub name: String,
+    /// When it was created.
+    pub created_ms: u64,
+    /// Its objects; `null` while the node is counting.
+    pub objects: Option<u64>,
+    /// Their bytes; `null` while the node is counting.
+    pub bytes: Option<u64>,
+    /// Its limits.
+    pub quota: Quota,
+}
+
+/// The limits of a bucket; `null` is no limit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Quota {
+    /// The limit on bytes.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub bytes: Option<u64>,
+    /// The limit on objects.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub objects: Option<u64>,
+}
+
+/// The body of `PUT quotas/BUCKET`. A limit that is left out is removed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetQuota {
+    /// The limit on bytes.
+    pub bytes: Option<u64>,
+    /// The limit on objects.
+    pub objects: Option<u64>,
+}

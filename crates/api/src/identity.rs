@@ -1,0 +1,238 @@
+//! The routes `keys` and `roles`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Secret;
+
+/// The response of `GET keys`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Keys {
+    /// All access keys.
+    pub keys: Vec<KeySummary>,
+}
+
+/// An access key in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeySummary {
+    /// Its ID.
+    pub access_key: String,
+    /// A note for people.
+    pub description: String,
+    /// When it was created. Release 0.1.0 sends this only in lists.
+    pub created_ms: Option<u64>,
+    /// Its rights in one word. Since 0.2.0; before, every key is an administrator.
+    pub kind: Option<RightsKind>,
+    /// When it expires.
+    pub expires_ms: Option<u64>,
+}
+
+/// The response of `GET keys/ID` and `PUT keys/ID`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Key {
+    /// Its ID and attributes.
+    #[serde(flatten)]
+    pub summary: KeySummary,
+    /// Until when the secret from before a rotation is accepted.
+    pub previous_secret_until_ms: Option<u64>,
+    /// Its rights. Since 0.2.0; before, every key is an administrator.
+    pub rights: Option<Rights>,
+}
+
+/// The response of `POST keys` and `POST keys/ID/secret`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeyWithSecret {
+    /// The key.
+    #[serde(flatten)]
+    pub key: Key,
+    /// Its secret, which cannot be read again.
+    pub secret_key: Secret,
+    /// For `POST keys`, whether the key existed. Since 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<bool>,
+}
+
+/// The body of `POST keys`. If the key exists, the attributes that are left out stay.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewKey {
+    /// The ID; generated if left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key: Option<String>,
+    /// The secret; generated if left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_key: Option<Secret>,
+    /// A note for people.
+    #[serde(default)]
+    pub description: String,
+    /// The rights; a new key without them is an administrator. Since 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rights: Option<NewRights>,
+    /// When the key expires. Since 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+}
+
+/// The body of `PUT keys/ID`: the attributes to change.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyUpdate {
+    /// A note for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// Replaces all rights.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rights: Option<NewRights>,
+    /// When the key expires; `null` removes the expiry.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::present")]
+    pub expires_ms: Option<Option<u64>>,
+}
+
+/// The body of `POST keys/ID/secret`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewSecret {
+    /// The secret; generated if left out.
+    pub secret_key: Option<Secret>,
+    /// How long the old secret stays valid.
+    pub grace_s: u32,
+}
+
+/// The rights of a key or a role.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Rights {
+    /// All buckets, keys and cluster settings.
+    pub admin: bool,
+    /// Read access to the cluster's status and configuration.
+    pub monitor: bool,
+    /// Grants, as `LEVEL:s3://BUCKET[/PREFIX]`.
+    pub allow: Vec<String>,
+    /// An identity policy, as JSON text.
+    pub policy: Option<String>,
+}
+
+/// [`Rights`] in a request, where every field is optional and unknown ones are refused.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewRights {
+    /// All buckets, keys and cluster settings.
+    #[serde(default)]
+    pub admin: bool,
+    /// Read access to the cluster's status and configuration.
+    #[serde(default)]
+    pub monitor: bool,
+    /// Grants, as `LEVEL:s3://BUCKET[/PREFIX]`.
+    #[serde(default)]
+    pub allow: Vec<String>,
+    /// An identity policy, as JSON text.
+    pub policy: Option<String>,
+}
+
+open_enum! {
+    /// Rights in one word.
+    RightsKind {
+        /// May do everything.
+        Administrator = "administrator",
+        /// May read the cluster's status and configuration.
+        Monitor = "monitor",
+        /// Has only what grants and policies allow.
+        Limited = "limited",
+    }
+}
+
+impl Rights {
+    /// The rights in one word.
+    #[must_use]
+    pub fn kind(&self) -> RightsKind {
+        match (self.admin, self.monitor) {
+            (true, _) => RightsKind::Administrator,
+            (false, true) => RightsKind::Monitor,
+            (false, false) => RightsKind::Limited,
+        }
+    }
+}
+
+/// The response of `GET roles`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Roles {
+    /// All roles.
+    pub roles: Vec<RoleSummary>,
+}
+
+/// A role in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RoleSummary {
+    /// Its name.
+    pub name: String,
+    /// The ARN by which STS requests name it.
+    pub arn: String,
+    /// A note for people.
+    pub description: String,
+    /// When it was created.
+    pub created_ms: u64,
+    /// Its rights in one word.
+    pub kind: RightsKind,
+    /// The longest session.
+    pub max_session_s: u32,
+}
+
+/// The response of `GET roles/NAME` and `PUT roles/NAME`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Role {
+    /// Its name and attributes.
+    #[serde(flatten)]
+    pub summary: RoleSummary,
+    /// The rights of its sessions.
+    pub rights: Rights,
+    /// The access keys that may assume it.
+    pub trusted_keys: Vec<String>,
+    /// The OIDC tokens that may assume it.
+    pub web_identity: Option<WebIdentity>,
+    /// For `PUT`, whether the role existed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<bool>,
+}
+
+/// The body of `PUT roles/NAME`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewRole {
+    /// The rights of its sessions.
+    pub rights: NewRights,
+    /// A note for people.
+    #[serde(default)]
+    pub description: String,
+    /// The longest session.
+    pub max_session_s: Option<u32>,
+    /// The access keys that may assume it.
+    #[serde(default)]
+    pub trusted_keys: Vec<String>,
+    /// The OIDC tokens that may assume it.
+    pub web_identity: Option<NewWebIdentity>,
+}
+
+/// The OIDC tokens that may assume a role.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct WebIdentity {
+    /// The issuer's URL.
+    pub issuer: String,
+    /// The required audience.
+    pub audience: String,
+    /// The accepted subjects.
+    pub subjects: Vec<String>,
+    /// The certificates to trust for the issuer, in PEM.
+    pub ca: Option<String>,
+}
+
+/// [`WebIdentity`] in a request, where unknown fields are refused.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewWebIdentity {
+    /// The issuer's URL.
+    pub issuer: String,
+    /// The required audience.
+    pub audience: String,
+    /// The accepted subjects.
+    pub subjects: Vec<String>,
+    /// The certificates to trust for the issuer, in PEM.
+    pub ca: Option<String>,
+}

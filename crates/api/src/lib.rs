@@ -1,0 +1,47 @@
+//! The JSON documents of the native and admin API (`docs/native.md`), shared by the server and its clients.
+//!
+//! Clients and nodes of different releases talk to each other, so the types follow these rules:
+//!
+//! - A field that every release sends is required. A response without `ready` or `lost` is an error.
+//! - A field that an older release lacks is an `Option`, and its comment names the release that added it. Every new
+//!   field of an existing response is such an `Option`.
+//! - Responses may have unknown fields, and their enums keep unknown values in a variant `Other`.
+//! - Requests refuse unknown fields, so that an older node never ignores a limit. A new field of a request is
+//!   therefore sent only when it is set.
+//!
+//! Nodes are named by their replica number in responses, and by number or name in requests. Times are Unix time.
+
+#[macro_use]
+mod open_enum;
+
+pub mod audit;
+pub mod autopilot;
+pub mod buckets;
+pub mod cluster;
+pub mod gateway;
+pub mod identity;
+pub mod mesh;
+pub mod objects;
+pub mod status;
+pub mod storage;
+pub mod transaction;
+
+use std::fmt;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// A secret key or a token. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+/// Distinguishes a field that is `null`, `Some(None)`, from one that is absent.
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<T>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}

@@ -1,0 +1,265 @@
+//! The routes `storage` and `scrub`, and the `health` part of other responses. `docs/storage.md` explains the terms.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `GET storage` and `POST storage`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Storage {
+    /// The placement of buckets that have none of their own.
+    pub default: Placement,
+    /// The placements of single buckets, by name.
+    pub buckets: BTreeMap<String, Placement>,
+    /// Redundancy and vaults.
+    pub health: Health,
+}
+
+/// Where large bodies are stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Placement {
+    /// The vaults; empty for the disks of the members.
+    pub vaults: Vec<String>,
+    /// Data shards; 1 for whole copies.
+    pub data: u8,
+    /// Parity shards, or further copies.
+    pub parity: u8,
+}
+
+/// The body of `POST storage`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StorageChange {
+    /// Adds a vault.
+    Add(NewVault),
+    /// Moves a vault's contents elsewhere, in the background.
+    Drain(VaultChange),
+    /// Moves a vault's contents elsewhere, and removes the vault.
+    Remove(VaultChange),
+    /// Sets or resets a placement.
+    Placement(PlacementChange),
+}
+
+/// A vault to add.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewVault {
+    /// Its name.
+    pub name: String,
+    /// Its URL.
+    pub url: String,
+    /// Its failure domain.
+    pub region: String,
+    /// Its endpoint, unless it is the provider's default.
+    pub endpoint: Option<String>,
+}
+
+/// A vault to drain or remove.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VaultChange {
+    /// Its name.
+    pub name: String,
+    /// Proceed even if redundancy or objects are lost.
+    pub force: Option<bool>,
+}
+
+/// A new placement.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlacementChange {
+    /// The bucket. Without one, the cluster's default changes.
+    pub bucket: Option<String>,
+    /// The vaults; empty for the disks of the members. Without a list, the placement is reset.
+    pub vaults: Option<Vec<String>>,
+    /// Data shards; 1 by default.
+    pub data: Option<u8>,
+    /// Parity shards; by default one in each remaining vault.
+    pub parity: Option<u8>,
+    /// Accept a placement that does not survive the loss of one region.
+    pub force: Option<bool>,
+}
+
+/// Reachable members, the redundancy of large objects, and vaults.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Health {
+    /// Members that the node reaches, including itself.
+    pub reachable: u64,
+    /// The other members.
+    pub unreachable: Vec<u32>,
+    /// Further member failures that the cluster tolerates.
+    pub failures_tolerated: u32,
+    /// The last repair pass; `null` until one has been reported to the node.
+    pub repair: Option<RepairReport>,
+    /// Whether that pass applied the present placements.
+    pub repair_is_current: bool,
+    /// Every copy has been read since this time; `null` before the first complete scrub.
+    pub scrubbed_ms: Option<u64>,
+    /// The vaults.
+    pub vaults: Vec<Vault>,
+    /// Bytes in the disk cache of remote chunks.
+    pub cache_bytes: u64,
+    /// Counters since the node's start.
+    pub counters: StorageCounters,
+}
+
+/// The totals of a repair pass or a scrub.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RepairReport {
+    /// When the pass ended; 0 before the first one has.
+    pub checked_ms: u64,
+    /// The generation of the placements that it applied.
+    pub generation: u64,
+    /// Large bodies; each part of a multipart object is one.
+    pub bodies: u64,
+    /// Their bytes, counted once.
+    pub bytes: u64,
+    /// Readable objects with too little redundancy.
+    pub under_replicated: u64,
+    /// Objects without a good copy on the members and vaults that could be reached.
+    pub unavailable: u64,
+    /// Objects without a good copy anywhere.
+    pub lost: u64,
+    /// Objects with enough redundancy that are not yet where their placement says.
+    pub moving: u64,
+    /// Copies and shards written.
+    pub repaired: u64,
+    /// Damaged copies and shards found.
+    pub damaged: u64,
+    /// Surplus copies and shards that wait to be removed.
+    pub surplus: u64,
+    /// Referenced bytes in each vault that could be listed, by name.
+    pub vault_bytes: BTreeMap<String, u64>,
+    /// Referenced bytes on each member that could be listed, by replica number.
+    pub member_bytes: BTreeMap<String, u64>,
+    /// The progress of a pass that is running.
+    pub running_percent: Option<u8>,
+}
+
+/// A vault, and a node's traffic with it since the node's start.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Vault {
+    /// Its name.
+    pub name: String,
+    /// Its URL.
+    pub url: String,
+    /// Its endpoint, unless it is the provider's default.
+    pub endpoint: Option<String>,
+    /// The path below the URL.
+    pub folder: String,
+    /// Its failure domain.
+    pub region: String,
+    /// Whether it receives new bodies.
+    pub state: VaultState,
+    /// Why requests fail, while they do.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub trouble: Option<String>,
+    /// Referenced bytes at the last repair pass.
+    pub stored_bytes: Option<u64>,
+    /// Requests, without retries and further pages.
+    pub requests: u64,
+    /// Requests that failed or returned wrong bytes.
+    pub errors: u64,
+    /// Bytes read.
+    pub read_bytes: u64,
+    /// Bytes written.
+    pub written_bytes: u64,
+    /// Bytes read or written, if the vault is in another region than the node.
+    pub cross_region_bytes: u64,
+}
+
+open_enum! {
+    /// Whether a vault receives new bodies.
+    VaultState {
+        /// Placements may use it.
+        Active = "active",
+        /// Its contents are being moved elsewhere.
+        Draining = "draining",
+        /// It belongs to the cluster whose backup was restored, and is only read.
+        Inherited = "inherited",
+    }
+}
+
+/// Counters of large bodies since a node's start.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StorageCounters {
+    /// Chunks or ranges read from other members or from vaults.
+    pub fetches: u64,
+    /// Their bytes.
+    pub fetched_bytes: u64,
+    /// Reads served by the disk cache.
+    pub cache_hits: u64,
+    /// Client reads that found no good copy.
+    pub read_failures: u64,
+    /// Bytes that the background scrub verified on the node's disk.
+    pub scrubbed_bytes: u64,
+    /// Damaged copies and shards found.
+    pub damaged_copies: u64,
+    /// Copies and shards that repair passes wrote.
+    pub repaired_copies: u64,
+    /// Surplus copies and shards removed.
+    pub removed_copies: u64,
+}
+
+/// The body of `POST scrub`. Without a body, everything is scrubbed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ScrubScope {
+    /// The bucket.
+    pub bucket: String,
+    /// A prefix of keys.
+    #[serde(default)]
+    pub prefix: String,
+}
+
+/// The response of `GET scrub` and `POST scrub`: the node's newest scrub.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Scrub {
+    /// When the scrub began.
+    pub began_ms: u64,
+    /// Its bucket and key prefix; `null` for the whole cluster.
+    pub scope: Option<(String, String)>,
+    /// Whether it has ended.
+    pub done: bool,
+    /// Why it ended early.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub error: Option<String>,
+    /// Its totals so far.
+    #[serde(flatten)]
+    pub report: RepairReport,
+    /// Lost and unavailable objects; at most 10,000.
+    pub objects: Vec<AffectedObject>,
+    /// Why members or vaults could not be listed or written; at most 20.
+    pub problems: Vec<String>,
+}
+
+/// An object version that a scrub reports.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AffectedObject {
+    /// Its bucket.
+    pub bucket: String,
+    /// Its key.
+    pub key: String,
+    /// Its version ID, or the upload ID.
+    pub version: String,
+    /// Whether it is a multipart upload in progress.
+    pub upload: bool,
+    /// What is wrong.
+    pub condition: Condition,
+}
+
+open_enum! {
+    /// The redundancy of an object.
+    Condition {
+        /// It is where its placement says.
+        Healthy = "healthy",
+        /// It has enough redundancy elsewhere.
+        Moving = "moving",
+        /// It is readable, with too little redundancy.
+        UnderReplicated = "under_replicated",
+        /// No good copy is on the members and vaults that could be reached.
+        Unavailable = "unavailable",
+        /// No good copy is anywhere.
+        Lost = "lost",
+    }
+}
