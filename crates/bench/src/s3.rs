@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::http::{Connection, Head};
-use crate::sign::{Identity, Payload, Request, Signer};
+use crate::sign::{Identity, Payload, Request};
 
 /// Where a server is and who asks.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ pub fn elements<'a>(xml: &'a str, name: &str) -> impl Iterator<Item = &'a str> +
 #[derive(Debug)]
 pub struct Client {
     target: Target,
-    signer: Signer,
+    signer: client::Signer,
     connection: Option<Connection>,
     head: Vec<u8>,
 }
@@ -74,12 +74,7 @@ impl Client {
     /// A client of a server. Nothing is sent yet.
     #[must_use]
     pub fn new(target: &Target) -> Self {
-        Self {
-            target: target.clone(),
-            signer: Signer::new(&target.address, &target.identity, target.payload),
-            connection: None,
-            head: Vec::new(),
-        }
+        Self { target: target.clone(), signer: target.identity.signer(), connection: None, head: Vec::new() }
     }
 
     /// Sends a request; `take` gets the pieces of the answer's body. An error says nothing about whether it took effect.
@@ -89,7 +84,13 @@ impl Client {
             None => Connection::open(&self.target.address, self.target.tls.as_ref()).await?,
         };
         self.head.clear();
-        self.signer.write_head(request, &mut self.head);
+        self.signer.write_head(
+            &self.target.address,
+            request,
+            self.target.payload,
+            &client::SignTime::now(),
+            &mut self.head,
+        );
         let head = connection.call(&mut self.head, request.body, request.method == "HEAD", take).await?;
         self.connection = Some(connection);
         Ok(head)

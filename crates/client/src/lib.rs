@@ -3,6 +3,9 @@
 //!
 //! It is not an S3 SDK: no multipart, no retries beyond a connection that went stale, bodies of requests in
 //! memory. It holds a pool of idle connections and may be cloned freely.
+//!
+//! [`Client::api`] offers the JSON routes with the types of the [`api`] crate. The methods of [`Client`] that take or
+//! return `serde_json::Value` call the same routes without checking the response.
 
 mod connection;
 mod credentials;
@@ -15,14 +18,17 @@ mod request;
 mod s3;
 mod sign;
 mod tls;
+mod typed;
 mod watch;
 
+pub use api;
 pub use credentials::Credentials;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{Error, Refused};
 pub use native::{AccessKey, AccessKeyRequest};
 pub use request::{Client, Options, Payload, Request, Response};
 pub use s3::Put;
-pub use sign::{PRESIGN_EXPIRY_SECONDS_MAX, SignTime, Signer};
+pub use sign::{EncodedRequest, PRESIGN_EXPIRY_SECONDS_MAX, SignTime, Signer};
 pub use tls::client_config;
+pub use typed::{Api, Parsed};
 pub use watch::{Heard, Watching};

@@ -11,7 +11,7 @@ use crate::{Client, Error, Request};
 /// Bytes of a native answer that are read at most; a tile or an entry bundle is far shorter.
 const ANSWER_LEN_MAX: usize = 16 * 1024 * 1024;
 /// By which a node knows a request that is sent again.
-const REQUEST_ID: HeaderName = HeaderName::from_static("x-entangle-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-entangle-request-id");
 /// What every native path starts with.
 pub(crate) const ROOT: &str = "/_entangle/v1";
 
@@ -257,7 +257,7 @@ impl Client {
         self.json(request).await
     }
 
-    async fn read(&self, request: Request) -> Result<Bytes, Error> {
+    pub(crate) async fn read(&self, request: Request) -> Result<Bytes, Error> {
         self.send_ok(request).await?.bytes(ANSWER_LEN_MAX).await
     }
 

@@ -9,6 +9,7 @@ use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 
 use crate::connection::{Connection, Pool};
 use crate::encoding::{encode_path, encode_query};
@@ -114,7 +115,7 @@ pub struct Client {
 
 struct Inner {
     pool: Pool,
-    signer: Option<Signer>,
+    signer: Option<Mutex<Signer>>,
     session_token: Option<HeaderValue>,
     timeout: Duration,
 }
@@ -127,7 +128,7 @@ impl Client {
         let token = credentials.as_ref().and_then(Credentials::session_token).map(HeaderValue::from_str);
         let mut session_token = token.transpose().map_err(|error| Error::Malformed(error.to_string()))?;
         session_token.iter_mut().for_each(|token| token.set_sensitive(true));
-        let signer = credentials.map(|credentials| Signer::new(credentials, region));
+        let signer = credentials.map(|credentials| Mutex::new(Signer::new(credentials, region)));
         Ok(Self { inner: Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, session_token, timeout }) })
     }
 
@@ -182,7 +183,7 @@ impl Client {
     ) -> Option<String> {
         let signer = self.inner.signer.as_ref()?;
         let target = Target { method, path, query };
-        let query = signer.presign_query(target, &self.endpoint().authority(), expiry_seconds, &SignTime::now());
+        let query = signer.lock().presign_query(target, &self.endpoint().authority(), expiry_seconds, &SignTime::now());
         Some(format!("{}{}?{query}", self.endpoint(), encode_path(path)))
     }
 
@@ -202,7 +203,8 @@ impl Client {
             };
             let hash = if signed { sha256_hex(&body) } else { UNSIGNED_PAYLOAD.to_owned() };
             let target = Target { method: &method, path: &path, query: &query };
-            signer.sign_headers(target, &mut headers, &hash, &SignTime::now()).map_err(|error| malformed(&error))?;
+            let signed = signer.lock().sign_headers(target, &mut headers, &hash, &SignTime::now());
+            signed.map_err(|error| malformed(&error))?;
         }
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("entangle/", env!("CARGO_PKG_VERSION"))));
         if !body.is_empty() || matches!(method, Method::PUT | Method::POST) {
