@@ -30,10 +30,10 @@ pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
 pub(crate) use identity::{
     BucketCommand, BucketQuotaArgs, ClusterRotateKeysArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs,
-    LedgerLogArgs, RightsArgs, RoleArgs, RolesAddArgs, RolesCommand,
+    LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
-pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultCommand};
+pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
 use crate::settings::Layer;

@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
+use comfy_table::{CellAlignment, Table, presets};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use serde_json::{Value, json};
@@ -157,9 +158,39 @@ impl Style {
 }
 
 /// Lines of `name  value`, the values in one column, each line indented by two.
-pub(crate) fn columns(style: Style, rows: &[(&str, String)]) -> String {
-    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-    rows.iter().map(|(name, value)| format!("  {}  {value}\n", style.dim(&format!("{name:<width$}")))).collect()
+pub(crate) fn columns(style: Style, rows: &[(impl AsRef<str>, String)]) -> String {
+    let width = rows.iter().map(|(name, _)| name.as_ref().chars().count()).max().unwrap_or(0);
+    let name = |name: &str| style.dim(&format!("{name:<width$}"));
+    rows.iter().map(|(label, value)| format!("  {}  {value}\n", name(label.as_ref()))).collect()
+}
+
+/// The alignment of a table's columns after the first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Align {
+    Left,
+    Right,
+}
+
+/// A table with a dimmed header, each line indented by two. Cells must not be coloured: escape codes count as width.
+pub(crate) fn table<const N: usize>(style: Style, align: Align, header: [&str; N], rows: Vec<[String; N]>) -> String {
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(header).add_rows(rows);
+    for (at, column) in table.column_iter_mut().enumerate() {
+        column.set_padding((2, 0));
+        if at > 0 && align == Align::Right {
+            column.set_cell_alignment(CellAlignment::Right);
+        }
+    }
+    let line = |(at, line): (usize, String)| match at {
+        0 => format!("{}\n", style.dim(line.trim_end())),
+        _ => format!("{}\n", line.trim_end()),
+    };
+    table.lines().enumerate().map(line).collect()
+}
+
+/// Text from a node or its clients, with control characters escaped so that it cannot drive the terminal.
+pub(crate) fn escaped(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() }).collect()
 }
 
 /// Breaks a text between words where a line would become longer than `width`; further lines are indented.
@@ -235,6 +266,14 @@ mod tests {
     fn long_sentences_are_broken_between_words() {
         assert_eq!(wrap("one two three four", 10, "  "), "one two\n  three\n  four");
         assert_eq!(wrap("averyveryverylongword x", 10, "  "), "averyveryverylongword\n  x");
+    }
+
+    #[test]
+    fn tables_are_aligned_by_display_width() {
+        let rows = || vec![["東京", "1"].map(str::to_owned), ["paris", "200"].map(str::to_owned)];
+        let aligned = |align| table(Style::default(), align, ["city", "ms"], rows());
+        assert_eq!(aligned(Align::Left), "  city   ms\n  東京   1\n  paris  200\n");
+        assert_eq!(aligned(Align::Right), "  city    ms\n  東京     1\n  paris  200\n");
     }
 
     #[test]

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::{Client, Credentials, Endpoint, Error, Options};
-use serde_json::Value;
+use client::{Api, Client, Credentials, Endpoint, Error, Options};
 use server::credentials;
 
 use crate::cli::RemoteArgs;
@@ -56,14 +55,12 @@ impl Remote {
         Ok(Self { client, origin, ca_given })
     }
 
-    /// Calls a native route that speaks JSON.
-    pub(crate) async fn call(
-        &self,
-        method: http::Method,
-        route: &str,
-        document: Option<&Value>,
-    ) -> Result<Value, Failure> {
-        self.client.call_native(method, route, &[], document).await.map_err(|error| self.failure(&error))
+    /// Calls a typed route, as in `remote.request(|api| api.status())`, and explains an error to the user.
+    pub(crate) async fn request<'a, T, F>(&'a self, call: impl FnOnce(Api<'a>) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        call(self.client.api()).await.map_err(|error| self.failure(&error))
     }
 
     /// What an error means to the user, and what to do.
@@ -117,9 +114,6 @@ impl Remote {
             }
             (401 | 403, _) if self.origin.is_none() => {
                 Failure::failed(format!("the node requires an access key; {advice}"))
-            }
-            (403, _) if message.contains("object lock") => {
-                Failure::failed(format!("{message}; try again once its retention has ended and it has no legal hold"))
             }
             (403, _) => Failure::failed(format!(
                 "the node refuses {asked_by} ({message}); the key may lack the right for this request; to use another \

@@ -1,38 +1,42 @@
 //! `entangle ledger log`
 
-use http::Method;
+use api::audit::{LogEntry, LogOutcome, LogQuery};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::rights::{items, text};
 use crate::cli::LedgerLogArgs;
-use crate::console::Report;
+use crate::console::{Report, escaped};
 use crate::remote::Remote;
 use crate::settings::Environment;
 use crate::when;
 
+/// The entries of a page as the node sent them, for `--json`.
+#[derive(Deserialize)]
+struct Printed {
+    entries: Vec<Value>,
+}
+
 pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let mut filter: Vec<(&str, String)> =
-        args.principal.iter().map(|principal| ("principal", principal.clone())).collect();
-    if let Some(path) = args.bucket.as_deref().map(|path| path.trim_start_matches("s3://")) {
-        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-        filter.extend([("bucket", bucket.to_owned()), ("prefix", prefix.to_owned())]);
-    }
-    for (flag, parameter, value) in [("since", "since_ms", &args.since), ("until", "until_ms", &args.until)] {
-        if let Some(value) = value {
-            filter.push((parameter, when::past(flag, value)?.to_string()));
-        }
-    }
+    let path = args.bucket.as_deref().map(|path| path.trim_start_matches("s3://"));
+    let (bucket, prefix) = path.map(|path| path.split_once('/').unwrap_or((path, ""))).unzip();
+    let mut query = LogQuery {
+        bucket: bucket.map(str::to_owned),
+        prefix: prefix.map(str::to_owned),
+        principal: args.principal.clone(),
+        since_ms: args.since.as_deref().map(|text| when::past("since", text)).transpose()?,
+        until_ms: args.until.as_deref().map(|text| when::past("until", text)).transpose()?,
+        ..LogQuery::default()
+    };
     let remote = Remote::open(&args.remote, environment)?;
-    let (limit, mut entries, mut next) = (args.limit as usize, Vec::new(), Some(args.from));
+    let (limit, mut next) = (args.limit as usize, Some(args.from));
+    let (mut report, mut entries) = (String::new(), Vec::new());
     while let Some(from) = next.filter(|_| entries.len() < limit) {
-        let query =
-            [&filter[..], &[("from", from.to_string()), ("limit", (limit - entries.len()).to_string())]].concat();
-        let page = remote.client.call_native(Method::GET, "log", &query, None).await;
-        let page = page.map_err(|error| remote.failure(&error))?;
-        entries.extend_from_slice(items(&page["entries"]));
-        next = page["next"].as_u64();
+        (query.from, query.limit) = (from, Some((limit - entries.len()) as u64));
+        let page = remote.request(|api| api.log(&query)).await?;
+        next = page.next;
+        report.extend(page.entries.iter().map(line));
+        entries.extend(serde_json::from_value::<Printed>(page.into_json())?.entries);
     }
-    let mut report: String = entries.iter().map(line).collect();
     match next {
         Some(next) => report += &format!("There may be more; continue with --from {next}."),
         None if entries.is_empty() => report += "No entry matches.",
@@ -41,13 +45,10 @@ pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyh
     Ok(Report::done(json!({ "entries": entries, "next": next }), report))
 }
 
-fn line(entry: &Value) -> String {
-    let (bucket, key) = (text(&entry["bucket"]), text(&entry["key"]));
+fn line(entry: &LogEntry) -> String {
+    let (bucket, key) = (escaped(&entry.bucket), escaped(&entry.key));
     let target = if bucket.is_empty() { key } else { format!("s3://{bucket}/{key}") };
-    let principal =
-        Some(text(&entry["principal"])).filter(|name| !name.is_empty()).unwrap_or_else(|| "the cluster".to_owned());
-    let outcome =
-        if entry["outcome"] == "applied" { String::new() } else { format!("  ({})", text(&entry["outcome"])) };
-    let time = when::format(entry["time_ms"].as_u64().unwrap_or_default());
-    format!("{time}  {:<16}  {target}  by {principal}{outcome}\n", text(&entry["kind"]))
+    let principal = if entry.principal.is_empty() { "the cluster".to_owned() } else { escaped(&entry.principal) };
+    let outcome = if entry.outcome == LogOutcome::Applied { String::new() } else { format!("  ({})", entry.outcome) };
+    format!("{}  {:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms), escaped(&entry.kind))
 }

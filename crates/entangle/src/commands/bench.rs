@@ -11,7 +11,7 @@ use client::Client;
 use serde_json::{Value, json};
 
 use crate::cli::{BenchApi, BenchArgs, BenchCommand, RemoteArgs};
-use crate::console::{Console, Report, bytes, columns, count, counted, wrap};
+use crate::console::{Align, Console, Report, Style, bytes, columns, count, counted, table, wrap};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
 use crate::remote::{Remote, find_ca, find_credentials, find_region};
@@ -218,7 +218,7 @@ fn describe(measured: &load::Report, violations: Option<&[String]>, bucket: &str
         None => {}
     }
     let title = console.style.bold(&format!("{} for {:.1} s", measured.op, measured.seconds));
-    format!("{title}\n\n{}\n{}{ends}", columns(console.style, &rows), table(measured))
+    format!("{title}\n\n{}\n{}{ends}", columns(console.style, &rows), latencies(measured, console.style))
 }
 
 const WAS_LIMIT: &str = "The load generator was the limit, not the server alone: it was saturated, so latencies are \
@@ -239,7 +239,7 @@ fn describe_generator(generator: &Generator) -> String {
 }
 
 /// A line for all, for each operation and for each region, where there are several.
-fn table(measured: &load::Report) -> String {
+fn latencies(measured: &load::Report, style: Style) -> String {
     let total = &measured.total;
     let mut rows = vec![row("all", total.per_second, &total.latency)];
     if total.by_op.len() > 1 {
@@ -249,15 +249,7 @@ fn table(measured: &load::Report) -> String {
         let of = |(name, figures): (&String, &Figures)| row(name, figures.per_second, &figures.latency);
         rows.extend(measured.regions.iter().map(of));
     }
-    let head = ["", "a second", "median", "p90", "p99", "p99.9", "longest"].map(str::to_owned);
-    rows.insert(0, head);
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
-    let line = |row: &[String; 7]| {
-        let cells = row.iter().zip(&widths).skip(1).map(|(cell, width)| format!("  {cell:>width$}"));
-        format!("  {:<first$}{}\n", row[0], cells.collect::<String>(), first = widths[0])
-    };
-    rows.iter().map(line).collect()
+    table(style, Align::Right, ["", "a second", "median", "p90", "p99", "p99.9", "longest"], rows)
 }
 
 fn row(name: &str, per_second: f64, latency: &Quantiles) -> [String; 7] {

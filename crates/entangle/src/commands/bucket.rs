@@ -1,11 +1,9 @@
 //! `entangle bucket list` and `quota`
 
-use http::Method;
-use serde_json::{Value, json};
+use api::buckets::{Bucket, SetQuota};
 
-use super::rights::items;
 use crate::cli::{BucketCommand, BucketQuotaArgs};
-use crate::console::{Console, Report, bytes, columns, count, counted};
+use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -17,10 +15,10 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     match command {
         BucketCommand::List(args) => {
-            let listed = Remote::open(&args.remote, environment)?.call(Method::GET, "usage", None).await?;
-            let buckets = items(&listed["buckets"]);
-            let total = counted(buckets.len() as u64, "bucket", "buckets");
-            Ok(Report::done(listed.clone(), format!("{total}\n{}", describe(buckets, console))))
+            let usage = Remote::open(&args.remote, environment)?.request(|api| api.usage()).await?;
+            let total = counted(usage.buckets.len() as u64, "bucket", "buckets");
+            let text = format!("{total}\n{}", describe(&usage.buckets, console));
+            Ok(Report::done(usage.into_json(), text))
         }
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
@@ -34,33 +32,30 @@ async fn set_quota(args: &BucketQuotaArgs, console: Console, environment: &Envir
     let objects = limit("objects", args.objects.as_deref(), |text| text.parse().ok())?;
     let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
     let remote = Remote::open(&args.remote, environment)?;
-    let listed = remote.call(Method::GET, "usage", None).await?;
-    let before = items(&listed["buckets"])
-        .iter()
-        .find(|bucket| bucket["name"] == name)
-        .map_or(&Value::Null, |bucket| &bucket["quota"]);
-    let quota = json!({ "bytes": size.as_ref().unwrap_or(&before["bytes"]), "objects": objects.as_ref().unwrap_or(&before["objects"]) });
-    let bucket = remote.call(Method::PUT, &format!("quotas/{name}"), Some(&quota)).await?;
-    Ok(Report::done(bucket.clone(), describe(&[bucket], console)))
+    let usage = remote.request(|api| api.usage()).await?;
+    let before = usage.into_inner().buckets.into_iter().find(|bucket| bucket.name == name);
+    let before = before.map(|bucket| bucket.quota).unwrap_or_default();
+    let quota = SetQuota { bytes: size.unwrap_or(before.bytes), objects: objects.unwrap_or(before.objects) };
+    let bucket = remote.request(|api| api.set_quota(name, &quota)).await?;
+    let text = describe(std::slice::from_ref(&*bucket), console);
+    Ok(Report::done(bucket.into_json(), text))
 }
 
-fn limit(flag: &str, text: Option<&str>, parse: fn(&str) -> Option<u64>) -> Result<Option<Value>, Failure> {
+/// `None` without the flag, and `Some(None)` for `none`.
+fn limit(flag: &str, text: Option<&str>, parse: fn(&str) -> Option<u64>) -> Result<Option<Option<u64>>, Failure> {
     let wrong = |text| Failure::usage(format!("--{flag}: {text:?} is not a limit; give a number, or `none`"));
-    text.map(
-        |text| if text == "none" { Ok(Value::Null) } else { parse(text).map(Value::from).ok_or_else(|| wrong(text)) },
-    )
-    .transpose()
+    text.map(|text| if text == "none" { Ok(None) } else { parse(text).map(Some).ok_or_else(|| wrong(text)) })
+        .transpose()
 }
 
-fn describe(buckets: &[Value], console: Console) -> String {
-    let line = |bucket: &Value| {
-        let part = |field: &str, show: fn(u64) -> String| {
-            let used = bucket[field].as_u64().map_or_else(|| "(counting)".to_owned(), show);
-            bucket["quota"][field].as_u64().map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
-        };
-        format!("{:>24}  objects: {}", part("bytes", bytes), part("objects", count))
+fn describe(buckets: &[Bucket], console: Console) -> String {
+    let part = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| {
+        let used = used.map_or_else(|| "(counting)".to_owned(), show);
+        limit.map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
     };
-    let rows: Vec<_> =
-        buckets.iter().map(|bucket| (bucket["name"].as_str().unwrap_or_default(), line(bucket))).collect();
-    columns(console.style, &rows)
+    let row = |bucket: &Bucket| {
+        let size = part(bucket.bytes, bucket.quota.bytes, bytes);
+        (escaped(&bucket.name), format!("{size:>24}  objects: {}", part(bucket.objects, bucket.quota.objects, count)))
+    };
+    columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use api::objects::{Erase, Erasure};
+use client::{Error, Request};
+use http::Method;
 
 use super::receipt::split_object;
 use crate::cli::EraseArgs;
-use crate::console::{Console, Report, counted};
+use crate::console::{Console, Report, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -17,21 +19,24 @@ const EVERY: Duration = Duration::from_millis(500);
 pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, key) = split_object(&args.object)?;
     let remote = Remote::open(&args.remote, environment)?;
-    let mut standing = remote.client.erase(bucket, key).await.map_err(|error| remote.failure(&error))?;
-    let unexpected = || Failure::failed("the node's response names no erasure; check the endpoint");
-    let erasure = standing["erasure"].as_str().ok_or_else(unexpected)?.to_owned();
+    let request = Erase { bucket: bucket.to_owned(), key: key.to_owned() };
+    let mut standing = match remote.client.api().erase(&request).await {
+        Ok(standing) => standing,
+        Err(error) => return Err(explain(&remote, bucket, &error).await.into()),
+    };
+    let erasure = standing.erasure.clone();
     let mut told = String::new();
-    while !args.no_wait && standing["final"] != true {
+    while !args.no_wait && !standing.r#final {
         let waits_for = waits_for(&standing);
         if waits_for != told {
             console.remark(&format!("{} is removed; its erasure is not final yet: {waits_for}", args.object));
             told = waits_for;
         }
         tokio::time::sleep(EVERY).await;
-        standing = remote.client.erasure(&erasure).await.map_err(|error| remote.failure(&error))?;
+        standing = remote.request(|api| api.erasure(&erasure)).await?;
     }
-    let text = if standing["final"] == true {
-        let entries = standing["entries"].as_u64().unwrap_or_default();
+    let text = if standing.r#final {
+        let entries = standing.entries.unwrap_or_default();
         format!(
             "{} {} is erased at every member. {} of the ledger referred to it; their proofs stay valid.",
             console.style.good("Final."),
@@ -41,15 +46,32 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     } else {
         format!("{} is removed. Its erasure {erasure} is not final yet: {}.", args.object, waits_for(&standing))
     };
-    Ok(Report::done(standing, text))
+    Ok(Report::done(standing.into_json(), text))
+}
+
+/// S3 reports a locked object and a missing right with the same code, so this asks whether the bucket has object lock.
+async fn explain(remote: &Remote, bucket: &str, error: &Error) -> Failure {
+    let configuration = Request::new(Method::GET, format!("/{bucket}")).query("object-lock", "");
+    if let Error::Refused(refused) = error
+        && refused.code == "AccessDenied"
+        && remote.client.send_ok(configuration).await.is_ok()
+    {
+        return Failure::failed(format!(
+            "{}; the bucket has object lock: an administrator can erase the object once its retention has ended and it \
+             has no legal hold",
+            refused.message.trim_end_matches('.')
+        ));
+    }
+    remote.failure(error)
 }
 
 /// Which members are not done yet, and why.
-fn waits_for(standing: &Value) -> String {
-    let members = standing["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let waiting = members.iter().filter(|member| member["done"] != true);
+fn waits_for(erasure: &Erasure) -> String {
+    let waiting = erasure.members.iter().filter(|member| !member.done);
     let reasons: Vec<String> = waiting
-        .map(|member| format!("member {}: {}", member["replica"], member["waits_for"].as_str().unwrap_or_default()))
+        .map(|member| {
+            format!("member {}: {}", member.replica, escaped(member.waits_for.as_deref().unwrap_or_default()))
+        })
         .collect();
     reasons.join("; ")
 }

@@ -4,14 +4,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use http::Method;
-use serde_json::{Value, json};
+use api::Secret;
+use api::identity::{Key, KeySummary, KeyUpdate, KeyWithSecret, NewKey, NewSecret, RightsKind};
+use client::Parsed;
+use serde_json::json;
 use server::credentials::{check_access_key, check_secret_key};
-use zeroize::Zeroizing;
 
-use super::rights::{self, items, text};
+use super::rights;
 use crate::cli::{ClusterRotateKeysArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs, RemoteArgs};
-use crate::console::{Console, Report, columns, counted};
+use crate::console::{Console, Report, columns, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::{Remote, find_credentials};
 use crate::settings::Environment;
@@ -28,15 +29,16 @@ pub(super) async fn run(command: &KeysCommand, console: Console, environment: &E
         KeysCommand::Add(args) => add(args, console, environment).await,
         KeysCommand::List(args) => list(&args.remote, console, environment).await,
         KeysCommand::Show(args) => {
-            let route = route(&args.id)?;
-            let key = Remote::open(&args.remote, environment)?.call(Method::GET, &route, None).await?;
-            Ok(Report::done(key.clone(), describe(&key, console)))
+            let id = checked(&args.id)?;
+            let key = Remote::open(&args.remote, environment)?.request(|api| api.key(id)).await?;
+            let text = describe(&key, None, console);
+            Ok(Report::done(key.into_json(), text))
         }
         KeysCommand::Update(args) => update(args, console, environment).await,
         KeysCommand::Rotate(args) => rotate(args, console, environment).await,
         KeysCommand::Remove(args) => {
-            let (id, route) = (&args.old_key, route(&args.old_key)?);
-            Remote::open(&args.remote, environment)?.call(Method::DELETE, &route, None).await?;
+            let id = checked(&args.old_key)?;
+            Remote::open(&args.remote, environment)?.request(|api| api.remove_key(id)).await?;
             Ok(Report::done(json!({ "access_key": id }), format!("Removed the access key {id}.")))
         }
     }
@@ -44,23 +46,15 @@ pub(super) async fn run(command: &KeysCommand, console: Console, environment: &E
 
 /// Sends only the fields that flags give, so that a node of an older build refuses limits instead of ignoring them.
 async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let mut wanted = json!({ "description": args.description });
-    if let Some(id) = &args.new_key {
-        route(id)?;
-        wanted["access_key"] = json!(id);
-    }
-    if let Some(path) = &args.secret_file {
-        wanted["secret_key"] = json!(*read_secret(path)?);
-    }
-    let rights = rights::of_flags(&args.rights)?;
-    if let Some(rights) = &rights {
-        wanted["rights"] = rights.clone();
-    }
-    if let Some(expires) = &args.expires {
-        wanted["expires_ms"] = json!(expiry(expires)?);
-    }
-    let key = Remote::open(&args.remote, environment)?.call(Method::POST, "keys", Some(&wanted)).await?;
-    let note = match (key["replaced"] == true, rights.is_some()) {
+    let request = NewKey {
+        access_key: args.new_key.as_deref().map(checked).transpose()?.map(str::to_owned),
+        secret_key: args.secret_file.as_deref().map(read_secret).transpose()?,
+        description: args.description.clone(),
+        rights: rights::of_flags(&args.rights)?,
+        expires_ms: args.expires.as_deref().map(expiry).transpose()?,
+    };
+    let added = Remote::open(&args.remote, environment)?.request(|api| api.add_key(&request)).await?;
+    let note = match (added.replaced == Some(true), request.rights.is_some()) {
         (true, true) => {
             "This key existed: its secret and its rights were replaced, and the old secret no longer works.\n"
         }
@@ -70,51 +64,57 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         (false, false) => "This key is an administrator. For an application, limit it with --allow or --policy.\n",
         (false, true) => "",
     };
-    Ok(Report::done(key.clone(), format!("{}\n{note}{}", describe(&key, console), console.style.dim(SHOWN_ONCE))))
+    Ok(report_secret(added, note, console))
 }
 
 async fn list(remote: &RemoteArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let listed = Remote::open(remote, environment)?.call(Method::GET, "keys", None).await?;
-    let line = |key: &Value| {
-        let expiry = key["expires_ms"].as_u64().map(|ms| format!("({})  ", describe_expiry(ms))).unwrap_or_default();
-        let kind = key["kind"].as_str().unwrap_or("administrator");
-        format!("{kind:<13}  {expiry}{}", text(&key["description"])).trim_end().to_owned()
+    let listed = Remote::open(remote, environment)?.request(|api| api.keys()).await?;
+    let row = |key: &KeySummary| {
+        let expiry = key.expires_ms.map(|ms| format!("({})  ", describe_expiry(ms))).unwrap_or_default();
+        let kind = key.kind.clone().unwrap_or(RightsKind::Administrator);
+        (escaped(&key.access_key), format!("{kind:<13}  {expiry}{}", escaped(&key.description)).trim_end().to_owned())
     };
-    let keys = items(&listed["keys"]);
-    let rows: Vec<_> = keys.iter().map(|key| (key["access_key"].as_str().unwrap_or_default(), line(key))).collect();
-    let total = counted(keys.len() as u64, "access key", "access keys");
-    Ok(Report::done(listed.clone(), format!("{total}\n{}", columns(console.style, &rows))))
+    let rows: Vec<_> = listed.keys.iter().map(row).collect();
+    let total = counted(rows.len() as u64, "access key", "access keys");
+    Ok(Report::done(listed.into_json(), format!("{total}\n{}", columns(console.style, &rows))))
 }
 
 async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let (route, mut wanted) = (route(&args.key.id)?, json!({}));
-    if let Some(description) = &args.description {
-        wanted["description"] = json!(description);
-    }
-    if let Some(rights) = rights::of_flags(&args.rights)? {
-        wanted["rights"] = rights;
-    }
-    if let Some(expires) = &args.expires {
-        wanted["expires_ms"] = json!((expires != "never").then(|| expiry(expires)).transpose()?);
-    }
-    if wanted == json!({}) {
+    let id = checked(&args.key.id)?;
+    let expiry_or_never = |text: &str| (text != "never").then(|| expiry(text)).transpose();
+    let request = KeyUpdate {
+        description: args.description.clone(),
+        rights: rights::of_flags(&args.rights)?,
+        expires_ms: args.expires.as_deref().map(expiry_or_never).transpose()?,
+    };
+    if request == KeyUpdate::default() {
         return Err(Failure::usage("name what to change: rights, --expires or --description").into());
     }
-    let key = Remote::open(&args.key.remote, environment)?.call(Method::PUT, &route, Some(&wanted)).await?;
-    Ok(Report::done(key.clone(), describe(&key, console)))
+    let key = Remote::open(&args.key.remote, environment)?.request(|api| api.update_key(id, &request)).await?;
+    let text = describe(&key, None, console);
+    Ok(Report::done(key.into_json(), text))
 }
 
 async fn rotate(args: &KeysRotateArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let secret = args.secret_file.as_deref().map(read_secret).transpose()?;
     let remote = Remote::open(&args.key.remote, environment)?;
-    let key = new_secret(&remote, &args.key.id, secret.as_deref(), args.grace).await?;
-    Ok(Report::done(key.clone(), format!("{}\n{}", describe(&key, console), console.style.dim(SHOWN_ONCE))))
+    Ok(report_secret(new_secret(&remote, &args.key.id, secret, args.grace).await?, "", console))
 }
 
-async fn new_secret(remote: &Remote, id: &str, secret: Option<&String>, grace: Duration) -> Result<Value, Failure> {
+async fn new_secret(
+    remote: &Remote,
+    id: &str,
+    secret_key: Option<Secret>,
+    grace: Duration,
+) -> Result<Parsed<KeyWithSecret>, Failure> {
     let grace_s = u32::try_from(grace.as_secs()).map_err(|_| Failure::usage("--grace is too long"))?;
-    let wanted = json!({ "secret_key": secret, "grace_s": grace_s });
-    remote.call(Method::POST, &format!("{}/secret", route(id)?), Some(&wanted)).await
+    let (id, request) = (checked(id)?, NewSecret { secret_key, grace_s });
+    remote.request(|api| api.rotate_secret(id, &request)).await
+}
+
+fn report_secret(response: Parsed<KeyWithSecret>, note: &str, console: Console) -> Report {
+    let key = describe(&response.key, Some(&response.secret_key), console);
+    Report::done(response.into_json(), format!("{key}\n{note}{}", console.style.dim(SHOWN_ONCE)))
 }
 
 pub(super) async fn run_rotate_cluster(
@@ -127,14 +127,14 @@ pub(super) async fn run_rotate_cluster(
         return Err(Failure::usage("--access-keys needs an access key, because the rotation ends all sessions").into());
     }
     let remote = Remote::open_for(&args.remote, environment, ROTATION_TIMEOUT)?;
-    let mut result = remote.call(Method::POST, "rotation", None).await?;
-    let members: Vec<String> = items(&result["members"]).iter().map(Value::to_string).collect();
+    let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
+    let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
         "Rotated the cluster key and the CA key at members {}.\nOlder node certificates, join and gateway tokens, and temporary credentials no \
          longer work.\nBack up a keys directory again: new data cannot be read without its file rotated.keys.\n",
         members.join(", ")
     );
-    let mut exposed: Vec<String> = items(&result["exposed_access_keys"]).iter().map(text).collect();
+    let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();
     let mut rotated = Vec::new();
     if args.access_keys {
         // The key that signs these requests goes last.
@@ -143,7 +143,7 @@ pub(super) async fn run_rotate_cluster(
         // A failure must not end the command: the secrets that it has replaced so far would be lost.
         for id in exposed {
             match new_secret(&remote, &id, None, args.grace).await {
-                Ok(key) => rotated.push(json!({ "access_key": id, "secret_key": key["secret_key"] })),
+                Ok(key) => rotated.push((id, key.into_inner().secret_key.0)),
                 Err(failure) => {
                     console.remark(&format!("{id} was not rotated: {failure}"));
                     remaining.push(id);
@@ -151,10 +151,7 @@ pub(super) async fn run_rotate_cluster(
             }
         }
         exposed = remaining;
-        let rows: Vec<_> = rotated
-            .iter()
-            .map(|key| (key["access_key"].as_str().unwrap_or_default(), text(&key["secret_key"])))
-            .collect();
+        let rows: Vec<_> = rotated.iter().map(|(id, secret)| (id, escaped(secret))).collect();
         report += &format!(
             "\nNew secrets, shown this once. Update clients, credentials files and ENTANGLE_SECRET_KEY:\n{}",
             columns(console.style, &rows)
@@ -170,7 +167,10 @@ pub(super) async fn run_rotate_cluster(
         );
     }
     let is_incomplete = args.access_keys && !exposed.is_empty();
-    (result["exposed_access_keys"], result["rotated_access_keys"]) = (json!(exposed), json!(rotated));
+    let mut result = rotation.into_json();
+    result["exposed_access_keys"] = json!(exposed);
+    result["rotated_access_keys"] =
+        rotated.iter().map(|(id, secret)| json!({ "access_key": id, "secret_key": secret })).collect();
     let mut report = Report::done(result, report);
     if is_incomplete {
         report.exit = crate::exit::Exit::Failed;
@@ -178,10 +178,10 @@ pub(super) async fn run_rotate_cluster(
     Ok(report)
 }
 
-/// The route of a key, if the ID is valid.
-fn route(id: &str) -> Result<String, Failure> {
+/// The ID of a key, if it is valid.
+fn checked(id: &str) -> Result<&str, Failure> {
     check_access_key(id).map_err(|rule| Failure::usage(format!("{id:?} cannot be used: {rule}")))?;
-    Ok(format!("keys/{id}"))
+    Ok(id)
 }
 
 fn expiry(text: &str) -> Result<u64, Failure> {
@@ -193,23 +193,24 @@ fn describe_expiry(ms: u64) -> String {
     format!("{} {}", if ms > when::now_ms() { "expires" } else { "expired" }, when::format(ms))
 }
 
-fn describe(key: &Value, console: Console) -> String {
-    let mut rows = vec![("access key", text(&key["access_key"])), ("secret key", text(&key["secret_key"]))];
-    rows.push(("description", text(&key["description"])));
-    rows.extend(rights::rows(&key["rights"]));
-    rows.extend(key["expires_ms"].as_u64().map(|ms| ("validity", describe_expiry(ms))));
-    rows.extend(key["previous_secret_until_ms"].as_u64().map(|ms| ("old secret", describe_expiry(ms))));
+fn describe(key: &Key, secret: Option<&Secret>, console: Console) -> String {
+    let mut rows = vec![("access key", escaped(&key.summary.access_key))];
+    rows.extend(secret.map(|secret| ("secret key", escaped(&secret.0))));
+    rows.push(("description", escaped(&key.summary.description)));
+    rows.extend(rights::rows(key.rights.as_ref()));
+    rows.extend(key.summary.expires_ms.map(|ms| ("validity", describe_expiry(ms))));
+    rows.extend(key.previous_secret_until_ms.map(|ms| ("old secret", describe_expiry(ms))));
     rows.retain(|(_, value)| !value.is_empty());
     columns(console.style, &rows)
 }
 
-fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<String>> {
+fn read_secret(path: &Path) -> anyhow::Result<Secret> {
     let text = if path.as_os_str() == "-" { files::read_text_from(std::io::stdin()) } else { files::read_text(path) };
     let text = text.with_context(|| {
         format!("{} cannot be read; name the file with the secret in --secret-file", path.display())
     })?;
-    let secret = Zeroizing::new(text.trim().to_owned());
-    check_secret_key(&secret)
+    let secret = Secret(text.trim().to_owned());
+    check_secret_key(&secret.0)
         .map_err(|rule| Failure::usage(format!("the secret in {} cannot be used: {rule}", path.display())))?;
     Ok(secret)
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use api::cluster::{ChangeMembers, MemberChange, Members, Node};
+use client::Parsed;
 
 use crate::cli::{ClusterChangeArgs, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs, RemoteArgs};
-use crate::console::{Console, Report, columns};
+use crate::console::{Console, Report, Style, columns};
 use crate::remote::Remote;
 use crate::settings::Environment;
 
@@ -17,9 +18,7 @@ pub(super) async fn run_nodes(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
-    let members = remote.client.members().await.map_err(|error| remote.failure(&error))?;
-    Ok(Report::done(members.clone(), describe(&members, console)))
+    Ok(report(Remote::open(&args.remote, environment)?.request(|api| api.members()).await?, console.style))
 }
 
 pub(super) async fn run_add(
@@ -27,7 +26,8 @@ pub(super) async fn run_add(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &forced(json!({ "add": args.node }), args.force), console, environment).await
+    let request = ChangeMembers { change: MemberChange::Add(args.node.clone()), force: args.force };
+    change(&args.remote, &request, console, environment).await
 }
 
 pub(super) async fn run_remove(
@@ -35,7 +35,8 @@ pub(super) async fn run_remove(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &forced(json!({ "remove": args.node }), args.force), console, environment).await
+    let request = ChangeMembers { change: MemberChange::Remove(args.node.clone()), force: args.force };
+    change(&args.remote, &request, console, environment).await
 }
 
 pub(super) async fn run_replace(
@@ -43,7 +44,9 @@ pub(super) async fn run_replace(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &forced(json!({ "replace": [args.old, args.new] }), args.force), console, environment).await
+    let request =
+        ChangeMembers { change: MemberChange::Replace(args.old.clone(), args.new.clone()), force: args.force };
+    change(&args.remote, &request, console, environment).await
 }
 
 pub(super) async fn run_upgrade(
@@ -51,7 +54,7 @@ pub(super) async fn run_upgrade(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &json!({ "upgrade": true }), console, environment).await
+    change(&args.remote, &MemberChange::Upgrade(true).into(), console, environment).await
 }
 
 pub(super) async fn run_faults(
@@ -59,65 +62,49 @@ pub(super) async fn run_faults(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &json!({ "faults": args.number }), console, environment).await
-}
-
-/// A node of an older build refuses the field, so it is only sent when it is set.
-fn forced(mut change: Value, force: bool) -> Value {
-    if force {
-        change["force"] = true.into();
-    }
-    change
+    change(&args.remote, &MemberChange::Faults(args.number).into(), console, environment).await
 }
 
 async fn change(
     args: &RemoteArgs,
-    wanted: &Value,
+    request: &ChangeMembers,
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let remote = Remote::open_for(args, environment, CHANGE_PATIENCE)?;
-    let members = remote.client.change_members(wanted).await.map_err(|error| remote.failure(&error))?;
-    Ok(Report::done(members.clone(), describe(&members, console)))
+    Ok(report(remote.request(|api| api.change_members(request)).await?, console.style))
 }
 
-fn describe(members: &Value, console: Console) -> String {
-    let style = console.style;
-    let text = |value: &Value| value.as_str().unwrap_or("?").escape_debug().to_string();
-    let nodes = members["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let numbers = members["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let lines: Vec<(String, String)> = nodes
-        .iter()
-        .map(|node| {
-            let is_absent =
-                members["health"]["unreachable"].as_array().is_some_and(|all| all.contains(&node["replica"]));
-            let state = if is_absent {
-                style.bad("member, unreachable")
-            } else if node["member"] == true {
-                style.good("member")
-            } else {
-                style.dim("not a member")
-            };
-            let state =
-                if members["maintenance"] == node["replica"] { format!("{state}, in maintenance") } else { state };
-            let mesh = text(&node["mesh"]);
-            let mesh = if mesh.is_empty() { "dials the others".to_owned() } else { mesh };
-            let name = format!("{} (r{})", text(&node["name"]), node["replica"]);
-            (name, format!("{state}, in {}, {mesh}", text(&node["region"])))
-        })
-        .collect();
-    let rows: Vec<(&str, String)> = lines.iter().map(|(name, rest)| (name.as_str(), rest.clone())).collect();
-    let survives = match members["faults"].as_u64() {
-        _ if numbers.len() == 1 => "which must not fail".to_owned(),
-        Some(0) | None => "none of them may fail".to_owned(),
-        Some(faults) => format!("{faults} of them may fail"),
+fn report(members: Parsed<Members>, style: Style) -> Report {
+    let text = describe(&members, style);
+    Report::done(members.into_json(), text)
+}
+
+fn describe(members: &Members, style: Style) -> String {
+    let row = |node: &Node| {
+        let is_absent = members.health.as_ref().is_some_and(|health| health.unreachable.contains(&node.replica));
+        let state = if is_absent {
+            style.bad("member, unreachable")
+        } else if node.member {
+            style.good("member")
+        } else {
+            style.dim("not a member")
+        };
+        let state = if members.maintenance == Some(node.replica) { format!("{state}, in maintenance") } else { state };
+        let mesh =
+            if node.mesh.is_empty() { "dials the others".to_owned() } else { node.mesh.escape_debug().to_string() };
+        let name = format!("{} (r{})", node.name.escape_debug(), node.replica);
+        (name, format!("{state}, in {}, {mesh}", node.region.escape_debug()))
     };
-    let noun = if numbers.len() == 1 { "member" } else { "members" };
-    let head = format!("Epoch {}: {} {noun}, {survives}.", members["epoch"], numbers.len());
-    format!(
-        "{}\n\n{}{}",
-        style.bold(&head),
-        columns(style, &rows),
-        super::storage::describe_health(&members["health"], style)
-    )
+    let rows: Vec<_> = members.nodes.iter().map(row).collect();
+    let size = members.members.len();
+    let survives = match members.faults {
+        _ if size == 1 => "which must not fail".to_owned(),
+        0 => "none of them may fail".to_owned(),
+        faults => format!("{faults} of them may fail"),
+    };
+    let noun = if size == 1 { "member" } else { "members" };
+    let head = format!("Epoch {}: {size} {noun}, {survives}.", members.epoch);
+    let health = super::storage::describe_health(members.health.as_ref(), style);
+    format!("{}\n\n{}{health}", style.bold(&head), columns(style, &rows))
 }

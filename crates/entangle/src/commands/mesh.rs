@@ -1,9 +1,13 @@
 //! `entangle mesh status` and `entangle mesh explain`: the link matrix of a cluster, as one of its nodes sees it.
 
+use api::mesh::{AnnouncedLink, PeerLink, Relay, RouteReason, Topology, TopologyNode};
+use api::status::Status;
+use client::Parsed;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::{MeshExplainArgs, MeshStatusArgs, RemoteArgs};
-use crate::console::{Console, Report, Style, bytes, count, wrap};
+use crate::cli::{MeshExplainArgs, MeshStatusArgs};
+use crate::console::{Align, Console, Report, Style, bytes, count, escaped, table, wrap};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -13,9 +17,22 @@ pub(super) async fn run_status(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let mesh = fetch(&args.remote, environment).await?;
-    let document = json!({ "topology": mesh["topology"], "peers": mesh["peers"], "relay": mesh["relay"] });
-    Ok(Report::done(document, status(&mesh, console.style)))
+    /// The parts of the status that `--json` prints, as the node sent them.
+    #[derive(Deserialize, Serialize)]
+    struct Printed {
+        topology: Value,
+        peers: Value,
+        relay: Value,
+    }
+    #[derive(Deserialize)]
+    struct Envelope {
+        mesh: Printed,
+    }
+
+    let node = fetch(&Remote::open(&args.remote, environment)?).await?;
+    let text = status(Matrix::of(&node)?, console.style);
+    let Envelope { mesh } = serde_json::from_value(node.into_json())?;
+    Ok(Report::done(json!(mesh), text))
 }
 
 pub(super) async fn run_explain(
@@ -23,194 +40,210 @@ pub(super) async fn run_explain(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let mesh = fetch(&args.remote, environment).await?;
-    Ok(explain(Matrix(&mesh["topology"]), &args.from, &args.to, console.style)?)
+    let node = fetch(&Remote::open(&args.remote, environment)?).await?;
+    Ok(explain(Matrix::of(&node)?, &args.from, &args.to, console.style)?)
 }
 
-/// The `mesh` part of a node's status.
-pub(super) async fn fetch(args: &RemoteArgs, environment: &Environment) -> Result<Value, Failure> {
-    let remote = Remote::open(args, environment)?;
-    let status = remote.client.status().await.map_err(|error| remote.failure(&error))?;
-    match &status["mesh"] {
-        Value::Null => {
-            Err(Failure::failed("this node has no mesh: it is not part of a cluster; see `entangle cluster init`"))
-        }
-        mesh if mesh["topology"].is_null() => {
-            Err(Failure::failed("this node runs a release without mesh routing; upgrade it, or use `entangle status`"))
-        }
-        mesh => Ok(mesh.clone()),
-    }
+async fn fetch(remote: &Remote) -> Result<Parsed<Status>, Failure> {
+    remote.request(|api| api.status()).await
 }
 
-/// The `topology` document.
+/// The mesh of a node whose release has routing.
 #[derive(Clone, Copy)]
-pub(super) struct Matrix<'a>(pub(super) &'a Value);
+pub(super) struct Matrix<'a> {
+    topology: &'a Topology,
+    peers: &'a [PeerLink],
+    relay: &'a Relay,
+}
 
 impl<'a> Matrix<'a> {
-    pub(super) fn nodes(self) -> impl Iterator<Item = &'a Value> {
-        items(&self.0["nodes"])
+    pub(super) fn of(status: &'a Status) -> Result<Self, Failure> {
+        let mesh = status.mesh.as_ref().ok_or_else(|| {
+            Failure::failed("this node has no mesh: it is not part of a cluster; see `entangle cluster init`")
+        })?;
+        let (topology, relay) = mesh.topology.as_ref().zip(mesh.relay.as_ref()).ok_or_else(|| {
+            Failure::failed("this node runs a release without mesh routing; upgrade it, or use `entangle status`")
+        })?;
+        Ok(Self { topology, peers: &mesh.peers, relay })
     }
 
-    pub(super) fn name(self, replica: &Value) -> String {
-        let name = self.nodes().find(|node| node["replica"] == *replica).and_then(|node| node["name"].as_str());
-        let is_unique = |name: &&str| self.nodes().filter(|node| node["name"] == *name).count() == 1;
-        name.filter(is_unique).map_or_else(|| format!("r{replica}"), str::to_owned)
+    pub(super) fn nodes(self) -> impl Iterator<Item = &'a TopologyNode> {
+        self.topology.nodes.iter()
+    }
+
+    /// A node's name if it is unique, and otherwise its number.
+    pub(super) fn name(self, replica: u32) -> String {
+        let name = self.nodes().find(|node| node.replica == replica).map(|node| node.name.as_str());
+        let is_unique = |name: &&str| self.nodes().filter(|node| node.name == *name).count() == 1;
+        name.filter(is_unique).map_or_else(|| format!("r{replica}"), escaped)
     }
 
     /// The node with this name, or with this number as `3` or `r3`.
-    pub(super) fn find(self, text: &str) -> Result<&'a Value, Failure> {
-        let number = text.strip_prefix('r').unwrap_or(text).parse::<u64>().ok();
-        let named = self.nodes().find(|node| self.name(&node["replica"]) == text);
-        named.or_else(|| self.nodes().find(|node| number.is_some() && node["replica"].as_u64() == number)).ok_or_else(
-            || {
-                let names: Vec<String> = self.nodes().map(|node| self.name(&node["replica"])).collect();
-                Failure::new(Exit::NotFound, format!("there is no node {text:?}; the nodes are {}", names.join(", ")))
-            },
-        )
+    pub(super) fn find(self, text: &str) -> Result<&'a TopologyNode, Failure> {
+        let number = text.strip_prefix('r').unwrap_or(text).parse::<u32>().ok();
+        let named = self.nodes().find(|node| self.name(node.replica) == text);
+        named.or_else(|| self.nodes().find(|node| Some(node.replica) == number)).ok_or_else(|| {
+            let names: Vec<String> = self.nodes().map(|node| self.name(node.replica)).collect();
+            Failure::new(Exit::NotFound, format!("there is no node {text:?}; the nodes are {}", names.join(", ")))
+        })
     }
 
-    fn path(self, via: &Value) -> String {
-        if via.is_null() { "direct".to_owned() } else { format!("via {}", self.name(via)) }
+    fn path(self, via: Option<u32>) -> String {
+        via.map_or_else(|| "direct".to_owned(), |via| format!("via {}", self.name(via)))
     }
 }
 
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+/// What `from` has announced about `to`.
+pub(super) fn link<'a>(from: &'a TopologyNode, to: &TopologyNode) -> Option<&'a AnnouncedLink> {
+    from.links.iter().flatten().find(|link| link.replica == to.replica)
 }
 
-/// What `from` has announced about `to`; null if nothing.
-fn link<'a>(from: &'a Value, to: &Value) -> &'a Value {
-    items(&from["links"]).find(|link| link["replica"] == to["replica"]).unwrap_or(&Value::Null)
-}
-
-fn status(mesh: &Value, style: Style) -> String {
-    let matrix = Matrix(&mesh["topology"]);
-    let head = ["from", "to", "path", "round trip", "direct path", "loss", "key exchange", "QKD"];
-    let (mut rows, mut notes) = (vec![head.map(str::to_owned)], String::new());
+fn status(matrix: Matrix<'_>, style: Style) -> String {
+    let (mut rows, mut notes) = (Vec::new(), String::new());
     for node in matrix.nodes() {
-        let from = matrix.name(&node["replica"]);
-        if node["links"].is_null() {
+        let from = matrix.name(node.replica);
+        if node.links.is_none() {
             notes.push_str(&format!(
                 "  {from} reports no links: it is unreachable from here, or runs an older release\n"
             ));
         }
-        for link in items(&node["links"]) {
-            let (direct, is_connected) = (&link["direct"], link["connected"] == true);
-            let qkd = match (link["qkd"].as_str().unwrap_or("?"), link["qkd_fault"].as_str()) {
-                _ if !is_connected => "-".to_owned(),
-                (state, Some(fault)) => format!("{state} ({})", fault.replace('_', " ")),
-                (state, None) => state.to_owned(),
+        for link in node.links.iter().flatten() {
+            let direct = link.direct.as_ref();
+            let qkd = match &link.qkd_fault {
+                _ if !link.connected => "-".to_owned(),
+                Some(fault) => format!("{} ({})", link.qkd, escaped(fault).replace('_', " ")),
+                None => link.qkd.to_string(),
             };
             rows.push([
                 from.clone(),
-                matrix.name(&link["replica"]),
-                if is_connected { matrix.path(&link["via"]) } else { "no link".to_owned() },
-                milliseconds(link["round_trip_us"].as_u64()),
-                if direct.is_null() { "down".to_owned() } else { milliseconds(direct["round_trip_us"].as_u64()) },
-                percent(direct["loss"].as_f64()),
-                link["key_exchange"].as_str().unwrap_or("-").to_owned(),
+                matrix.name(link.replica),
+                if link.connected { matrix.path(link.via) } else { "no link".to_owned() },
+                milliseconds(link.round_trip_us),
+                direct.map_or_else(|| "down".to_owned(), |path| milliseconds(Some(path.round_trip_us))),
+                percent(direct.map(|path| path.loss)),
+                escaped(link.key_exchange.as_deref().unwrap_or("-")),
                 qkd,
             ]);
         }
     }
-    let own = matrix.name(&matrix.0["replica"]);
-    for peer in items(&mesh["peers"]) {
-        if let Some(problem) = peer["qkd"]["error"].as_str().or(peer["trouble"].as_str()) {
-            notes.push_str(&format!(
-                "  {} {problem}\n",
-                style.bad(&format!("{own} to {}:", matrix.name(&peer["replica"])))
-            ));
+    let own = matrix.name(matrix.topology.replica);
+    for peer in matrix.peers {
+        if let Some(problem) = peer.qkd.as_ref().and_then(|keys| keys.error.as_ref()).or(peer.trouble.as_ref()) {
+            let ends = style.bad(&format!("{own} to {}:", matrix.name(peer.replica)));
+            notes.push_str(&format!("  {ends} {}\n", escaped(problem)));
         }
     }
-    let relay = &mesh["relay"];
-    let dropped = relay["dropped"].as_object().into_iter().flatten().filter(|(_, number)| **number != 0);
-    let dropped: Vec<String> = dropped
-        .map(|(why, number)| format!("{} {}", count(number.as_u64().unwrap_or(0)), why.replace('_', " ")))
-        .collect();
+    let dropped = matrix.relay.dropped.iter().filter(|(_, number)| **number != 0);
+    let dropped: Vec<String> =
+        dropped.map(|(why, number)| format!("{} {}", count(*number), escaped(why).replace('_', " "))).collect();
+    let header = ["from", "to", "path", "round trip", "direct path", "loss", "key exchange", "QKD"];
     format!(
         "{} as {own} sees it\n\n{}\n{notes}  {own} has relayed {} for other nodes; packets dropped: {}\n",
         style.bold("The mesh"),
-        table(style, &rows),
-        bytes(relay["forwarded_bytes"].as_u64().unwrap_or(0)),
+        table(style, Align::Left, header, rows),
+        bytes(matrix.relay.forwarded_bytes),
         if dropped.is_empty() { "none".to_owned() } else { dropped.join(", ") },
     )
 }
 
-/// One possible path, as a JSON document: the sums over its hops, or why it cannot be used.
-fn candidate(matrix: Matrix<'_>, from: &Value, relay: Option<&Value>, to: &Value) -> Value {
-    let via = relay.map_or(&Value::Null, |relay| &relay["replica"]);
-    let hops = relay.map_or_else(|| vec![(from, to)], |relay| vec![(from, relay), (relay, to)]);
-    let name = |node: &Value| matrix.name(&node["replica"]);
-    let down = hops.iter().find(|(one, other)| link(one, other)["direct"].is_null());
-    let unusable = match (relay, down) {
-        (Some(relay), _) if relay["links"].is_null() => Some(format!("{} reports no links", name(relay))),
-        (Some(relay), _) if relay["relays"] != true => Some(format!("{} does not relay", name(relay))),
-        (_, Some((one, other))) => Some(format!("{} to {} is down", name(one), name(other))),
-        (Some(relay), None) if link(relay, to)["forwards"] != true => {
-            Some(format!("{} cannot forward to {}", name(relay), name(to)))
-        }
-        _ => None,
+/// One possible path between two nodes.
+#[derive(Serialize)]
+struct Candidate {
+    via: Option<u32>,
+    #[serde(flatten)]
+    usability: Usability,
+}
+
+/// The sums over a path's hops, or why the path cannot be used.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Usability {
+    Usable { round_trip_us: u64, loss: f64, cost_us: u64 },
+    Unusable { unusable: String },
+}
+
+fn usability(matrix: Matrix<'_>, from: &TopologyNode, relay: Option<&TopologyNode>, to: &TopologyNode) -> Usability {
+    let name = |node: &TopologyNode| matrix.name(node.replica);
+    let unusable = |unusable| Usability::Unusable { unusable };
+    let (hops, mut cost_us) = match relay {
+        None => (vec![(from, to)], 0),
+        Some(relay) if relay.links.is_none() => return unusable(format!("{} reports no links", name(relay))),
+        Some(relay) if relay.relays != Some(true) => return unusable(format!("{} does not relay", name(relay))),
+        Some(relay) => (vec![(from, relay), (relay, to)], matrix.topology.relay_cost_us),
     };
-    if unusable.is_some() {
-        return json!({ "via": via, "unusable": unusable });
+    let (mut round_trip_us, mut delivered) = (0_u64, 1.0);
+    for (one, other) in hops {
+        let Some(path) = link(one, other).and_then(|link| link.direct.as_ref()) else {
+            return unusable(format!("{} to {} is down", name(one), name(other)));
+        };
+        round_trip_us = round_trip_us.saturating_add(path.round_trip_us);
+        cost_us = cost_us.saturating_add(path.cost_us);
+        delivered *= 1.0 - path.loss;
     }
-    let paths = || hops.iter().map(|(one, other)| &link(one, other)["direct"]);
-    let sum = |field: &str| paths().filter_map(|path| path[field].as_u64()).fold(0, u64::saturating_add);
-    let delivered: f64 = paths().map(|path| 1.0 - path["loss"].as_f64().unwrap_or(0.0)).product();
-    let relay_cost_us = relay.and(matrix.0["relay_cost_us"].as_u64()).unwrap_or(0);
-    json!({
-        "via": via,
-        "round_trip_us": sum("round_trip_us"),
-        "loss": 1.0 - delivered,
-        "cost_us": sum("cost_us").saturating_add(relay_cost_us),
-    })
+    match relay.filter(|relay| !link(relay, to).is_some_and(|link| link.forwards)) {
+        Some(relay) => unusable(format!("{} cannot forward to {}", name(relay), name(to))),
+        None => Usability::Usable { round_trip_us, loss: 1.0 - delivered, cost_us },
+    }
 }
 
 fn explain(matrix: Matrix<'_>, from: &str, to: &str, style: Style) -> Result<Report, Failure> {
     let (from, to) = (matrix.find(from)?, matrix.find(to)?);
-    let (from_name, to_name) = (matrix.name(&from["replica"]), matrix.name(&to["replica"]));
+    let (from_name, to_name) = (matrix.name(from.replica), matrix.name(to.replica));
     if from == to {
         return Err(Failure::usage("name two different nodes"));
     }
-    let chosen = link(from, to);
-    if chosen.is_null() {
+    let Some(chosen) = link(from, to) else {
         let advice = "it is unreachable from this node or runs an older release; ask it directly with --endpoint";
         return Err(Failure::new(Exit::Unavailable, format!("{from_name} reports no route to {to_name}: {advice}")));
-    }
+    };
     let relays = matrix.nodes().filter(|node| *node != from && *node != to).map(Some);
-    let mut paths: Vec<Value> =
-        [None].into_iter().chain(relays).map(|relay| candidate(matrix, from, relay, to)).collect();
-    paths.sort_by_key(|path| path["cost_us"].as_u64().unwrap_or(u64::MAX));
-    let is_used = chosen["connected"] == true && chosen["reason"] != "no_path";
-    let why = match chosen["reason"].as_str().unwrap_or("") {
-        "no_path" => "The direct path is down, and no relay is available; a node with `--mesh-relay false` uses none.",
+    let candidate = |relay: Option<&TopologyNode>| Candidate {
+        via: relay.map(|relay| relay.replica),
+        usability: usability(matrix, from, relay, to),
+    };
+    let mut paths: Vec<Candidate> = [None].into_iter().chain(relays).map(candidate).collect();
+    paths.sort_by_key(|path| match path.usability {
+        Usability::Usable { cost_us, .. } => cost_us,
+        Usability::Unusable { .. } => u64::MAX,
+    });
+    let is_used = chosen.connected && chosen.reason != RouteReason::NoPath;
+    let why = match chosen.reason {
+        RouteReason::NoPath => {
+            "The direct path is down, and no relay is available; a node with `--mesh-relay false` uses none."
+        }
         _ if !is_used => "A relayed path works, but the two nodes have not connected yet.",
-        "direct_works" => "The direct path works. A relay replaces it only if it costs at least 10 % and 5 ms less.",
-        "direct_down" => {
+        RouteReason::DirectWorks => {
+            "The direct path works. A relay replaces it only if it costs at least 10 % and 5 ms less."
+        }
+        RouteReason::DirectDown => {
             "The direct path is down. The link returns to it after it has worked for 3 s, or for 30 s if it has failed repeatedly."
         }
-        "relay_better" => {
+        RouteReason::RelayBetter => {
             "The relay costs clearly less than the direct path, and is kept while it costs at least 3 % and 2.5 ms less."
         }
-        "damped" => {
+        RouteReason::Damped => {
             "Another path is preferable, but a working route changes at most once in 30 s, and only to a path that has been stable."
         }
-        _ => "This version does not know the reason that the node gives.",
+        RouteReason::Other(_) => "This version does not know the reason that the node gives.",
     };
-    let mut rows = vec![["path", "round trip", "loss", "cost", ""].map(str::to_owned)];
-    rows.extend(paths.iter().map(|path| {
-        let note =
-            path["unusable"].as_str().unwrap_or(if is_used && path["via"] == chosen["via"] { "in use" } else { "" });
-        let [round_trip, cost] = ["round_trip_us", "cost_us"].map(|field| milliseconds(path[field].as_u64()));
-        [matrix.path(&path["via"]), round_trip, percent(path["loss"].as_f64()), cost, note.to_owned()]
-    }));
-    let route = if is_used { matrix.path(&chosen["via"]) } else { "no link".to_owned() };
+    let row = |path: &Candidate| match &path.usability {
+        &Usability::Usable { round_trip_us, loss, cost_us } => {
+            let note = if is_used && path.via == chosen.via { "in use" } else { "" };
+            let [round_trip, cost] = [round_trip_us, cost_us].map(|us| milliseconds(Some(us)));
+            [matrix.path(path.via), round_trip, percent(Some(loss)), cost, note.to_owned()]
+        }
+        Usability::Unusable { unusable } => {
+            [matrix.path(path.via).as_str(), "-", "-", "-", unusable].map(str::to_owned)
+        }
+    };
+    let rows = table(style, Align::Left, ["path", "round trip", "loss", "cost", ""], paths.iter().map(row).collect());
+    let route = if is_used { matrix.path(chosen.via) } else { "no link".to_owned() };
     let head = style.bold(&format!("{from_name} to {to_name}: {route}"));
     let document = json!({
-        "from": from["replica"], "to": to["replica"], "connected": chosen["connected"], "via": chosen["via"],
-        "reason": chosen["reason"], "explanation": why, "paths": paths,
+        "from": from.replica, "to": to.replica, "connected": chosen.connected, "via": chosen.via,
+        "reason": chosen.reason, "explanation": why, "paths": paths,
     });
-    Ok(Report::done(document, format!("{head}\n\n  {}\n\n{}", wrap(why, 104, "  "), table(style, &rows))))
+    Ok(Report::done(document, format!("{head}\n\n  {}\n\n{rows}", wrap(why, 104, "  "))))
 }
 
 fn milliseconds(us: Option<u64>) -> String {
@@ -221,51 +254,44 @@ fn percent(share: Option<f64>) -> String {
     share.map_or_else(|| "-".to_owned(), |share| format!("{:.1} %", share * 100.0))
 }
 
-/// Left-aligned columns; the first row is the head.
-fn table<const N: usize>(style: Style, rows: &[[String; N]]) -> String {
-    let widths: [usize; N] =
-        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
-    let line = |(number, row): (usize, &[String; N])| {
-        let cells: String = row.iter().zip(widths).map(|(cell, width)| format!("  {cell:<width$}")).collect();
-        (if number == 0 { style.dim(cells.trim_end()) } else { cells.trim_end().to_owned() }) + "\n"
-    };
-    rows.iter().enumerate().map(line).collect()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
     /// The path between `a` and `b` is cut, and `old` announces nothing.
-    fn mesh() -> Value {
+    fn mesh() -> (Topology, Vec<PeerLink>, Relay) {
         let direct = |to: u32, ms: u32| {
             json!({
                 "replica": to, "connected": true, "reason": "direct_works", "round_trip_us": ms * 1000, "forwards": true,
-                "direct": { "round_trip_us": ms * 1000, "loss": 0.01, "cost_us": ms * 1100 },
+                "direct": { "round_trip_us": ms * 1000, "loss": 0.01, "cost_us": ms * 1100, "bandwidth_bytes_per_s": 0 },
                 "key_exchange": "X25519MLKEM768", "qkd": "active",
             })
         };
         let relayed = json!({
-            "replica": 2, "connected": true, "via": 3, "reason": "direct_down", "round_trip_us": 51_000,
+            "replica": 2, "connected": true, "via": 3, "reason": "direct_down", "round_trip_us": 51_000, "forwards": true,
             "key_exchange": "X25519MLKEM768", "qkd": "fallback", "qkd_fault": "server_empty",
         });
-        json!({
-            "topology": { "replica": 1, "relay_cost_us": 500, "nodes": [
-                { "replica": 1, "name": "a", "relays": true, "links": [relayed, direct(3, 20), { "replica": 4, "reason": "no_path" }] },
-                { "replica": 2, "name": "b", "relays": true, "links": [] },
-                { "replica": 3, "name": "c", "relays": true, "links": [direct(2, 30)] },
-                { "replica": 4, "name": "old" },
-            ]},
-            "peers": [{ "replica": 2, "qkd": { "error": "no key available" } }],
-            "relay": { "forwarded_bytes": 2048, "dropped": { "malformed": 0, "over_limit": 7 } },
-        })
+        let down = json!({ "replica": 4, "connected": false, "reason": "no_path", "forwards": false, "qkd": "off" });
+        let topology = json!({ "replica": 1, "relay_cost_us": 500, "nodes": [
+            { "replica": 1, "name": "a", "region": "", "relays": true, "links": [relayed, direct(3, 20), down] },
+            { "replica": 2, "name": "b", "region": "", "relays": true, "links": [] },
+            { "replica": 3, "name": "c", "region": "", "relays": true, "links": [direct(2, 30)] },
+            { "replica": 4, "name": "old", "region": "" },
+        ]});
+        let keys =
+            json!({ "policy": "prefer", "state": "fallback", "error": "no key available", "keys": 0, "failures": 1 });
+        let peers = json!([{ "replica": 2, "up": true, "qkd": keys }]);
+        let relay =
+            json!({ "forwarded_packets": 2, "forwarded_bytes": 2048, "dropped": { "malformed": 0, "over_limit": 7 } });
+        serde_json::from_value(json!([topology, peers, relay])).unwrap()
     }
 
     #[test]
     fn the_status_has_a_row_for_each_direction_and_names_problems() {
+        let (topology, peers, relay) = &mesh();
         assert_eq!(
-            status(&mesh(), Style::default()),
+            status(Matrix { topology, peers, relay }, Style::default()),
             "The mesh as a sees it
 
   from  to   path     round trip  direct path  loss   key exchange    QKD
@@ -283,8 +309,8 @@ mod tests {
 
     #[test]
     fn an_explanation_lists_every_path_with_its_cost_or_its_obstacle() {
-        let mesh = mesh();
-        let explain = |from, to| explain(Matrix(&mesh["topology"]), from, to, Style::default());
+        let (topology, peers, relay) = &mesh();
+        let explain = |from, to| explain(Matrix { topology, peers, relay }, from, to, Style::default());
         let text = explain("a", "r2").unwrap().text;
         assert!(text.starts_with("a to b: via c\n\n  The direct path is down."), "{text}");
         let paths = "
@@ -295,6 +321,11 @@ mod tests {
 ";
         assert!(text.ends_with(paths), "{text}");
         assert!(explain("1", "old").unwrap().text.starts_with("a to old: no link"));
+        let paths =
+            json!([{ "via": null, "unusable": "a to b is down" }, { "via": 4, "unusable": "old reports no links" }]);
+        let printed = explain("a", "b").unwrap().json;
+        assert_eq!(printed["paths"].as_array().unwrap()[1..], paths.as_array().unwrap()[..]);
+        assert_eq!((&printed["paths"][0]["cost_us"], &printed["reason"]), (&json!(55_500), &json!("direct_down")));
         let exits = [("a", "x"), ("a", "1"), ("old", "a")].map(|(from, to)| explain(from, to).unwrap_err().exit);
         assert_eq!(exits, [Exit::NotFound, Exit::Usage, Exit::Unavailable]);
     }

@@ -1,5 +1,6 @@
 //! `entangle cluster revoke` and `entangle cluster maintenance`
 
+use api::cluster::Maintenance;
 use serde_json::json;
 
 use super::join::read_token;
@@ -20,19 +21,20 @@ pub(super) async fn run_revoke(args: &ClusterRevokeArgs, environment: &Environme
         format!("{:016x}", token.id())
     };
     let remote = Remote::open(&args.remote, environment)?;
-    remote.client.revoke_token(&id).await.map_err(|error| remote.failure(&error))?;
+    remote.request(|api| api.revoke_token(&id)).await?;
     Ok(Report::done(json!({ "revoked": id }), format!("The gateway token {id} is revoked.")))
 }
 
 pub(super) async fn run_maintenance(command: &MaintenanceCommand, environment: &Environment) -> anyhow::Result<Report> {
-    let (args, action, outcome) = match command {
-        MaintenanceCommand::Begin(args) => (args, "begin", "holds the maintenance permit, and may be stopped"),
-        MaintenanceCommand::End(args) => (args, "end", "does not hold the maintenance permit any more"),
+    let (args, request, outcome) = match command {
+        MaintenanceCommand::Begin(args) => {
+            (args, Maintenance::Begin(args.node.clone()), "holds the maintenance permit, and may be stopped")
+        }
+        MaintenanceCommand::End(args) => {
+            (args, Maintenance::End(args.node.clone()), "does not hold the maintenance permit any more")
+        }
     };
     let remote = Remote::open(&args.remote, environment)?;
-    let members = remote.client.maintain(&json!({ action: args.node })).await;
-    Ok(Report::done(
-        members.map_err(|error| remote.failure(&error))?,
-        format!("{} {outcome}.", args.node.escape_debug()),
-    ))
+    let members = remote.request(|api| api.maintain(&request)).await?;
+    Ok(Report::done(members.into_json(), format!("{} {outcome}.", args.node.escape_debug())))
 }

@@ -1,19 +1,21 @@
-//! Rights of keys and roles: from flags to JSON, and from JSON to text.
+//! Rights of keys and roles: from flags to requests, and from responses to text.
 
 use std::io::Read as _;
 use std::path::Path;
 
-use serde_json::{Value, json};
+use api::identity::{NewRights, Rights};
+use serde_json::Value;
 use types::limits::IDENTITY_DOCUMENT_LEN_MAX;
 
 use crate::cli::RightsArgs;
+use crate::console::escaped;
 use crate::exit::Failure;
 
 /// The rights that the flags give; `None` without any.
-pub(super) fn of_flags(args: &RightsArgs) -> Result<Option<Value>, Failure> {
+pub(super) fn of_flags(args: &RightsArgs) -> Result<Option<NewRights>, Failure> {
     let policy = args.policy.as_deref().map(|path| read_document("policy", path)).transpose()?;
     let has_any = args.admin || args.monitor || !args.allow.is_empty() || policy.is_some();
-    Ok(has_any.then(|| json!({ "admin": args.admin, "monitor": args.monitor, "allow": args.allow, "policy": policy })))
+    Ok(has_any.then(|| NewRights { admin: args.admin, monitor: args.monitor, allow: args.allow.clone(), policy }))
 }
 
 /// Reads the policy or the certificates that a flag names.
@@ -30,30 +32,20 @@ pub(super) fn read_document(flag: &str, path: &Path) -> Result<String, Failure> 
 }
 
 /// Rows for `columns`. A node of an older build sends no rights: all its keys are administrators.
-pub(super) fn rows(rights: &Value) -> Vec<(&'static str, String)> {
-    if rights.is_null() || rights["admin"] == true {
+pub(super) fn rows(rights: Option<&Rights>) -> Vec<(&'static str, String)> {
+    let Some(rights) = rights.filter(|rights| !rights.admin) else {
         return vec![("rights", "administrator: all buckets, keys and cluster settings".to_owned())];
-    }
+    };
     let mut rows = Vec::new();
-    if rights["monitor"] == true {
+    if rights.monitor {
         rows.push(("rights", "monitor: reads the cluster's status and configuration".to_owned()));
     }
-    rows.extend(items(&rights["allow"]).iter().map(|grant| ("allow", text(grant))));
-    if let Some(policy) = rights["policy"].as_str() {
+    rows.extend(rights.allow.iter().map(|grant| ("allow", escaped(grant))));
+    if let Some(policy) = &rights.policy {
         rows.push(("policy", serde_json::from_str::<Value>(policy).unwrap_or_default().to_string()));
     }
     if rows.is_empty() {
         rows.push(("rights", "only what bucket policies allow".to_owned()));
     }
     rows
-}
-
-pub(super) fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// A string of a response, with its control characters escaped.
-pub(super) fn text(value: &Value) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() };
-    value.as_str().unwrap_or_default().chars().map(escape).collect()
 }

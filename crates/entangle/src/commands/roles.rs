@@ -1,46 +1,46 @@
 //! `entangle roles`
 
-use http::Method;
-use serde_json::{Value, json};
+use api::identity::{NewRole, NewWebIdentity, Role, RoleSummary};
+use serde_json::json;
 
-use super::rights::{self, items, text};
-use crate::cli::{RoleArgs, RolesAddArgs, RolesCommand};
-use crate::console::{Console, Report, columns, counted};
+use super::rights;
+use crate::cli::{RolesAddArgs, RolesCommand};
+use crate::console::{Console, Report, columns, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
 
 pub(super) async fn run(command: &RolesCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let call = async |args: &RoleArgs, method: Method, document: Option<&Value>| {
-        Remote::open(&args.remote, environment)?.call(method, &format!("roles/{}", args.name), document).await
-    };
     Ok(match command {
         RolesCommand::Add(args) => {
-            let role = call(&args.role, Method::PUT, Some(&document(args)?)).await?;
-            let note = if role["replaced"] == true {
-                "\nThis role existed and was replaced. Its sessions have the new rights."
-            } else {
-                ""
-            };
-            Report::done(role.clone(), describe(&role, console) + note)
+            let request = request(args)?;
+            let remote = Remote::open(&args.role.remote, environment)?;
+            let role = remote.request(|api| api.put_role(&args.role.name, &request)).await?;
+            let mut text = describe(&role, console);
+            if role.replaced == Some(true) {
+                text += "\nThis role existed and was replaced. Its sessions have the new rights.";
+            }
+            Report::done(role.into_json(), text)
         }
         RolesCommand::List(args) => {
-            let listed = Remote::open(&args.remote, environment)?.call(Method::GET, "roles", None).await?;
-            let roles = items(&listed["roles"]);
-            let line = |role: &Value| {
-                format!("{:<13}  {}", text(&role["kind"]), text(&role["description"])).trim_end().to_owned()
+            let listed = Remote::open(&args.remote, environment)?.request(|api| api.roles()).await?;
+            let row = |role: &RoleSummary| {
+                (
+                    escaped(&role.name),
+                    format!("{:<13}  {}", role.kind, escaped(&role.description)).trim_end().to_owned(),
+                )
             };
-            let rows: Vec<_> =
-                roles.iter().map(|role| (role["name"].as_str().unwrap_or_default(), line(role))).collect();
-            let total = counted(roles.len() as u64, "role", "roles");
-            Report::done(listed.clone(), format!("{total}\n{}", columns(console.style, &rows)))
+            let rows: Vec<_> = listed.roles.iter().map(row).collect();
+            let total = counted(rows.len() as u64, "role", "roles");
+            Report::done(listed.into_json(), format!("{total}\n{}", columns(console.style, &rows)))
         }
         RolesCommand::Show(args) => {
-            let role = call(args, Method::GET, None).await?;
-            Report::done(role.clone(), describe(&role, console))
+            let role = Remote::open(&args.remote, environment)?.request(|api| api.role(&args.name)).await?;
+            let text = describe(&role, console);
+            Report::done(role.into_json(), text)
         }
         RolesCommand::Remove(args) => {
-            call(args, Method::DELETE, None).await?;
+            Remote::open(&args.remote, environment)?.request(|api| api.remove_role(&args.name)).await?;
             Report::done(
                 json!({ "name": args.name }),
                 format!("Removed the role {}. Its sessions have ended.", args.name),
@@ -49,29 +49,34 @@ pub(super) async fn run(command: &RolesCommand, console: Console, environment: &
     })
 }
 
-fn document(args: &RolesAddArgs) -> Result<Value, Failure> {
+fn request(args: &RolesAddArgs) -> Result<NewRole, Failure> {
     let rights = rights::of_flags(&args.rights)?;
     let rights =
         rights.ok_or_else(|| Failure::usage("give the role rights with --allow, --policy, --monitor or --admin"))?;
     let ca = args.issuer_ca.as_deref().map(|path| rights::read_document("issuer-ca", path)).transpose()?;
-    let trust = |issuer| json!({ "issuer": issuer, "audience": args.audience, "subjects": args.subject, "ca": ca });
-    Ok(json!({
-        "description": args.description,
-        "rights": rights,
-        "max_session_s": u32::try_from(args.max_session.as_secs()).unwrap_or(u32::MAX),
-        "trusted_keys": args.trust_key,
-        "web_identity": args.issuer.as_ref().map(trust),
-    }))
+    let web_identity = match (args.issuer.clone(), args.audience.clone()) {
+        (None, _) => None,
+        (Some(issuer), Some(audience)) => Some(NewWebIdentity { issuer, audience, subjects: args.subject.clone(), ca }),
+        (Some(_), None) => return Err(Failure::usage("--issuer needs --audience")),
+    };
+    Ok(NewRole {
+        rights,
+        description: args.description.clone(),
+        max_session_s: Some(u32::try_from(args.max_session.as_secs()).unwrap_or(u32::MAX)),
+        trusted_keys: args.trust_key.clone(),
+        web_identity,
+    })
 }
 
-fn describe(role: &Value, console: Console) -> String {
-    let web = &role["web_identity"];
-    let mut rows = vec![("role", text(&role["arn"])), ("description", text(&role["description"]))];
-    rows.extend(rights::rows(&role["rights"]));
-    rows.extend([("issuer", text(&web["issuer"])), ("audience", text(&web["audience"]))]);
-    rows.extend(items(&web["subjects"]).iter().map(|subject| ("subject", text(subject))));
-    rows.extend(items(&role["trusted_keys"]).iter().map(|id| ("trusted key", text(id))));
-    let longest = std::time::Duration::from_secs(role["max_session_s"].as_u64().unwrap_or_default());
+fn describe(role: &Role, console: Console) -> String {
+    let mut rows = vec![("role", escaped(&role.summary.arn)), ("description", escaped(&role.summary.description))];
+    rows.extend(rights::rows(Some(&role.rights)));
+    if let Some(web) = &role.web_identity {
+        rows.extend([("issuer", escaped(&web.issuer)), ("audience", escaped(&web.audience))]);
+        rows.extend(web.subjects.iter().map(|subject| ("subject", escaped(subject))));
+    }
+    rows.extend(role.trusted_keys.iter().map(|id| ("trusted key", escaped(id))));
+    let longest = std::time::Duration::from_secs(role.summary.max_session_s.into());
     rows.push(("longest session", humantime::format_duration(longest).to_string()));
     rows.retain(|(_, value)| !value.is_empty());
     columns(console.style, &rows)

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde_json::{Value, json};
+use api::storage::{Health, NewVault, Placement, PlacementChange, RepairReport, Scrub, ScrubScope, Storage};
+use api::storage::{StorageChange, VaultChange};
+use client::Parsed;
 
-use crate::cli::{PlacementArgs, ScrubArgs, VaultCommand};
-use crate::console::{Console, Report, Style, bytes, columns, counted};
+use crate::cli::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
+use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
 use crate::remote::Remote;
@@ -15,20 +17,6 @@ const POLL_EVERY: Duration = Duration::from_millis(300);
 /// Removing a vault moves its contents first.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
-}
-
-/// Text from the node, without control characters.
-fn text(value: &Value) -> String {
-    let escaped = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() };
-    value.as_str().unwrap_or("?").chars().map(escaped).collect()
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 /// The bucket and the rest of `s3://BUCKET/PREFIX`.
 fn split(url: &str) -> Result<(&str, &str), Failure> {
     let rest = url.strip_prefix("s3://").ok_or_else(|| Failure::usage(format!("{url:?} does not begin with s3://")))?;
@@ -37,51 +25,49 @@ fn split(url: &str) -> Result<(&str, &str), Failure> {
 
 pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let scope = args.objects.as_deref().map(split).transpose()?.filter(|scope| *scope != ("", ""));
+    let scope = scope.map(|(bucket, prefix)| ScrubScope { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
     let remote = Remote::open(&args.remote, environment)?;
-    let mut scrub = remote.client.start_scrub(scope).await.map_err(|error| remote.failure(&error))?;
-    let (began, mut progress) = (scrub["began_ms"].clone(), Progress::new(&console));
-    while scrub["done"] != true {
-        let (percent, len) = (number(&scrub["running_percent"]), bytes(number(&scrub["bytes"])));
-        progress.say(format!("scrubbing: {percent} %, {len} checked, {} repaired", scrub["repaired"]));
+    let mut scrub = remote.request(|api| api.start_scrub(scope.as_ref())).await?;
+    let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
+    while !scrub.done {
+        let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
+        progress.say(format!("scrubbing: {percent} %, {len} checked, {} repaired", scrub.report.repaired));
         tokio::time::sleep(POLL_EVERY).await;
-        scrub = remote.client.scrub().await.map_err(|error| remote.failure(&error))?;
-        if scrub["began_ms"] != began {
+        scrub = remote.request(|api| api.scrub()).await?;
+        if scrub.began_ms != began_ms {
             return Err(Failure::new(Exit::Unavailable, "another scrub replaced the result; run this one again").into());
         }
     }
     drop(progress);
-    if scrub["error"].is_string() {
-        return Err(
-            Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", text(&scrub["error"]))).into()
-        );
+    if let Some(error) = &scrub.error {
+        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))).into());
     }
-    let mut lines = vec![format!(
-        "Checked {} ({}): {} damaged, {} written.",
-        counted(number(&scrub["bodies"]), "large body", "large bodies"),
-        bytes(number(&scrub["bytes"])),
-        counted(number(&scrub["damaged"]), "copy", "copies"),
-        scrub["repaired"]
-    )];
-    lines.extend(items(&scrub["problems"]).iter().map(|problem| format!("  {}", text(problem))));
-    for object in items(&scrub["objects"]) {
-        let (condition, kind) = (
-            console.style.bad(&text(&object["condition"])),
-            if object["upload"] == true { "upload" } else { "version" },
-        );
-        lines.push(format!(
-            "  {condition} s3://{}/{} ({kind} {})",
-            text(&object["bucket"]),
-            text(&object["key"]),
-            text(&object["version"])
-        ));
-    }
-    lines.push(format!("Objects: {}.", objects(&scrub, console.style)));
-    let exit = match (number(&scrub["lost"]), number(&scrub["unavailable"])) {
+    let exit = match (scrub.report.lost, scrub.report.unavailable) {
         (0, 0) => Exit::Done,
         (0, _) => Exit::Unavailable,
         _ => Exit::Unverified,
     };
-    Ok(Report { exit, json: scrub, text: lines.join("\n") })
+    let text = describe_scrub(&scrub, console.style);
+    Ok(Report { exit, json: scrub.into_json(), text })
+}
+
+fn describe_scrub(scrub: &Scrub, style: Style) -> String {
+    let report = &scrub.report;
+    let mut lines = vec![format!(
+        "Checked {} ({}): {} damaged, {} written.",
+        counted(report.bodies, "large body", "large bodies"),
+        bytes(report.bytes),
+        counted(report.damaged, "copy", "copies"),
+        report.repaired
+    )];
+    lines.extend(scrub.problems.iter().map(|problem| format!("  {}", escaped(problem))));
+    for object in &scrub.objects {
+        let kind = if object.upload { "upload" } else { "version" };
+        let name = escaped(&format!("s3://{}/{} ({kind} {})", object.bucket, object.key, object.version));
+        lines.push(format!("  {} {name}", style.bad(&object.condition.to_string())));
+    }
+    lines.push(format!("Objects: {}.", objects(report, style)));
+    lines.join("\n")
 }
 
 pub(super) async fn run_vault(
@@ -89,27 +75,28 @@ pub(super) async fn run_vault(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
+    let vault = |args: &VaultChangeArgs| VaultChange { name: args.name.clone(), force: Some(args.force) };
     let (remote, change) = match command {
         VaultCommand::List(args) => (&args.remote, None),
         VaultCommand::Add(args) => {
-            let vault =
-                json!({ "name": args.name, "url": args.url, "region": args.region, "endpoint": args.vault_endpoint });
-            (&args.remote, Some(json!({ "add": vault })))
+            let vault = NewVault {
+                name: args.name.clone(),
+                url: args.url.clone(),
+                region: args.region.clone(),
+                endpoint: args.vault_endpoint.clone(),
+            };
+            (&args.remote, Some(StorageChange::Add(vault)))
         }
-        VaultCommand::Drain(args) => {
-            (&args.remote, Some(json!({ "drain": { "name": args.name, "force": args.force } })))
-        }
-        VaultCommand::Remove(args) => {
-            (&args.remote, Some(json!({ "remove": { "name": args.name, "force": args.force } })))
-        }
+        VaultCommand::Drain(args) => (&args.remote, Some(StorageChange::Drain(vault(args)))),
+        VaultCommand::Remove(args) => (&args.remote, Some(StorageChange::Remove(vault(args)))),
     };
     let storage = ask(&Remote::open_for(remote, environment, REMOVE_TIMEOUT)?, change).await?;
-    let mut rows = health_rows(&storage["health"], console.style);
-    rows.push(("default".to_owned(), rule(&storage["default"])));
+    let mut rows = health_rows(&storage.health, console.style);
+    rows.push(("default".to_owned(), rule(&storage.default)));
     rows.extend(
-        storage["buckets"].as_object().into_iter().flatten().map(|(bucket, of)| (format!("s3://{bucket}"), rule(of))),
+        storage.buckets.iter().map(|(bucket, placement)| (format!("s3://{}", escaped(bucket)), rule(placement))),
     );
-    Ok(Report::done(storage, table(&rows, console.style)))
+    Ok(Report::done(storage.into_json(), columns(console.style, &rows)))
 }
 
 pub(super) async fn run_placement(
@@ -131,46 +118,50 @@ pub(super) async fn run_placement(
             (data, Some(parity))
         }
     };
-    let (name, vaults) = (Some(bucket).filter(|bucket| !bucket.is_empty()), (!args.reset).then_some(&args.vaults));
-    let wanted = json!({ "bucket": name, "vaults": vaults, "data": data, "parity": parity, "force": args.force });
-    let change = (args.members || args.reset || !args.vaults.is_empty()).then(|| json!({ "placement": wanted }));
+    let change = PlacementChange {
+        bucket: (!bucket.is_empty()).then(|| bucket.to_owned()),
+        vaults: (!args.reset).then(|| args.vaults.clone()),
+        data: Some(data),
+        parity,
+        force: Some(args.force),
+    };
+    let change = (args.members || args.reset || !args.vaults.is_empty()).then_some(StorageChange::Placement(change));
     let storage = ask(&Remote::open(&args.remote, environment)?, change).await?;
-    let placement = match &storage["buckets"][bucket] {
-        Value::Null => format!("{} (the cluster default)", rule(&storage["default"])),
-        own => rule(own),
+    let placement = match storage.buckets.get(bucket) {
+        None => format!("{} (the cluster default)", rule(&storage.default)),
+        Some(own) => rule(own),
     };
     let mut rows = vec![(args.bucket.clone(), placement)];
-    rows.extend(health_rows(&storage["health"], console.style));
+    rows.extend(health_rows(&storage.health, console.style));
     let note = "  Metadata, and objects of up to 128 KiB, are on every member whatever the placement.";
-    Ok(Report::done(storage, format!("{}\n{}", table(&rows, console.style), console.style.dim(note))))
+    Ok(Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note))))
 }
 
-async fn ask(remote: &Remote, change: Option<Value>) -> Result<Value, Failure> {
-    let response = match change {
-        Some(change) => remote.client.change_storage(&change).await,
-        None => remote.client.storage().await,
-    };
-    response.map_err(|error| remote.failure(&error))
+async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<Storage>, Failure> {
+    match &change {
+        Some(change) => remote.request(|api| api.change_storage(change)).await,
+        None => remote.request(|api| api.storage()).await,
+    }
 }
 
-fn rule(rule: &Value) -> String {
-    let vaults = items(&rule["vaults"]).iter().map(text).collect::<Vec<_>>().join(", ");
-    match (number(&rule["data"]), number(&rule["parity"])) {
+fn rule(placement: &Placement) -> String {
+    let vaults = escaped(&placement.vaults.join(", "));
+    match (placement.data, placement.parity) {
         _ if vaults.is_empty() => "the disks of the members".to_owned(),
-        (1, parity) => format!("{} in {vaults}", counted(parity + 1, "copy", "copies")),
+        (1, parity) => format!("{} in {vaults}", counted(u64::from(parity) + 1, "copy", "copies")),
         (data, parity) => format!("code {data}+{parity} over {vaults}"),
     }
 }
 
-fn objects(report: &Value, style: Style) -> String {
+fn objects(report: &RepairReport, style: Style) -> String {
     let kinds = [
-        ("lost", "lost"),
-        ("unavailable", "unavailable"),
-        ("under_replicated", "under-replicated"),
-        ("moving", "moving"),
+        (report.lost, "lost"),
+        (report.unavailable, "unavailable"),
+        (report.under_replicated, "under-replicated"),
+        (report.moving, "moving"),
     ];
-    let found = kinds.iter().filter(|(field, _)| number(&report[field]) > 0);
-    let found: Vec<String> = found.map(|(field, label)| format!("{} {label}", report[field])).collect();
+    let found = kinds.iter().filter(|(number, _)| *number > 0);
+    let found: Vec<String> = found.map(|(number, label)| format!("{number} {label}")).collect();
     if found.is_empty() { style.good("none under-replicated or lost") } else { style.bad(&found.join(", ")) }
 }
 
@@ -185,50 +176,42 @@ fn age(unix_ms: u64) -> String {
     }
 }
 
-/// Members, objects, scrub and vaults; nothing for a node of an older build.
-fn health_rows(health: &Value, style: Style) -> Vec<(String, String)> {
-    if health.is_null() {
-        return Vec::new();
-    }
-    let (reachable, absent, report) =
-        (number(&health["reachable"]), items(&health["unreachable"]).len() as u64, &health["repair"]);
-    let tolerated = counted(number(&health["failures_tolerated"]), "more failure", "more failures");
-    let members = format!("{reachable} of {} reachable, {tolerated} tolerated", reachable + absent);
-    let mut state = match number(&report["checked_ms"]) {
-        0 => "not checked yet".to_owned(),
-        at => format!("{} (checked {})", objects(report, style), age(at)),
+/// Members, objects, scrub and vaults.
+fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
+    let (reachable, absent) = (health.reachable, health.unreachable.len() as u64);
+    let tolerated = counted(health.failures_tolerated.into(), "more failure", "more failures");
+    let members = format!("{reachable} of {} reachable, {tolerated} tolerated", reachable.saturating_add(absent));
+    let mut state = match &health.repair {
+        Some(report) if report.checked_ms > 0 => {
+            format!("{} (checked {})", objects(report, style), age(report.checked_ms))
+        }
+        _ => "not checked yet".to_owned(),
     };
-    if let Some(percent) = report["running_percent"].as_u64() {
+    if let Some(percent) = health.repair.as_ref().and_then(|report| report.running_percent) {
         state.push_str(&format!("; a repair pass is at {percent} %"));
-    } else if !report.is_null() && health["repair_is_current"] != true {
+    } else if health.repair.is_some() && !health.repair_is_current {
         state.push_str("; the newest placement is not applied yet");
     }
-    let scrub = health["scrubbed_ms"]
-        .as_u64()
-        .map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
+    let scrub =
+        health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
     let mut rows = vec![
         ("members".to_owned(), if absent == 0 { members } else { style.bad(&members) }),
         ("objects".to_owned(), state),
         ("scrub".to_owned(), scrub),
     ];
-    for vault in items(&health["vaults"]) {
-        let stored = vault["stored_bytes"].as_u64().map(|len| format!(", {}", bytes(len))).unwrap_or_default();
-        let trouble = if vault["trouble"].is_string() {
-            style.bad(&format!(", failing: {}", text(&vault["trouble"])))
-        } else {
-            String::new()
-        };
-        let (url, region, state) = (text(&vault["url"]), text(&vault["region"]), text(&vault["state"]));
-        rows.push((format!("vault {}", text(&vault["name"])), format!("{url} in {region}, {state}{stored}{trouble}")));
+    for vault in &health.vaults {
+        let stored = vault.stored_bytes.map(|len| format!(", {}", bytes(len))).unwrap_or_default();
+        let trouble = vault.trouble.as_deref().map(|trouble| style.bad(&format!(", failing: {}", escaped(trouble))));
+        let (url, region, trouble) = (escaped(&vault.url), escaped(&vault.region), trouble.unwrap_or_default());
+        rows.push((
+            format!("vault {}", escaped(&vault.name)),
+            format!("{url} in {region}, {}{stored}{trouble}", vault.state),
+        ));
     }
     rows
 }
 
-fn table(rows: &[(String, String)], style: Style) -> String {
-    columns(style, &rows.iter().map(|(name, value)| (name.as_str(), value.clone())).collect::<Vec<_>>())
-}
-
-/// The health lines of `status` and `cluster nodes`.
-pub(super) fn describe_health(health: &Value, style: Style) -> String {
-    if health.is_null() { String::new() } else { format!("\n{}", table(&health_rows(health, style), style)) }
+/// The health lines of `status` and `cluster nodes`; empty for a node of release 0.1.0.
+pub(super) fn describe_health(health: Option<&Health>, style: Style) -> String {
+    health.map(|health| format!("\n{}", columns(style, &health_rows(health, style)))).unwrap_or_default()
 }

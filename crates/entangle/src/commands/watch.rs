@@ -3,9 +3,10 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use client::{Error, Heard};
+use api::objects::{Change, ChangeKind};
+use client::{Error, Heard, Parsed};
 use ledger::receipt::{Printable, Utc};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use types::Timestamp;
 
 use crate::cli::{RemoteArgs, WatchArgs};
@@ -138,12 +139,15 @@ impl Watcher<'_> {
     /// A change as it is printed.
     fn line(&self, data: &str, position: &str) -> Result<String, Error> {
         let unexpected = |error: serde_json::Error| Error::Unexpected(format!("a change is not valid JSON: {error}"));
-        let mut change: Map<String, Value> = serde_json::from_str(data).map_err(unexpected)?;
+        let change: Parsed<Change> = Parsed::from_json(serde_json::from_str(data).map_err(unexpected)?)?;
         if !self.console.json {
-            return Ok(describe(&Value::Object(change), self.console.style));
+            return Ok(describe(&change, self.console.style));
         }
-        change.insert("position".to_owned(), json!(position));
-        Ok(format!("{}\n", Value::Object(change)))
+        let mut printed = change.into_json();
+        if let Value::Object(fields) = &mut printed {
+            fields.insert("position".to_owned(), json!(position));
+        }
+        Ok(format!("{printed}\n"))
     }
 }
 
@@ -165,22 +169,22 @@ impl From<Failure> for Stopped {
     }
 }
 
-fn describe(change: &Value, style: Style) -> String {
-    let text = |name: &str| change[name].as_str().unwrap_or_default();
-    let when = Utc(Timestamp(change["time_ms"].as_u64().unwrap_or_default().saturating_mul(1_000_000)));
-    let kind = format!("{:<13}", text("kind"));
-    let kind = match text("kind") {
-        "create" | "overwrite" => style.good(&kind),
-        "delete" | "delete-marker" | "remove" => style.bad(&kind),
-        _ => style.dim(&kind),
+fn describe(change: &Change, style: Style) -> String {
+    let when = Utc(Timestamp(change.time_ms.saturating_mul(1_000_000)));
+    let kind = format!("{:<13}", change.kind);
+    let kind = match change.kind {
+        ChangeKind::Create | ChangeKind::Overwrite => style.good(&kind),
+        ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove => style.bad(&kind),
+        ChangeKind::Attributes | ChangeKind::Other(_) => style.dim(&kind),
     };
-    let more = match (text("kind"), change["length"].as_u64()) {
-        ("create" | "overwrite", Some(len)) => format!("  {}", console::bytes(len)),
-        ("remove", _) => format!("  version {}", text("version_id")),
-        ("attributes", _) => format!("  {}", text("attribute")),
-        _ => String::new(),
+    let more = match change.kind {
+        ChangeKind::Create | ChangeKind::Overwrite => change.length.map(console::bytes),
+        ChangeKind::Remove => change.version_id.as_ref().map(|version| format!("version {version}")),
+        ChangeKind::Attributes => change.attribute.clone(),
+        _ => None,
     };
-    let (bucket, key) = (text("bucket"), text("key"));
+    let more = more.map(|more| format!("  {}", console::escaped(&more))).unwrap_or_default();
+    let Change { bucket, key, .. } = change;
     format!("{}  {kind}  s3://{}/{}{}\n", when, Printable(bucket), Printable(key), style.dim(&more))
 }
 
@@ -200,6 +204,11 @@ mod tests {
 
     #[test]
     fn a_change_is_a_line() {
+        let describe = |change: &Value, style| {
+            let mut change = change.clone();
+            change["order"] = json!("00");
+            describe(&serde_json::from_value(change).unwrap(), style)
+        };
         let change = json!({ "kind": "create", "bucket": "photos", "key": "a\nb", "length": 5, "time_ms": 1_234 });
         let line = describe(&change, Style::default());
         assert_eq!(line, "1970-01-01T00:00:01.234Z  create         s3://photos/a%0Ab  5 B\n");

@@ -1,9 +1,10 @@
 //! `entangle cluster zones` and `zone`
 
-use serde_json::{Value, json};
+use api::cluster::{Leases, SetZone, Zone, Zones};
+use client::Parsed;
 
 use crate::cli::{ClusterNodesArgs, ClusterZoneArgs};
-use crate::console::{Console, Report, columns};
+use crate::console::{Console, Report, Style, columns};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -13,9 +14,7 @@ pub(super) async fn run_zones(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
-    let zones = remote.client.zones().await.map_err(|error| remote.failure(&error))?;
-    Ok(Report::done(zones.clone(), describe(&zones, console)))
+    Ok(report(Remote::open(&args.remote, environment)?.request(|api| api.zones()).await?, console.style))
 }
 
 pub(super) async fn run_zone(
@@ -28,23 +27,22 @@ pub(super) async fn run_zone(
         return Err(Failure::usage("name what to set for the key range: --leases, --home, or both").into());
     }
     let remote = Remote::open(&args.remote, environment)?;
-    let known = remote.client.zones().await.map_err(|error| remote.failure(&error))?;
-    let known =
-        known["zones"].as_array().and_then(|all| all.iter().find(|said| said["zone"] == zone.as_str())).cloned();
-    let before = known.unwrap_or_else(|| json!({ "leases": "nobody", "home": null }));
+    let known = remote.request(|api| api.zones()).await?.into_inner();
+    let before = known.zones.into_iter().find(|known| known.zone == zone);
+    let (leases_before, home_before) = before.map(|before| (before.leases, before.home)).unwrap_or_default();
     let leases = match args.leases.as_deref() {
-        None => before["leases"].clone(),
-        Some([one]) if one == "everyone" || one == "nobody" => json!(one),
-        Some(nodes) => json!(nodes),
+        None => leases_before,
+        Some([one]) if one == "everyone" => Leases::Everyone,
+        Some([one]) if one == "nobody" => Leases::Nobody,
+        Some(nodes) => Leases::These(nodes.to_vec()),
     };
     let home = match args.home.as_deref() {
-        None => before["home"].clone(),
-        Some("nobody") => Value::Null,
-        Some(node) => json!(node),
+        None => home_before,
+        Some("nobody") => None,
+        Some(node) => Some(node.to_owned()),
     };
-    let wanted = json!({ "zone": zone, "leases": leases, "home": home });
-    let zones = remote.client.put_zone(&wanted).await.map_err(|error| remote.failure(&error))?;
-    Ok(Report::done(zones.clone(), describe(&zones, console)))
+    let request = SetZone { zone, leases, home };
+    Ok(report(remote.request(|api| api.set_zone(&request)).await?, console.style))
 }
 
 /// `s3://BUCKET`, `s3://BUCKET/PREFIX` or `s3://` as a prefix of `bucket/key`.
@@ -57,29 +55,28 @@ pub(super) fn zone_of(text: &str) -> Result<String, Failure> {
     Ok(if name.is_empty() || name.contains('/') { name.to_owned() } else { format!("{name}/") })
 }
 
-fn describe(zones: &Value, console: Console) -> String {
-    let style = console.style;
-    let text = |value: &Value| value.as_str().unwrap_or("?").escape_debug().to_string();
-    let all = zones["zones"].as_array().map(Vec::as_slice).unwrap_or_default();
-    if all.is_empty() {
+fn report(zones: Parsed<Zones>, style: Style) -> Report {
+    let text = describe(&zones.zones, style);
+    Report::done(zones.into_json(), text)
+}
+
+fn describe(zones: &[Zone], style: Style) -> String {
+    if zones.is_empty() {
         return "No key range has a lease or a home set by hand. `entangle autopilot status` shows the automatic ones."
             .to_owned();
     }
-    let lines: Vec<(String, String)> = all
-        .iter()
-        .map(|zone| {
-            let leases = match &zone["leases"] {
-                Value::Array(nodes) => format!("leased by {}", nodes.iter().map(text).collect::<Vec<_>>().join(", ")),
-                Value::String(all) if all == "everyone" => "leased by every member".to_owned(),
-                _ => "not leased".to_owned(),
-            };
-            let home = zone["home"].as_str().map(|home| format!(", at home in {}", home.escape_debug()));
-            let held = if zone["held"] == true { style.good(", held here now") } else { String::new() };
-            (format!("s3://{}", text(&zone["zone"])), format!("{leases}{}{held}", home.unwrap_or_default()))
-        })
-        .collect();
-    let rows: Vec<(&str, String)> = lines.iter().map(|(name, rest)| (name.as_str(), rest.clone())).collect();
-    columns(style, &rows)
+    let row = |zone: &Zone| {
+        let leases = match &zone.leases {
+            Leases::Nobody => "not leased".to_owned(),
+            Leases::Everyone => "leased by every member".to_owned(),
+            Leases::These(nodes) => format!("leased by {}", nodes.join(", ").escape_debug()),
+            Leases::Other(holders) => format!("leased by {}", holders.escape_debug()),
+        };
+        let home = zone.home.as_ref().map(|home| format!(", at home in {}", home.escape_debug()));
+        let held = if zone.held { style.good(", held here now") } else { String::new() };
+        (format!("s3://{}", zone.zone.escape_debug()), format!("{leases}{}{held}", home.unwrap_or_default()))
+    };
+    columns(style, &zones.iter().map(row).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

@@ -5,6 +5,9 @@ mod leftover;
 
 use std::time::Duration;
 
+use client::Request;
+use http::{HeaderName, HeaderValue, Method};
+
 use crate::support::{Ended, Place, Serving};
 
 const KEY: &str = "somebody/who-is-named";
@@ -47,6 +50,32 @@ async fn it_is_done_when_nothing_readable_is_left() {
     assert_eq!(verified.code, 0, "{verified:?}");
     let ledger = place.run(&["ledger", "verify", "--data", "data"]);
     assert_eq!(ledger.code, 0, "{ledger:?}");
+}
+
+#[tokio::test]
+async fn a_refusal_mentions_object_lock_only_in_a_bucket_that_has_it() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    let put = |path, header, value| {
+        Request::new(Method::PUT, path).header(HeaderName::from_static(header), HeaderValue::from_static(value))
+    };
+    let client = serving.client();
+    client.create_bucket("box").await.unwrap();
+    client.send_ok(put("/held", "x-amz-bucket-object-lock-enabled", "true")).await.unwrap();
+    let md5_of_nothing = HeaderValue::from_static("1B2M2Y8AsgTpgAmY7PhCfg==");
+    let held = put("/held/key", "x-amz-object-lock-legal-hold", "ON");
+    client.send_ok(held.header(HeaderName::from_static("content-md5"), md5_of_nothing)).await.unwrap();
+    let locked = erase(&place, &serving, &["s3://held/key"]);
+    assert!(locked.code == 1 && locked.sentence().contains("no legal hold"), "{locked:?}");
+
+    let add =
+        ["keys", "add", "--allow", "owner:s3://box", "--json", "--endpoint", serving.endpoint(), "--keys", "data-keys"];
+    let key = place.run(&add).json();
+    let [id, secret] = ["access_key", "secret_key"].map(|field| key[field].as_str().unwrap());
+    let mut command = place.command(&["erase", "s3://box/key", "--endpoint", serving.endpoint()]);
+    command.env("ENTANGLE_ACCESS_KEY", id).env("ENTANGLE_SECRET_KEY", secret);
+    let denied = Ended::of(command);
+    assert!(denied.code == 1 && denied.sentence().contains("may lack the right"), "{denied:?}");
 }
 
 #[tokio::test]

@@ -21,6 +21,7 @@ mod links;
 mod refusals;
 mod replace;
 mod rescue;
+mod responses;
 mod rotation;
 mod serving;
 mod watch;

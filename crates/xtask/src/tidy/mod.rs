@@ -5,6 +5,7 @@
 mod documents;
 mod layers;
 mod manifests;
+mod responses;
 mod sources;
 mod structs;
 mod test_targets;
@@ -128,6 +129,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = sources::check(tree);
     findings.extend(manifests::check(tree));
     findings.extend(test_targets::check(tree));
+    findings.extend(responses::check(tree));
     findings.extend(words::check(tree));
     findings.extend(documents::check(tree));
     findings.extend(layers::check(tree));

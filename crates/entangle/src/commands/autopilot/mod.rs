@@ -4,11 +4,14 @@ mod trace;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde_json::Value;
+use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
+use api::autopilot::{Piloting, Range, Scope, SetMode};
+use api::status::Status;
+use client::Parsed;
 
 use super::zones::zone_of;
 use crate::cli::AutopilotCommand;
-use crate::console::{Console, Report, Style, columns, wrap};
+use crate::console::{Console, Report, Style, columns, escaped, wrap};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -23,197 +26,182 @@ pub(super) async fn run(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let (remote, describe): (_, fn(&Value, Style) -> String) = match command {
-        AutopilotCommand::Status(remote) => (remote, status),
-        AutopilotCommand::Explain(args) => (&args.remote, explanation),
-        AutopilotCommand::History(remote) => (remote, history),
-        AutopilotCommand::Mode(args) => (&args.remote, mode),
-        AutopilotCommand::Record(args) => return trace::record(args, console, environment).await,
-        AutopilotCommand::Replay(args) => return Ok(trace::replay(args, console.style)?),
-    };
-    let prefix = match command {
-        AutopilotCommand::Explain(args) => zone_of(&args.range)?,
-        _ => String::new(),
-    };
-    if matches!(command, AutopilotCommand::Explain(_)) && prefix.is_empty() {
-        return Err(Failure::usage("name a bucket, as in s3://BUCKET or s3://BUCKET/PREFIX").into());
-    }
-    let remote = Remote::open(remote, environment)?;
-    let response = match command {
-        AutopilotCommand::Explain(_) => remote.client.autopilot_explanation(&prefix).await,
-        AutopilotCommand::History(_) => remote.client.autopilot_history().await,
-        AutopilotCommand::Mode(args) => remote.client.set_autopilot_mode(&args.mode).await,
-        _ => remote.client.autopilot().await,
-    };
-    let response = response.map_err(|error| remote.failure(&error))?;
-    let text = describe(&response, console.style);
-    Ok(Report::done(response, text))
+    let (open, style) = (|args| Remote::open(args, environment), console.style);
+    Ok(match command {
+        AutopilotCommand::Status(args) => report(open(args)?.request(|api| api.autopilot()).await?, status, style),
+        AutopilotCommand::Explain(args) => {
+            let prefix = zone_of(&args.range)?;
+            if prefix.is_empty() {
+                return Err(Failure::usage("name a bucket, as in s3://BUCKET or s3://BUCKET/PREFIX").into());
+            }
+            report(open(&args.remote)?.request(|api| api.autopilot_explanation(&prefix)).await?, explanation, style)
+        }
+        AutopilotCommand::History(args) => {
+            report(open(args)?.request(|api| api.autopilot_history()).await?, history, style)
+        }
+        AutopilotCommand::Mode(args) => {
+            let request = SetMode { mode: args.mode.as_str().into() };
+            report(open(&args.remote)?.request(|api| api.set_autopilot_mode(&request)).await?, mode, style)
+        }
+        AutopilotCommand::Record(args) => trace::record(args, console, environment).await?,
+        AutopilotCommand::Replay(args) => trace::replay(args, style)?,
+    })
 }
 
 /// The lines about the autopilot in `entangle status`; none for a single node or an older one.
-pub(super) fn node_summary(status: &Value, style: Style) -> String {
-    let local = &status["autopilot"];
-    if !local.is_object() || list(&status["members"]).len() < 2 {
-        return String::new();
-    }
-    let mut lines = format!("\n  autopilot {}; leases: {}\n", text(&local["mode"]), leases(local));
-    if local["mode"] != "off" && local["model_error"].is_string() {
-        lines += &format!("  {}\n", style.bad(&text(&local["model_error"])));
+pub(super) fn node_summary(status: &Status, style: Style) -> String {
+    let Some(local) = status.autopilot.as_ref().filter(|_| status.members.len() >= 2) else { return String::new() };
+    let mut lines = format!("\n  autopilot {}; leases: {}\n", local.mode, leases(local));
+    if let Some(error) = local.model_error.as_ref().filter(|_| local.mode != Mode::Off) {
+        lines += &format!("  {}\n", style.bad(&escaped(error)));
     }
     lines + &clock_note(local, style)
 }
 
-fn leases(local: &Value) -> String {
-    if local["may_hold_leases"] == true {
-        format!("{} held by this node", local["leases_held"])
+fn report<T>(response: Parsed<T>, describe: fn(&T, Style) -> String, style: Style) -> Report {
+    let text = describe(&response, style);
+    Report::done(response.into_json(), text)
+}
+
+fn leases(local: &AutopilotStatus) -> String {
+    if local.may_hold_leases {
+        format!("{} held by this node", local.leases_held)
     } else {
         "this node may hold none".to_owned()
     }
 }
 
-fn clock_note(local: &Value, style: Style) -> String {
-    let is_at_risk = local["may_hold_leases"] == true && (local["mode"] != "off" || local["leases_held"] != 0);
+fn clock_note(local: &AutopilotStatus, style: Style) -> String {
+    let is_at_risk = local.may_hold_leases && (local.mode != Mode::Off || local.leases_held != 0);
     if is_at_risk { format!("  {}\n", style.dim(&wrap(CLOCK_NOTE, 104, "  "))) } else { String::new() }
 }
 
-fn mode(response: &Value, style: Style) -> String {
-    let note = if response["mode"] == "off" { String::new() } else { style.dim(&wrap(CLOCK_NOTE, 104, "")) };
-    format!("The autopilot's mode is {}.\n{note}", text(&response["mode"]))
+fn mode(response: &ModeSet, style: Style) -> String {
+    let note = if response.mode == Mode::Off { String::new() } else { style.dim(&wrap(CLOCK_NOTE, 104, "")) };
+    format!("The autopilot's mode is {}.\n{note}", response.mode)
 }
 
-fn status(response: &Value, style: Style) -> String {
-    let (local, pilot, names) = (&response["local"], &response["pilot"], &response["names"]);
-    let meaning = match local["mode"].as_str() {
-        Some("off") => "only zones set by hand have leases and homes",
-        Some("shadow") => "the optimizer decides, and the learned policy is compared with it",
-        Some("learned") => "the learned policy decides",
-        _ => "the optimizer decides",
+fn status(response: &Overview, style: Style) -> String {
+    let Overview { local, pilot, names, .. } = response;
+    let meaning = match local.mode {
+        Mode::Off => "only zones set by hand have leases and homes",
+        Mode::Optimizer => "the optimizer decides",
+        Mode::Shadow => "the optimizer decides, and the learned policy is compared with it",
+        Mode::Learned => "the learned policy decides",
+        Mode::Other(_) => "this version does not know the mode",
     };
-    let mut rows = vec![("mode", format!("{}: {meaning}", text(&local["mode"]))), ("leases", leases(local))];
-    let piloting = &pilot["piloting"];
-    if piloting.is_object() {
-        let model = pilot["model"].as_str().map_or_else(|| style.bad(&text(&pilot["model_error"])), str::to_owned);
-        let mut predicted = format!(
-            "{} without autopilot, {} with the optimizer",
-            ms(&piloting["off_ms"]),
-            ms(&piloting["optimizer_ms"])
-        );
-        if local["mode"] != "optimizer" && pilot["model"].is_string() {
-            predicted += &format!(", {} with the learned policy", ms(&piloting["learned_ms"]));
-        }
-        rows.extend([("pilot", name(&local["pilot"], names)), ("model", model), ("predicted", predicted)]);
-        let fallback = piloting["fallback"].as_str().map(|reason| match reason {
-            "no_model" => "the pilot has no usable model",
-            "out_of_range" => "the model was not trained for this cluster's size or delays",
-            "slow" => "the model was too slow, and is suspended for an hour",
-            _ => "the model did worse than the optimizer, and is suspended for an hour",
-        });
-        rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("fallback to the optimizer: {why}")))));
-    } else if local["pilot"].is_number() {
-        rows.push(("pilot", style.bad(&format!("{} does not respond", name(&local["pilot"], names)))));
-    } else if local["mode"] != "off" {
+    let mut rows = vec![("mode", format!("{}: {meaning}", local.mode)), ("leases", leases(local))];
+    let pilot_name = local.pilot.map(|pilot| name(pilot, names));
+    if let Some(pilot @ AutopilotStatus { piloting: Some(piloting), .. }) = pilot {
+        rows.extend(pilot_name.map(|name| ("pilot", name)));
+        rows.extend(pilot_rows(pilot, piloting, style));
+    } else if let Some(name) = pilot_name {
+        rows.push(("pilot", style.bad(&format!("{name} does not respond"))));
+    } else if local.mode != Mode::Off {
         rows.push(("pilot", "none; a single member has nothing to decide".to_owned()));
     }
-    let is_shown = |range: &&Value| range["scope"] == "whole" && (is_placed(&range["choice"]) || rate(range) >= 0.1);
-    let shown: Vec<&Value> = list(&response["ranges"]).iter().filter(is_shown).collect();
-    format!("{}\n{}{}", columns(style, &rows), ranges(&shown, names, style), clock_note(local, style))
+    let shown = response.ranges.iter().filter(|range| {
+        let is_placed = !range.choice.leases.is_empty() || range.choice.home.is_some();
+        range.scope == Scope::Whole && (is_placed || range.reads + range.writes >= 0.1)
+    });
+    format!("{}\n{}{}", columns(style, &rows), ranges(shown, names, style), clock_note(local, style))
 }
 
-/// A line for each range, and an empty one behind them.
-fn ranges(ranges: &[&Value], names: &Value, style: Style) -> String {
-    let line = |range: &&Value| {
-        let (chosen, mean) = (choice(&range["choice"], names), ms(&range["choice"]["mean_ms"]));
-        (format!("s3://{}", text(&range["prefix"])), format!("{}; {chosen}; {mean}", load(range)))
+fn pilot_rows(pilot: &AutopilotStatus, piloting: &Piloting, style: Style) -> Vec<(&'static str, String)> {
+    let no_model = || style.bad(&escaped(pilot.model_error.as_deref().unwrap_or("?")));
+    let mut predicted =
+        format!("{} without autopilot, {} with the optimizer", ms(piloting.off_ms), ms(piloting.optimizer_ms));
+    if pilot.mode != Mode::Optimizer && pilot.model.is_some() {
+        predicted += &format!(", {} with the learned policy", ms(piloting.learned_ms));
+    }
+    let mut rows = vec![("model", pilot.model.as_deref().map_or_else(no_model, escaped)), ("predicted", predicted)];
+    let fallback = piloting.fallback.as_ref().map(|reason| match reason {
+        Fallback::NoModel => "the pilot has no usable model",
+        Fallback::OutOfRange => "the model was not trained for this cluster's size or delays",
+        Fallback::Slow => "the model was too slow, and is suspended for an hour",
+        Fallback::Worse => "the model did worse than the optimizer, and is suspended for an hour",
+        Fallback::Other(reason) => reason,
+    });
+    rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("fallback to the optimizer: {}", escaped(why))))));
+    rows
+}
+
+/// A line for each range, followed by an empty line.
+fn ranges<'a>(ranges: impl Iterator<Item = &'a Range>, names: &Names, style: Style) -> String {
+    let row = |range: &Range| {
+        let (chosen, mean) = (choice(&range.choice.leases, range.choice.home, names), ms(range.choice.mean_ms));
+        (format!("s3://{}", escaped(&range.prefix)), format!("{}; {chosen}; {mean}", load(range.reads, range.writes)))
     };
-    let lines: Vec<(String, String)> = ranges.iter().map(line).collect();
-    table(style, &lines) + if lines.is_empty() { "" } else { "\n" }
+    let rows: Vec<_> = ranges.map(row).collect();
+    columns(style, &rows) + if rows.is_empty() { "" } else { "\n" }
 }
 
-fn explanation(response: &Value, style: Style) -> String {
-    let (range, names) = (&response["range"], &response["names"]);
-    let scope = match range["scope"].as_str() {
-        Some("whole") => "is decided as one key range",
-        Some("manual") => "overlaps a zone that was set by hand, which takes precedence; see `entangle cluster zones`",
-        _ => "is not decided as a whole",
+fn explanation(response: &Explanation, style: Style) -> String {
+    let (range, summary, names) = (&response.range, &response.range.summary, &response.names);
+    let scope = match summary.scope {
+        Scope::Whole => "is decided as one key range",
+        Scope::Manual => "overlaps a zone that was set by hand, which takes precedence; see `entangle cluster zones`",
+        Scope::Other(_) => "is not decided as a whole",
     };
     let mut rows: Vec<(String, String)> =
-        list(&range["members"]).iter().map(|member| (name(&member["replica"], names), load(member))).collect();
-    rows.push(("conflicts".to_owned(), format!("{:.1} writes/s", number(&range["conflicts"]))));
-    for (label, field) in [("choice", "choice"), ("runner-up", "runner_up"), ("without autopilot", "without")] {
-        let option = &range[field];
-        if option.is_object() && range["scope"] == "whole" {
-            let [mean, read, write] = ["mean_ms", "read_ms", "write_ms"].map(|field| ms(&option[field]));
-            rows.push((label.to_owned(), format!("{}: {mean} (reads {read}, writes {write})", choice(option, names))));
+        range.members.iter().map(|member| (name(member.replica, names), load(member.reads, member.writes))).collect();
+    rows.push(("conflicts".to_owned(), format!("{:.1} writes/s", summary.conflicts)));
+    let options = [
+        ("choice", Some(&summary.choice)),
+        ("runner-up", range.runner_up.as_ref()),
+        ("without autopilot", Some(&range.without)),
+    ];
+    for (label, option) in options {
+        if let Some(option) = option.filter(|_| summary.scope == Scope::Whole) {
+            let [mean, read, write] = [option.mean_ms, option.read_ms, option.write_ms].map(ms);
+            let chosen = choice(&option.leases, option.home, names);
+            rows.push((label.to_owned(), format!("{chosen}: {mean} (reads {read}, writes {write})")));
         }
     }
-    let parts: Vec<&Value> = list(&range["parts"]).iter().collect();
-    let head = style.bold(&format!("s3://{}", text(&range["prefix"])));
-    format!("{head} {scope}\n\n{}\n{}", table(style, &rows), ranges(&parts, names, style))
+    let head = style.bold(&format!("s3://{}", escaped(&summary.prefix)));
+    format!("{head} {scope}\n\n{}\n{}", columns(style, &rows), ranges(range.parts.iter(), names, style))
 }
 
-fn history(response: &Value, style: Style) -> String {
+fn history(response: &History, style: Style) -> String {
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let line = |decision: &Value| {
-        let age_s = now_s.saturating_sub(decision["time_ms"].as_u64().unwrap_or_default() / 1000);
+    let row = |decision: &Decision| {
+        let age_s = now_s.saturating_sub(decision.time_ms / 1000);
         let age = match age_s {
             0..120 => format!("{age_s} s ago"),
             120..7200 => format!("{} min ago", age_s / 60),
             _ => format!("{} h ago", age_s / 3600),
         };
-        let range = match &decision["prefix"] {
-            Value::Null => format!("range {} of s3://{}", text(&decision["id"]), text(&decision["bucket"])),
-            prefix => format!("s3://{}", text(prefix)),
+        let range = match &decision.prefix {
+            None => format!("range {} of s3://{}", decision.id, decision.bucket),
+            Some(prefix) => format!("s3://{prefix}"),
         };
-        let model = decision["model"].as_str().and_then(|hash| hash.get(..12));
+        let model = decision.model.as_deref().and_then(|hash| hash.get(..12));
         let by = model.map_or_else(|| "optimizer".to_owned(), |hash| format!("model {hash}"));
-        let (chosen, reason) = (choice(decision, &response["names"]), text(&decision["reason"]));
-        let (before, after) = (ms(&decision["before_ms"]), ms(&decision["after_ms"]));
-        (age, format!("{range}: {chosen}; {before} to {after} ({reason}, {by})"))
+        let chosen = choice(&decision.leases, decision.home, &response.names);
+        let [before, after] = [decision.before_ms, decision.after_ms].map(Some).map(ms);
+        (age, escaped(&format!("{range}: {chosen}; {before} to {after} ({}, {by})", decision.reason)))
     };
-    let lines: Vec<(String, String)> = list(&response["decisions"]).iter().map(line).collect();
-    if lines.is_empty() { "The autopilot has made no decision.".to_owned() } else { table(style, &lines) }
+    let rows: Vec<_> = response.decisions.iter().map(row).collect();
+    if rows.is_empty() { "The autopilot has made no decision.".to_owned() } else { columns(style, &rows) }
 }
 
-fn is_placed(choice: &Value) -> bool {
-    !list(&choice["leases"]).is_empty() || !choice["home"].is_null()
-}
-
-fn choice(choice: &Value, names: &Value) -> String {
-    let holders: Vec<String> = list(&choice["leases"]).iter().map(|holder| name(holder, names)).collect();
+fn choice(leases: &[u32], home: Option<u32>, names: &Names) -> String {
+    let holders: Vec<String> = leases.iter().map(|holder| name(*holder, names)).collect();
     let leases = if holders.is_empty() { "no lease".to_owned() } else { format!("leased by {}", holders.join(", ")) };
-    if choice["home"].is_null() { leases } else { format!("{leases}, home {}", name(&choice["home"], names)) }
+    match home {
+        Some(home) => format!("{leases}, home {}", name(home, names)),
+        None => leases,
+    }
 }
 
-fn rate(load: &Value) -> f64 {
-    number(&load["reads"]) + number(&load["writes"])
+fn load(reads: f64, writes: f64) -> String {
+    format!("{reads:.1} reads/s, {writes:.1} writes/s")
 }
 
-fn load(load: &Value) -> String {
-    format!("{:.1} reads/s, {:.1} writes/s", number(&load["reads"]), number(&load["writes"]))
+fn name(replica: u32, names: &Names) -> String {
+    names.get(&replica).map_or_else(|| replica.to_string(), |name| escaped(name))
 }
 
-fn table(style: Style, lines: &[(String, String)]) -> String {
-    columns(style, &lines.iter().map(|(name, rest)| (name.as_str(), rest.clone())).collect::<Vec<_>>())
-}
-
-fn name(replica: &Value, names: &Value) -> String {
-    names.get(replica.to_string()).map_or_else(|| replica.to_string(), text)
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// Prefixes come from clients, so control characters are escaped.
-fn text(value: &Value) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() };
-    value.as_str().unwrap_or("?").chars().map(escape).collect()
-}
-
-fn number(value: &Value) -> f64 {
-    value.as_f64().unwrap_or_default()
-}
-
-fn ms(value: &Value) -> String {
-    format!("{:.1} ms", number(value))
+fn ms(latency_ms: Option<f64>) -> String {
+    latency_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"))
 }

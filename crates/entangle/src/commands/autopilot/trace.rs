@@ -5,12 +5,13 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use api::autopilot::Trace;
 use autopilot::{Frame, MODEL_LEN_MAX, Model, Policy, Replay};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
-use super::{list, table};
 use crate::cli::{RecordArgs, ReplayArgs};
-use crate::console::{Console, Report, Style, counted};
+use crate::console::{Console, Report, Style, columns, counted};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -21,10 +22,18 @@ const POLL_EVERY: Duration = Duration::from_secs(2);
 /// Bytes of one line of a trace.
 const LINE_LEN_MAX: u64 = 4 << 20;
 
+/// A frame of any version. Recording needs only its time, and keeps the other fields as they are.
+#[derive(Deserialize, Serialize)]
+struct Round {
+    time_ms: u64,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
 pub(super) async fn record(args: &RecordArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?;
-    let newest = |response: &Value| list(&response["frames"]).last().and_then(|frame| frame["time_ms"].as_u64());
-    let first = remote.client.autopilot_trace(0).await.map_err(|error| remote.failure(&error))?;
+    let newest = |trace: &Trace<Round>| trace.frames.last().map(|frame| frame.time_ms);
+    let first = remote.request(|api| api.autopilot_trace::<Round>(0)).await?;
     let mut after_ms = newest(&first).unwrap_or_default();
     let unwritable = |error| Failure::failed(format!("cannot write {}: {error}", args.file.display()));
     let mut file = File::create_new(&args.file).map_err(unwritable)?;
@@ -35,10 +44,10 @@ pub(super) async fn record(args: &RecordArgs, console: Console, environment: &En
             () = tokio::time::sleep(left.min(POLL_EVERY)) => {}
             _ = shutdown.next() => break,
         }
-        match remote.client.autopilot_trace(after_ms).await {
+        match remote.client.api().autopilot_trace::<Round>(after_ms).await {
             Ok(response) => {
-                for frame in list(&response["frames"]) {
-                    file.write_all(format!("{frame}\n").as_bytes()).map_err(unwritable)?;
+                for frame in &response.frames {
+                    file.write_all(format!("{}\n", json!(frame)).as_bytes()).map_err(unwritable)?;
                     rounds += 1;
                 }
                 after_ms = newest(&response).unwrap_or(after_ms);
@@ -88,7 +97,7 @@ pub(super) fn replay(args: &ReplayArgs, style: Style) -> Result<Report, Failure>
         ((*name).to_owned(), format!("{:.1} ms, {decisions}", replay.mean_ms()))
     };
     let (requests_text, rounds_text) = (counted(requests, "request", "requests"), counted(rounds, "round", "rounds"));
-    let lines = table(style, &replays.iter().map(line).collect::<Vec<_>>());
+    let lines = columns(style, &replays.iter().map(line).collect::<Vec<_>>());
     let text = format!("Predicted mean latency of {requests_text} in {rounds_text}:\n\n{lines}");
     let entry = |(name, replay): &(&str, Replay<'_>)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
     let policies: Vec<Value> = replays.iter().map(entry).collect();

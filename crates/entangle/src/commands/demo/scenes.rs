@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use api::storage::{NewVault, PlacementChange, StorageChange};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use client::{Error, Refused, Request};
@@ -339,11 +340,19 @@ async fn lost_cloud(story: &mut Story, world: &World) -> anyhow::Result<()> {
     for cloud in CLOUDS {
         let directory = world.path(cloud);
         std::fs::create_dir(&directory)?;
-        let vault = serde_json::json!({ "add": { "name": cloud, "url": directory, "region": cloud } });
-        patiently(|| writer.client.change_storage(&vault)).await?;
+        let url = directory.display().to_string();
+        let vault =
+            StorageChange::Add(NewVault { name: cloud.to_owned(), url, region: cloud.to_owned(), endpoint: None });
+        patiently(|| writer.client.api().change_storage(&vault)).await?;
     }
-    let placement = serde_json::json!({ "placement": { "bucket": COLD, "vaults": CLOUDS, "data": 2, "parity": 1 } });
-    patiently(|| writer.client.change_storage(&placement)).await?;
+    let placement = StorageChange::Placement(PlacementChange {
+        bucket: Some(COLD.to_owned()),
+        vaults: Some(CLOUDS.map(str::to_owned).to_vec()),
+        data: Some(2),
+        parity: Some(1),
+        force: None,
+    });
+    patiently(|| writer.client.api().change_storage(&placement)).await?;
     let body: Vec<u8> = (0..LEN).map(|index| (index % 241) as u8).collect();
     writer.put(COLD, "before", body.clone()).await?;
     let stored: u64 = writer.node.health().vaults.iter().map(|vault| vault.traffic.written_bytes).sum();
