@@ -236,8 +236,15 @@ impl World<'_> {
     }
 
     fn write(&mut self, at: usize, op: Op, waiter: Waiter) {
-        let command =
-            Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        };
         let submission = driver::submission(&command, [0; 32]).expect("a short command");
         self.members[at].driver.handle_write(clocks(self.now_ns), submission, waiter);
     }

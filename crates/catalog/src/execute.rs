@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
-use types::command::{Batch, Command, Judged, Op};
+use types::command::{Batch, Command, ForwardId, Judged, Op};
 use types::fact::Fact;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
 use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::draft::Draft;
+use crate::forwarded::{self, Arrival};
 use crate::logic::LOGIC_WITH_ERASURE;
 use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::{BucketRow, key};
@@ -117,7 +118,10 @@ impl<'a> Run<'a> {
     }
 
     fn execute(&mut self) -> Result<Outcome, ReadError> {
-        let outcome = self.outcome()?;
+        let outcome = match self.command.forwarded {
+            Some(id) => self.outcome_once(id)?,
+            None => self.outcome()?,
+        };
         if self.command.logic >= LOGIC_WITH_ERASURE {
             self.facts.iter_mut().for_each(|told| fact::keep_source(told, &self.command.op));
         }
@@ -142,6 +146,26 @@ impl<'a> Run<'a> {
     pub(crate) fn order(&self, item: usize) -> OrderKey {
         let item = u32::try_from(item).expect("a command has at most 1,000 items");
         OrderKey { item: self.first.item + item, ..self.first }
+    }
+
+    /// Executes the first copy of a forwarded command. A refusal counts as an execution too: otherwise a later copy
+    /// could succeed after the client was told that its write failed.
+    fn outcome_once(&mut self, id: ForwardId) -> Result<Outcome, ReadError> {
+        let order = self.order(0);
+        match forwarded::arrival(&self.draft, id, self.timestamp)? {
+            Arrival::First => {
+                let outcome = self.outcome()?;
+                forwarded::remember(&mut self.draft, id, order);
+                Ok(outcome)
+            }
+            Arrival::After(first) => {
+                let mut fact = fact::of(self.command, order);
+                fact::replay(&mut fact, first);
+                self.nothing_but(fact);
+                Ok(Outcome::Refused(Refusal::Superseded))
+            }
+            Arrival::OutOfTime => Ok(self.refuse(fact::of(self.command, order), Refusal::Superseded)),
+        }
     }
 
     fn outcome(&mut self) -> Result<Outcome, ReadError> {

@@ -62,6 +62,7 @@ fn small_state() -> MemoryState {
             op,
             judged: Vec::new(),
             logic: crate::LOGIC_VERSION,
+            forwarded: None,
         };
         let id = CommandId { counter, ..CommandId::default() };
         let done = execute(&state, Timestamp(counter), id, &command).expect("memory can be read");

@@ -14,6 +14,7 @@ pub mod digest;
 mod draft;
 mod execute;
 mod fact;
+mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod lifecycle;
@@ -35,7 +36,7 @@ pub use execute::{Execution, execute};
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_BATCHES, LOGIC_WITH_COSIGNATURES,
-    LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_PACKED_ROWS, LOGIC_WITH_TOKENS, LOGIC_WITH_VAULTS,
-    LOGIC_WITH_ZONES, logic_needed, logic_told,
+    LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_FORWARD_IDS, LOGIC_WITH_PACKED_ROWS, LOGIC_WITH_TOKENS,
+    LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES, logic_needed, logic_told,
 };
 pub use retry::{is_expired as retry_is_expired, transactions as retry_transactions};

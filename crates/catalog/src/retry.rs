@@ -70,7 +70,7 @@ pub(crate) struct WindowItem {
 }
 
 impl WindowItem {
-    fn visible(&self, now: Timestamp) -> bool {
+    pub(crate) fn visible(&self, now: Timestamp) -> bool {
         is_visible(self.order, now)
     }
 }
@@ -196,7 +196,7 @@ fn is_kept(outcome: &Outcome) -> bool {
     )
 }
 
-fn read(draft: &Draft<'_>, place: &[u8]) -> Result<WindowRow, ReadError> {
+pub(crate) fn read(draft: &Draft<'_>, place: &[u8]) -> Result<WindowRow, ReadError> {
     Ok(draft.get(Table::Retry, place)?.map(|value| WindowRow::from_value(&value)).transpose()?.unwrap_or_default())
 }
 

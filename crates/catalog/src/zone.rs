@@ -87,7 +87,15 @@ mod tests {
     use super::*;
 
     fn command(op: Op) -> Vec<u8> {
-        summary(&Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 })
+        summary(&Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        })
     }
 
     #[test]

@@ -56,7 +56,15 @@ fn history(seed: u64, count: usize) -> Vec<Ordered> {
 }
 
 fn draw_bucket(op: Op) -> Command {
-    Command { salt: [0; 32], principal: "alice".to_owned(), request: None, op, judged: Vec::new(), logic: 0 }
+    Command {
+        salt: [0; 32],
+        principal: "alice".to_owned(),
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+    }
 }
 
 /// A random order in which no command overtakes one that it shares a slot with.

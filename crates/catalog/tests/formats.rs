@@ -24,7 +24,15 @@ const NOW: Timestamp = Timestamp(1_700_000_000_000_000_123);
 
 fn command(op: Op) -> Command {
     let request = Some(RequestToken { id: "call-1".to_owned(), digest: [0x22; 32] });
-    Command { salt: [0x11; 32], principal: "AKIA".to_owned(), request, op, judged: Vec::new(), logic: 0 }
+    Command {
+        salt: [0x11; 32],
+        principal: "AKIA".to_owned(),
+        request,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+    }
 }
 
 fn put() -> PutObject {

@@ -62,8 +62,15 @@ mod tests {
         let write = |key: &&str| {
             let put = PutObject { bucket: "bucket".to_owned(), key: (*key).to_owned(), ..PutObject::default() };
             let op = if *key == "-" { Op::Barrier } else { Op::PutObject(put) };
-            let command =
-                Command { salt: [0; 32], principal: String::new(), request: None, op, logic: 5, judged: vec![] };
+            let command = Command {
+                salt: [0; 32],
+                principal: String::new(),
+                request: None,
+                op,
+                logic: 5,
+                judged: vec![],
+                forwarded: None,
+            };
             ((*key).to_owned(), command)
         };
         let proposals = proposals(keys.iter().map(write).collect(), &leases, |(key, command)| {

@@ -34,7 +34,8 @@ pub fn batch_submission(batch: &Command, parts_len: usize, salt: [u8; 32]) -> Re
 /// Proposes a command of the driver itself.
 pub(crate) fn propose_own<W, R>(context: &mut Context<W, R>, op: Op) -> Result<(Epoch, CommandId), SubmitError> {
     let salt = context.entropy.salt();
-    let command = Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+    let command =
+        Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0, forwarded: None };
     let submission = submission(&command, context.entropy.salt()).expect("a barrier and a genesis are short");
     let body = submission.body.clone();
     let (epoch, id) = context.consensus.handle_submit(context.now, submission)?;

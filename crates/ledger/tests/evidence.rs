@@ -486,8 +486,15 @@ fn handover(member: Member, outcome: FactOutcome, by: &[u8]) -> Handover {
 
 fn handover_by(node: Op, outcome: FactOutcome, by: &[u8]) -> Handover {
     let of = |kind, at, op| {
-        let command =
-            Command { salt: [1; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command {
+            salt: [1; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        };
         let mut fact = fact(kind, order(at, at, 0), if kind == FactKind::NodePut { "4" } else { "" });
         fact.detail.configuration = Some(command.to_bytes().unwrap());
         fact

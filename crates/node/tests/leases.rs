@@ -230,9 +230,17 @@ async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
         answer[2]
     };
     let command = |op: Op| {
-        Command { salt: [7; 32], principal: "peer".to_owned(), request: None, op, judged: Vec::new(), logic: 0 }
-            .to_bytes()
-            .unwrap()
+        Command {
+            salt: [7; 32],
+            principal: "peer".to_owned(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        }
+        .to_bytes()
+        .unwrap()
     };
     const DONE: u8 = 0;
     const DECLINED: u8 = 1;
@@ -286,7 +294,7 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
     assert!(matches!(refused, WriteError::Outdated { has: 1, needed: 3 }), "{refused}");
     assert!(refused.to_string().contains("entangle cluster upgrade"), "{refused}");
     let (principal, op, judged) = ("peer".to_owned(), tag("peer's"), Vec::new());
-    let command = Command { salt: [7; 32], principal, request: None, op, judged, logic: 0 };
+    let command = Command { salt: [7; 32], principal, request: None, op, judged, logic: 0, forwarded: None };
     let answer = group.node(3).peers().request(ReplicaId(1), &propose(&command.to_bytes().unwrap())).await.unwrap();
     assert_eq!(answer[..3], [2, 0x82, 1], "declined for a peer, too");
     group.node(1).change(Change::Upgrade).await.unwrap();

@@ -21,6 +21,7 @@ mod evidence;
 mod folders_of_members;
 mod fresh;
 mod group;
+mod homes;
 mod leases;
 mod lifecycle;
 mod listings;

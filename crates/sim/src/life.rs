@@ -230,6 +230,7 @@ impl Life {
             op: Op::Genesis(genesis),
             judged: Vec::new(),
             logic: 0,
+            forwarded: None,
         };
         self.propose(&command, outside)?.map_err(|error| stopped("consensus")(&error))?;
         self.settle(outside)

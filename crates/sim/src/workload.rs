@@ -91,6 +91,7 @@ impl Workload {
             op,
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
+            forwarded: None,
         }
     }
 

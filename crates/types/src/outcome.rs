@@ -237,6 +237,9 @@ pub enum Refusal {
     /// Who may do what with the bucket has changed since the gateway judged the command: judge again.
     #[n(31)]
     AccessChanged,
+    /// This copy of a forwarded command has no effect: another copy came first, or it was ordered too late to tell.
+    #[n(32)]
+    Superseded,
     /// No such role.
     #[n(130)]
     NoSuchRole,

@@ -94,6 +94,7 @@ impl Collector for NodeCollector {
         counter("reads_leased", "Reads served locally under a lease", None, counters.leased_reads)?;
         counter("reads_quorum", "Reads that needed a quorum", None, counters.quorum_reads)?;
         counter("writes_forwarded", "Writes coordinated by their key range's home", None, counters.forwarded_writes)?;
+        counter("writes_taken_over", "Forwarded writes applied without their home", None, counters.taken_over_writes)?;
         let writes = &counters.writes;
         counter("writes_coordinated", "Writes from this member's clients that it decided", None, writes.count)?;
         counter("writes_slow_path", "Decided writes that took a second round trip", None, writes.slow)?;

@@ -35,6 +35,7 @@ const INDEX: u8 = b'i';
 const REFERENCE: u8 = b'r';
 const WINDOW: u8 = b'w';
 const SHARED_WINDOW: u8 = b's';
+const FORWARDED: u8 = b'f';
 const COMPLETED: u8 = b'c';
 
 /// Length of a key in [`types::state::Table::Bodies`]: the order key of the write, then the part number (0 for what is no
@@ -286,6 +287,11 @@ pub(crate) fn shared_window(kind: u8, name: &str) -> Vec<u8> {
     let mut key = vec![SHARED_WINDOW, kind];
     key.extend_from_slice(name.as_bytes());
     key
+}
+
+/// The marker of a forwarded command that was executed.
+pub(crate) fn forwarded(nonce: &[u8; 16]) -> Vec<u8> {
+    [&[FORWARDED], &nonce[..]].concat()
 }
 
 /// An object that is being erased, by the command that began it.

@@ -344,6 +344,7 @@ impl Draw {
             op: self.op(),
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
+            forwarded: None,
         }
     }
 

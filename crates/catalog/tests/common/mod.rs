@@ -9,7 +9,7 @@ pub mod ops;
 use bytes::Bytes;
 use catalog::testing::MemoryState;
 use catalog::{Execution, execute, query};
-use types::command::{Command, Judged, Op, RequestToken, VersionSelector};
+use types::command::{Command, ForwardId, Judged, Op, RequestToken, VersionSelector};
 use types::outcome::{DeleteResult, Written};
 use types::{CommandId, Incarnation, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
@@ -26,6 +26,8 @@ pub struct World {
     pub logic: u32,
     /// By what the next commands were judged.
     pub judged: Vec<Judged>,
+    /// The ID of the next commands, if they are copies of a forwarded command.
+    pub forwarded: Option<ForwardId>,
     /// The last execution.
     pub last: Option<Execution>,
 }
@@ -44,6 +46,7 @@ impl World {
             principal: "alice".to_owned(),
             logic: catalog::LOGIC_VERSION,
             judged: Vec::new(),
+            forwarded: None,
             last: None,
         }
     }
@@ -78,6 +81,7 @@ impl World {
             op,
             judged: self.judged.clone(),
             logic: self.logic,
+            forwarded: self.forwarded,
         };
         let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();
         assert!(!done.facts.is_empty(), "{command:?} told no fact");

@@ -46,6 +46,7 @@ fn a_put_in_a_batch_sees_the_puts_before_it() {
         op: put_if("key", new, if_match(&etag_of(old))),
         judged: Vec::new(),
         logic: world.logic,
+        forwarded: None,
     });
     let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };
     assert!(matches!(outcomes[..], [Outcome::Written(_), _, Outcome::Written(_)]), "{outcomes:?}");

@@ -188,8 +188,15 @@ fn what_encryption_adds_to_commands_is_read_as_it_was_written() {
     part.sealed_key = sealed_key();
     for op in [put_encrypted("key", "x"), Op::UploadPart(part), Op::CopyObject(copy_anew("from", "to", "a", "b"))] {
         assert_eq!(catalog::logic_needed(&op), 3);
-        let command =
-            Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 3 };
+        let command = Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 3,
+            forwarded: None,
+        };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);
     }
 }
@@ -211,8 +218,15 @@ fn customer_keys_and_storage_classes_wait_for_version_5() {
         put(Attributes { acl: CannedAcl::AuthenticatedRead, ..Attributes::default() }),
     ] {
         assert_eq!(catalog::logic_needed(&op), 5);
-        let command =
-            Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 5 };
+        let command = Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 5,
+            forwarded: None,
+        };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);
     }
     assert!(matches!(world.refused(salted), Refusal::Invalid(_)), "its upload has no customer key");

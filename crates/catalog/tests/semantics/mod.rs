@@ -10,6 +10,7 @@ mod copies;
 mod encryption;
 mod erasure;
 mod facts;
+mod forwarded;
 mod lifecycle;
 mod listing;
 mod locks;

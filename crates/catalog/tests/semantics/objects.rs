@@ -139,6 +139,7 @@ fn a_multi_delete_stops_at_its_share_of_rows() {
         op: delete_all("bucket", items),
         judged: Vec::new(),
         logic: 0,
+        forwarded: None,
     };
     let done = catalog::execute(&state, world.now, crate::common::command_id(1 << 40), &command).unwrap();
     let Outcome::Deleted(results) = done.outcome else { panic!() };

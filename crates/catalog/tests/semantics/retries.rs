@@ -150,6 +150,7 @@ fn a_window_of_large_outcomes_keeps_fewer() {
             op: delete_all("bucket", items),
             judged: Vec::new(),
             logic: 0,
+            forwarded: None,
         };
         let id = crate::common::command_id(world.counter);
         let done = catalog::execute(&world.state, world.now, id, &command).unwrap();

@@ -227,8 +227,15 @@ fn it_touches_the_slots_of_all_that_it_names() {
     let mut copy = copy_object("from", "to");
     copy.source.bucket = "other".to_owned();
     let op = transact(vec![compare("compared", if_absent())], vec![write("a", "one"), Operation::Copy(copy)]);
-    let command =
-        types::Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+    let command = types::Command {
+        salt: [0; 32],
+        principal: String::new(),
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+    };
     let slots = [(BUCKET, "compared"), (BUCKET, "a"), ("other", "from"), (BUCKET, "to")];
     let slots = SlotSet::of(slots.iter().map(|(bucket, key)| Slot::of(bucket, key)).collect());
     assert_eq!(command.slots(), slots);

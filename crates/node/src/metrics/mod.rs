@@ -30,6 +30,7 @@ pub struct Metrics {
     leased_reads: AtomicU64,
     quorum_reads: AtomicU64,
     forwarded_writes: AtomicU64,
+    taken_over_writes: AtomicU64,
     suspicions: AtomicU64,
     false_suspicions: AtomicU64,
     expired_versions: AtomicU64,
@@ -70,6 +71,8 @@ pub struct MetricsSnapshot {
     pub quorum_reads: u64,
     /// Writes that the home of their zone coordinated for this node.
     pub forwarded_writes: u64,
+    /// Forwarded writes that this node coordinated itself, because their home failed or was slow.
+    pub taken_over_writes: u64,
     /// How often a peer came under suspicion.
     pub suspicions: u64,
     /// How often one was suspected for its silence alone and heard again on the same link.
@@ -123,6 +126,10 @@ impl Metrics {
         self.forwarded_writes.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(crate) fn taken_over(&self) {
+        self.taken_over_writes.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn suspected(&self) {
         self.suspicions.fetch_add(1, Ordering::Relaxed);
     }
@@ -174,6 +181,7 @@ impl Metrics {
             leased_reads: read(&self.leased_reads),
             quorum_reads: read(&self.quorum_reads),
             forwarded_writes: read(&self.forwarded_writes),
+            taken_over_writes: read(&self.taken_over_writes),
             suspicions: read(&self.suspicions),
             false_suspicions: read(&self.false_suspicions),
             expired_versions: read(&self.expired_versions),

@@ -9,6 +9,7 @@ use types::state::{ReadError, StateRead, Write};
 use types::{Command, CommandId, Epoch, GroupId, Op, Outcome, Refusal, SlotSet, Timestamp};
 
 use super::backlog::Counted;
+use super::forwards::parts;
 use super::overlay::{Layered, Overlay};
 
 /// A command as it was executed: its outcome, what it changed, and what the ledger is told.
@@ -107,6 +108,7 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
 ) -> Result<Arc<Executed>, ApplyError> {
     let execution = catalog::execute(&Layered { overlay, state }, timestamp, id, command)?;
     overlay.insert(timestamp, &slots, &execution.writes);
+    overlay.forwards().executed(command, &execution.outcome, &execution.facts);
     Ok(Arc::new(Executed {
         timestamp,
         id,
@@ -122,11 +124,7 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
 }
 
 fn refused(command: &Command, outcome: &Outcome) -> Vec<(u32, Op)> {
-    let (commands, outcomes) = match (&command.op, outcome) {
-        (Op::Batch(batch), Outcome::Batch(outcomes)) => (batch.commands(), &outcomes[..]),
-        _ => (core::slice::from_ref(command), core::slice::from_ref(outcome)),
-    };
-    let parts = (0..).zip(commands).zip(outcomes);
-    let refused = parts.filter(|(_, outcome)| matches!(outcome, Outcome::Refused(Refusal::AccessChanged)));
-    refused.map(|((item, command), _)| (item, command.op.clone())).collect()
+    let parts = (0..).zip(parts(command, outcome));
+    let refused = parts.filter(|(_, (_, outcome))| matches!(outcome, Outcome::Refused(Refusal::AccessChanged)));
+    refused.map(|(item, (command, _))| (item, command.op.clone())).collect()
 }

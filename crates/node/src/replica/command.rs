@@ -23,7 +23,15 @@ pub(crate) fn unencodable(error: CodecError) -> WriteError {
 /// The command that founds a group.
 pub(crate) fn founding(genesis: &Genesis) -> Result<(Command, dace::Submission), WriteError> {
     let op = Op::Genesis(genesis.clone());
-    let command = Command { salt: random(), principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+    let command = Command {
+        salt: random(),
+        principal: String::new(),
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+    };
     let submission = submission(&command)?;
     Ok((command, submission))
 }

@@ -104,7 +104,15 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     fn command(op: Op) -> Command {
-        Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 }
+        Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        }
     }
 
     fn puts() -> Command {

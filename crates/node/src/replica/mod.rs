@@ -8,6 +8,7 @@ pub(crate) mod apply;
 pub(crate) mod backlog;
 pub(crate) mod command;
 pub(crate) mod executor;
+pub(crate) mod forwards;
 pub(crate) mod gate;
 pub(crate) mod grouping;
 pub(crate) mod log;

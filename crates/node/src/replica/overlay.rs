@@ -14,6 +14,7 @@ use types::state::{ReadError, StateRead, Table, Visit, Write};
 use types::{Slot, SlotSet, Timestamp};
 
 use super::backlog::Backlog;
+use super::forwards::Forwards;
 use super::gate::{Gate, Generation, SharedGeneration};
 use super::usage::Meter;
 
@@ -49,6 +50,7 @@ pub struct Overlay {
     gate: Gate,
     backlog: Backlog,
     usage: Meter,
+    forwards: Forwards,
 }
 
 fn index(table: Table) -> usize {
@@ -80,6 +82,11 @@ impl Overlay {
     /// What is on its way into the ledger.
     pub(crate) fn backlog(&self) -> &Backlog {
         &self.backlog
+    }
+
+    /// The forwarded commands that wait to be executed here.
+    pub(crate) fn forwards(&self) -> &Forwards {
+        &self.forwards
     }
 
     /// The usage of buckets in the stored state.

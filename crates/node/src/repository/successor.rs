@@ -52,7 +52,15 @@ pub(super) fn take_over(
     let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
     for put in puts {
         let (principal, judged) = (String::new(), Vec::new());
-        let command = Command { salt: random(), principal, request: None, op: Op::PutNode(put), judged, logic: 0 };
+        let command = Command {
+            salt: random(),
+            principal,
+            request: None,
+            op: Op::PutNode(put),
+            judged,
+            logic: 0,
+            forwarded: None,
+        };
         let body = submission(&command).map_err(unverified)?.body;
         if let Outcome::Refused(refusal) = &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
             return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());

@@ -138,8 +138,15 @@ impl Group {
     }
 
     fn submit(&mut self, at: usize, op: Op) {
-        let command =
-            Command { salt: [1; 32], principal: "cost".to_owned(), request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command {
+            salt: [1; 32],
+            principal: "cost".to_owned(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        };
         self.allocations.of("observe", || step_observe(&command, &self.observer));
         let submission = self.allocations.of("accept", || step_accept(&command));
         self.call(at, |it, now| it.handle_submit(now, command, submission)).expect("there is room");

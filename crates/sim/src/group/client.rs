@@ -129,6 +129,7 @@ impl Mix {
             op,
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
+            forwarded: None,
         }
     }
 

@@ -153,6 +153,7 @@ pub(crate) fn stand_in(id: u64) -> Command {
         op,
         judged: Vec::new(),
         logic: 0,
+        forwarded: None,
     }
 }
 

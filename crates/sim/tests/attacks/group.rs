@@ -180,7 +180,7 @@ impl Group {
 
     fn try_submit(&mut self, by: u32, salt: [u8; 32], principal: &str, op: Op) -> Result<CommandId, dace::SubmitError> {
         let principal = principal.to_owned();
-        let command = Command { salt, principal, request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command { salt, principal, request: None, op, judged: Vec::new(), logic: 0, forwarded: None };
         let slots = command.slots();
         let body = Bytes::from(encode_proposal(&slots, &command.to_bytes().unwrap()));
         let submission = Submission { slots, salt, body_hash: body_hash(&salt, &body), body };

@@ -28,7 +28,15 @@ impl Batch {
         assert!((1..=Self::LEN_MAX).contains(&commands.len()), "a batch has 1 to 64 commands");
         assert!(commands.iter().all(|command| matches!(command.op, Op::PutObject(_))), "a batch has only puts");
         let op = Op::Batch(Self(commands));
-        Command { salt: [0; 32], principal: String::new(), request: None, op, logic: 0, judged: Vec::new() }
+        Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            logic: 0,
+            judged: Vec::new(),
+            forwarded: None,
+        }
     }
 
     /// The commands, in order of execution.
@@ -79,7 +87,15 @@ mod tests {
     use super::*;
 
     fn with(op: Op) -> Command {
-        Command { salt: [7; 32], principal: "key".to_owned(), request: None, op, logic: 5, judged: Vec::new() }
+        Command {
+            salt: [7; 32],
+            principal: "key".to_owned(),
+            request: None,
+            op,
+            logic: 5,
+            judged: Vec::new(),
+            forwarded: None,
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
 use crate::storage::ConfigureStorage;
 use crate::transaction::{Operation, Transact};
-use crate::{OrderKey, Slot, SlotSet};
+use crate::{OrderKey, Slot, SlotSet, Timestamp};
 
 /// A command as consensus orders it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -48,6 +48,20 @@ pub struct Command {
     /// By what a gateway judged that the asker may do it. From version 3 of the logic on.
     #[cbor(n(5), skip_if = "is_default")]
     pub judged: Vec<Judged>,
+    /// Present if a member forwarded the command to its home, and may propose it a second time. From cluster version 6 on.
+    #[n(6)]
+    pub forwarded: Option<ForwardId>,
+}
+
+/// Identifies the copies of a forwarded command. Only the first one that is executed takes effect.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct ForwardId {
+    /// When the command was forwarded. A copy that is ordered far from this time is refused.
+    #[n(0)]
+    pub sent: Timestamp,
+    /// Fresh and random.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub nonce: [u8; 16],
 }
 
 /// Who may do what with a bucket, as a gateway knew it when it let a command pass: if that has changed by the time of its

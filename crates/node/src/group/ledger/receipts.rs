@@ -186,7 +186,7 @@ mod tests {
 
     fn command(op: Op, judged: Vec<Judged>) -> Command {
         let logic = catalog::LOGIC_VERSION;
-        Command { salt: [1; 32], principal: "tester".to_owned(), request: None, op, judged, logic }
+        Command { salt: [1; 32], principal: "tester".to_owned(), request: None, op, judged, logic, forwarded: None }
     }
 
     /// An empty object, authorised against the version `access` of the rules of `photos`.

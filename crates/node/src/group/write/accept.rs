@@ -86,7 +86,8 @@ impl Writes {
         let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
         salt.copy_from_slice(&drawn[..32]);
         journal_salt.copy_from_slice(&drawn[32..]);
-        let command = Command { salt, principal, request, op, judged, logic: catalog::logic_told(has) };
+        let command =
+            Command { salt, principal, request, op, judged, logic: catalog::logic_told(has), forwarded: None };
         self.prepare(command, journal_salt, counted)
     }
 

@@ -1,8 +1,9 @@
 //! Forwards a write to the preferred coordinator (the *home*) of its key range, so that one coordinator orders those
 //! writes without conflicts.
 //!
-//! A forwarded command is proposed locally only if the home reports that it did not propose it. Otherwise it could
-//! execute twice, perhaps around another write of the key. If the response is lost, the outcome is unknown.
+//! If the home fails or is slow, this member proposes a second copy of the command. Both have one [`ForwardId`], so
+//! only the first one executed takes effect. This member executes both, and so learns the outcome either way. Before
+//! cluster version 6 a second copy could take effect too, so none is proposed, and the outcome is unknown.
 //!
 //! The home is only a preference. A command that is too large for a request, or that exceeds the limit of requests,
 //! is proposed locally.
@@ -13,22 +14,30 @@ use std::time::Duration;
 use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
+use types::command::ForwardId;
 use types::limits::MESH_REQUEST_LEN_MAX;
-use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId};
+use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::Writes;
 use super::accept::Wait;
 use super::ack::Written;
 use crate::error::WriteError;
+use crate::group::ledger::receipts::{Answer, inclusion_receipt};
+use crate::host::clock;
 use crate::host::keys::random;
 use crate::net::Link;
 use crate::net::requests::{Request, decode, encode};
 use crate::replica::command::unencodable;
+use crate::replica::forwards::{ForwardWatch, Learned};
 
 /// Bytes of an answer: an outcome of a multi-delete is the longest.
 const ANSWER_LEN_MAX: usize = 4 << 20;
 /// Between two looks whether the home is still there.
 const LOOK: Duration = Duration::from_millis(20);
+/// How long a home that seems healthy may take, beside four round trips, before a second copy is proposed.
+const HOME_TIMEOUT: Duration = Duration::from_secs(2);
+/// Between two attempts to propose the second copy while the local queues are full.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What the home of a zone says of a command that it was handed.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -60,31 +69,85 @@ impl Writes {
         (home, link): (ReplicaId, Arc<dyn Link>),
         command: &Command,
     ) -> Result<Option<Written>, WriteError> {
+        let has_id = command.logic >= catalog::LOGIC_WITH_FORWARD_IDS;
+        let id = has_id.then(|| ForwardId { sent: Timestamp(clock::now().wall_ns), nonce: random() });
+        let command = Command { forwarded: id, ..command.clone() };
         let request = Request::Propose(ByteVec::from(command.to_bytes().map_err(unencodable)?)).to_bytes();
         if request.len() > MESH_REQUEST_LEN_MAX {
             return Ok(None);
         }
-        let asked = link.request_briefly(request, ANSWER_LEN_MAX);
-        let answer = tokio::select! {
-            answer = asked => answer,
-            () = self.lost(home) => return Err(WriteError::TimedOut),
-            () = tokio::time::sleep(self.host.config.write_timeout) => return Err(WriteError::TimedOut),
+        let watch = id.map(|id| self.overlay.forwards().watch(id, home));
+        let mut timeout = self.host.config.write_timeout;
+        if has_id {
+            timeout = timeout.min(HOME_TIMEOUT + 4 * link.round_trip().unwrap_or_default());
+        }
+        let response = tokio::select! {
+            // A link that broke may have delivered the command.
+            response = link.request_briefly(request, ANSWER_LEN_MAX) => response.ok(),
+            () = self.lost(home) => None,
+            () = tokio::time::sleep(timeout) => None,
         };
-        // Whether a link that broke had delivered the command is not known.
-        let Some(answer) = answer.map_err(|_| WriteError::TimedOut)? else { return Ok(None) };
-        match decode::<Forwarded>(&answer).map_err(|error| WriteError::Failed(error.to_string()))? {
-            Forwarded::Done(outcome, order, receipt) => {
-                self.host.metrics.forwarded();
-                let refused =
-                    (*outcome == Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(command.op.clone()));
-                Ok(Some(Written { outcome: *outcome, order, receipt: receipt.map(Vec::from), refused }))
+        let response = match response {
+            Some(None) => return Ok(None),
+            Some(Some(bytes)) => Some(decode(&bytes).map_err(|error| WriteError::Failed(error.to_string()))?),
+            None => None,
+        };
+        match response {
+            // The only copy was out of time, as it can be while a clock is wrong.
+            Some(Forwarded::Done(outcome, ..)) if *outcome == Outcome::Refused(Refusal::Superseded) => Ok(None),
+            Some(Forwarded::Done(outcome, order, receipt)) => {
+                Ok(Some(self.written_by_home(&command, (*outcome, order), receipt.map(Vec::from))))
             }
-            Forwarded::Declined(reason) => {
+            Some(Forwarded::Declined(reason)) => {
                 tracing::debug!(%home, %reason, "the home of a key range did not accept a write");
                 Ok(None)
             }
-            Forwarded::Unknown(_) => Err(WriteError::TimedOut),
+            Some(Forwarded::Unknown(_)) | None => {
+                self.take_over(&command, watch.ok_or(WriteError::TimedOut)?).await.map(Some)
+            }
         }
+    }
+
+    /// Finds the outcome of a command that the home may have proposed. Every error means that it is still unknown.
+    async fn take_over(&self, command: &Command, mut watch: ForwardWatch<'_>) -> Result<Written, WriteError> {
+        let second = tokio::time::timeout(self.host.config.write_timeout, self.propose_second_copy(command));
+        let learned = tokio::select! {
+            biased;
+            learned = &mut watch.learned => learned.ok(),
+            second = second => match second {
+                Ok(Ok(answer)) if *answer.outcome() != Outcome::Refused(Refusal::Superseded) => {
+                    self.host.metrics.taken_over();
+                    return self.ack(answer, Wait::Commit).await;
+                }
+                // This is empty if the home's copy arrived as part of a snapshot.
+                _ => watch.learned.try_recv().ok(),
+            },
+        };
+        let learned = learned.ok_or(WriteError::TimedOut)?;
+        let has_receipts = self.host.config.receipts && self.host.config.ledger;
+        let receipt = if has_receipts { inclusion_receipt(&self.ledger, learned.1).await } else { None };
+        Ok(self.written_by_home(command, learned, receipt))
+    }
+
+    async fn propose_second_copy(&self, command: &Command) -> Result<Answer, WriteError> {
+        loop {
+            let attempt = async {
+                self.readiness.check_soon().await?;
+                let accepted = self.prepare(command.clone(), random(), self.count(&command.op)?)?;
+                self.commit(self.propose(accepted)?).await
+            };
+            match attempt.await {
+                // The client cannot be told to slow down: that would promise that nothing was written.
+                Err(WriteError::SlowDown(_)) => tokio::time::sleep(RETRY_DELAY).await,
+                result => return result,
+            }
+        }
+    }
+
+    fn written_by_home(&self, command: &Command, (outcome, order): Learned, receipt: Option<Vec<u8>>) -> Written {
+        self.host.metrics.forwarded();
+        let refused = (outcome == Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(command.op.clone()));
+        Written { outcome, order, receipt, refused }
     }
 
     /// Returns when the home is suspected, or the link to it is down.

@@ -354,7 +354,7 @@ impl Left {
         }
         let op = Op::PutNode(node);
         let (principal, judged) = (String::new(), Vec::new());
-        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0 };
+        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
         let submission = crate::replica::command::submission(&command)?;
         self.recovered.replica.handle_submit(clock::now(), command, submission)?;
         self.drain()?;

@@ -39,8 +39,15 @@ impl Node {
     }
 
     pub(super) fn execute_op(&self, at: u64, salt: u8, op: Op) -> Arc<Executed> {
-        let command =
-            Command { salt: [salt; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command {
+            salt: [salt; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        };
         let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: at };
         let place = (Timestamp(at), id);
         apply(&self.overlay, self.state.as_ref(), Epoch(1), place, SlotSet::All, &command).unwrap()

@@ -241,8 +241,15 @@ mod tests {
     fn an_answered_write_that_no_replica_left_has_is_lost() {
         let mut judge = Judge::new(3, 1);
         let op = Op::DeleteAccessKey(DeleteAccessKey { access_key: "nobody".to_owned() });
-        let command =
-            Command { salt: [0; 32], principal: String::new(), request: None, op, judged: Vec::new(), logic: 0 };
+        let command = Command {
+            salt: [0; 32],
+            principal: String::new(),
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+        };
         let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: 1 };
         let operation = judge.history.begin(1, Ask::Write(Box::new(command)), SlotSet::All);
         assert!(judge.history.submitted(1, operation, (EPOCH, id), Bytes::new()));

@@ -163,6 +163,7 @@ fn ask(step: Step) -> Ask {
         op,
         judged: Vec::new(),
         logic: 0,
+        forwarded: None,
     }))
 }
 

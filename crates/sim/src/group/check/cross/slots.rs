@@ -161,6 +161,7 @@ fn write() -> Ask {
         op,
         judged: Vec::new(),
         logic: 0,
+        forwarded: None,
     }))
 }
 
