@@ -13,7 +13,7 @@ mod tokens;
 
 pub use console::{Console, Relay, S3Port};
 pub use metrics::node_metrics;
-pub use native::NativeRoutes;
+pub use native::{NativeRoutes, rewrite_object_request};
 pub use port::AdminService;
 pub use status::LinksReport;
 pub use tokens::{TokenIssuer, TokenRequest, TokenRole};

@@ -1,5 +1,4 @@
-//! The edge of the S3 port. Every request is authenticated and normalized here before s3s sees it, and every response is completed
-//! here.
+//! The request pipeline of the S3 port. It authenticates and normalizes every request before s3s sees it, and completes every response.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -9,6 +8,7 @@ use std::time::{Duration, Instant};
 use access::auth::{Authenticator, Identities, SignedIn, requires_v4};
 use access::sts::{self, Sts};
 use access::{ConditionValues, RequestContext, head_condition_values};
+use admin::rewrite_object_request;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version, header};
 use hyper::body::Incoming;
@@ -61,9 +61,9 @@ pub(crate) struct Pipeline {
     pub(crate) keep_alive_after: Duration,
 }
 
-/// What becomes of a request once its head has been read.
+/// The next step for a request after its head has been read.
 enum Plan {
-    /// The edge has the response.
+    /// The response is ready, without an operation.
     Respond(Response<Body>),
     Call,
     /// A copy or a completion, which can outlast a client's read timeout.
@@ -80,7 +80,7 @@ impl PipelineService {
         let (mut head, incoming) = request.into_parts();
         let (method, version) = (head.method.clone(), head.version);
         let path = head.uri.path().to_owned();
-        let asked = pipeline.cors.note(&head);
+        let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         context.delegate = head.extensions.remove();
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
@@ -101,10 +101,10 @@ impl PipelineService {
         };
         let mut response = response::complete(response, &method, &path, &context);
         if method != Method::OPTIONS {
-            pipeline.cors.complete(&asked, &method, &context, response.headers_mut());
+            pipeline.cors.complete(&cors_request, &method, &context, response.headers_mut());
         }
         drop(context.take_form_file());
-        settle(&context.inbound, version, &mut response);
+        finish_request_body(&context.inbound, version, &mut response);
         let status = response.status();
         response.map(|body| CountedBody::new(body, in_flight, context, status, started, logged))
     }
@@ -112,7 +112,7 @@ impl PipelineService {
     async fn call_long(&self, head: Parts, context: &Arc<RequestContext>, path: &str) -> Response<Body> {
         let (pipeline, method, called) = (Arc::clone(&self.0), head.method.clone(), Arc::clone(context));
         let mut work: keep_alive::Work = Box::pin(async move { pipeline.call(head, &called).await });
-        // Until its operation has begun, a request may still be refused access. That refusal keeps its status.
+        // A request can still be denied until its operation begins. Sending 200 before then would hide that status.
         loop {
             match timeout(self.0.keep_alive_after, &mut work).await {
                 Ok(response) => return response,
@@ -170,6 +170,9 @@ impl Pipeline {
         let condition_values = head_condition_values(&head.headers, &context.removed_headers, signer);
         context.condition_values = ConditionValues { source, secure, ..condition_values };
         self.refuse_unprotected(&address, context)?;
+        if address.resource == Resource::NativeObject {
+            rewrite_object_request(head, context)?;
+        }
         let is_completion = head.method == Method::POST && query.get("uploadId").is_some();
         if address.takes_document(&head.method, &query) && context.inbound.is_unread() {
             let document = Box::pin(self.documents.read(&head.headers, context, is_completion)).await?;
@@ -238,9 +241,9 @@ impl Pipeline {
     }
 }
 
-/// A body that was not read to its end. A client that sends all of it before it reads would never see an
-/// answer followed by a reset, so it is read on for a while; one that waits for `100 Continue` sends none.
-fn settle(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
+/// Handles a request body that was not read to its end. Closing the connection could reset it before the client reads the response, so
+/// the rest is read and dropped. A client that waits for `100 Continue` sends no body, and its connection is closed.
+fn finish_request_body(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
     let Some(unread) = inbound.take_body().filter(|_| version <= Version::HTTP_11) else { return };
     let waits = inbound.expects_continue && inbound.received_len() == 0;
     if waits || inbound.fault() == Some(BodyFault::Stalled) {

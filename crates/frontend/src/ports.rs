@@ -1,4 +1,4 @@
-//! The ports: bound at once, served until told to stop, then drained.
+//! A node's S3 and admin ports: bound at start, served until shutdown, then drained.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use crate::documents::Documents;
 use crate::forwarded::ForwardedRequests;
 use crate::pipeline::{Pipeline, PipelineService};
 
-/// A bound gateway: clients may connect, and are served once it runs.
+/// The bound ports of a node. Clients can connect, and are served once [`Ports::run`] is called.
 pub struct Ports {
     config: PortsConfig,
     node: Node,
@@ -90,8 +90,7 @@ impl Ports {
         self.admin.as_ref().map(|(_, address)| *address)
     }
 
-    /// Serves until `shutdown` resolves; then takes no more connections, lets the requests in flight end
-    /// within the drain time-out, and returns.
+    /// Serves until `shutdown` resolves. Then stops accepting connections, and gives requests in flight the drain timeout to finish.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
         let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
         let mesh = self.config.links.clone().map(|links| Box::new(move || links.certificate_expires_s()) as _);
@@ -133,13 +132,13 @@ impl Ports {
                 admin.await;
             }
         };
-        let told = async move {
+        let wait = async move {
             shutdown.await;
             tracing::info!("the ports are draining");
             stop.send_replace(true);
             forwarded.drain(drain).await;
         };
-        tokio::join!(s3.serve(service, stopped), serve_admin, told);
+        tokio::join!(s3.serve(service, stopped), serve_admin, wait);
         if let Some((log, writer)) = self.access_log {
             // `close` reports its own failure.
             let _ = tokio::task::spawn_blocking(move || log.close(writer)).await;
@@ -160,7 +159,6 @@ impl Ports {
         builder.set_route(NativeRoutes {
             node: node.clone(),
             authorizer: authorizer.clone(),
-            objects: s3.service_builder().build(),
             transactions: Arc::new(s3.clone()),
             domains: self.domains.clone(),
             ledger_public: config.ledger_public,

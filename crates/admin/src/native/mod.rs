@@ -27,7 +27,6 @@ use hyper::http::Extensions;
 use node::{Node, ProofError};
 use percent_encoding::percent_decode_str;
 use s3s::route::S3Route;
-use s3s::service::S3Service;
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::forwarded::Forwarded;
@@ -39,6 +38,7 @@ use types::Epoch;
 use crate::status::{LinksReport, Status};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
+pub use objects::rewrite_object_request;
 use rights::Right;
 pub(crate) use rights::RightsDocument;
 
@@ -51,8 +51,6 @@ pub struct NativeRoutes {
     pub node: Node,
     /// Authorizes the requests.
     pub authorizer: Authorizer,
-    /// The S3 operations, to which the object route passes its requests.
-    pub objects: S3Service,
     /// Runs transactions.
     pub transactions: Arc<dyn Transactions>,
     /// The domains of virtual-hosted buckets. Such a host has no native routes.
@@ -101,7 +99,6 @@ enum Route<'a> {
     Zones,
     Autopilot(&'a str),
     Watch,
-    Object(&'a str),
     Transaction,
     Outcome,
 }
@@ -144,7 +141,6 @@ impl<'a> Route<'a> {
                 Some(("roles", name)) => Self::Role(name),
                 Some(("quotas", bucket)) => Self::Quota(bucket),
                 Some(("autopilot", part)) => Self::Autopilot(part),
-                Some(("o", object)) => Self::Object(object),
                 _ => return None,
             },
         })
@@ -175,8 +171,6 @@ impl<'a> Route<'a> {
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
-            // The S3 operation that serves the request replaces this name.
-            Self::Object(_) => "NativeObject",
             Self::Transaction => "NativeTransaction",
             Self::Outcome => "NativeOutcome",
         }
@@ -186,7 +180,7 @@ impl<'a> Route<'a> {
     fn is_data(self) -> bool {
         self.is_ledger()
             || matches!(self, Self::Policy | Self::Handover(_) | Self::Receipt(_))
-            || matches!(self, Self::Watch | Self::Object(_) | Self::Transaction | Self::Outcome | Self::Usage)
+            || matches!(self, Self::Watch | Self::Transaction | Self::Outcome | Self::Usage)
     }
 
     /// The right that the route needs. A new route also needs a row in `frontend`'s `tests/s3/matrix.rs`.
@@ -195,9 +189,7 @@ impl<'a> Route<'a> {
             Self::Checkpoint | Self::Policy | Self::Handover(_) | Self::Proof(_) | Self::Place(_) => {
                 Right::Authenticated
             }
-            Self::Object(_) | Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => {
-                Right::PerResource
-            }
+            Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Activity => Right::MonitorToRead,
             Self::Backup => Right::Administer,
@@ -227,7 +219,6 @@ impl NativeRoutes {
         }
         // Rare routes with large futures are boxed. Otherwise every request would allocate and copy the largest future.
         match (request.method.clone(), route) {
-            (_, Route::Object(object)) => self.object(&context, request, object).await,
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
             (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.node, self.links.as_ref())),
@@ -410,7 +401,6 @@ mod tests {
         assert_eq!(Route::of("/_entangle/v1/members"), Some(Route::Members));
         assert_eq!(Route::of("/_entangle/v1/zones"), Some(Route::Zones));
         assert_eq!(Route::of("/_entangle/v1/watch"), Some(Route::Watch));
-        assert_eq!(Route::of("/_entangle/v1/o/b/a/b%2F"), Some(Route::Object("b/a/b%2F")));
         assert_eq!(Route::of("/_entangle/v1/txn"), Some(Route::Transaction));
         assert_eq!(Route::of("/_entangle/v1/outcome"), Some(Route::Outcome));
         assert_eq!(Route::of("/_entangle/v1/erasures"), Some(Route::Erasures));

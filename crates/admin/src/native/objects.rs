@@ -1,57 +1,42 @@
 //! The native route for objects. It rewrites the URL and runs the S3 operation, so access checks, headers and responses are those of
 //! S3.
 
-use std::sync::Arc;
-
 use access::RequestContext;
-use http::{Method, Request, Uri};
+use http::request::Parts;
+use http::uri::PathAndQuery;
+use http::{Method, Uri};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
-use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Result, s3_error};
 use s3wire::names::is_bucket_name;
 use s3wire::request::PATH_ESCAPES;
 
-use super::NativeRoutes;
+const PREFIX: &str = "/_entangle/v1/o/";
 
 /// The S3 parameters that the route accepts. Any other would select a different S3 operation.
 const PARAMETERS: [&str; 2] = ["versionId", "partNumber"];
-impl NativeRoutes {
-    /// `object` is the percent-encoded `bucket/key` from the path.
-    pub(super) async fn object(
-        &self,
-        context: &Arc<RequestContext>,
-        request: S3Request<Body>,
-        object: &str,
-    ) -> S3Result<S3Response<Body>> {
-        if !matches!(request.method, Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
-            return Err(s3_error!(MethodNotAllowed));
-        }
 
-        let uri = address(object, request.uri.query().unwrap_or_default())?;
-        if request.credentials.is_none() {
-            return Err(s3_error!(AccessDenied));
+/// Rewrites a request for the native object route into the S3 request that it stands for. Leaves any other request unchanged.
+pub fn rewrite_object_request(head: &mut Parts, context: &RequestContext) -> S3Result<()> {
+    let Some(object) = head.uri.path().strip_prefix(PREFIX) else { return Ok(()) };
+    // The S3 operation replaces this name, if the request gets that far.
+    context.set_operation("NativeObject");
+    if context.caller.is_anonymous() {
+        return Err(s3_error!(AccessDenied));
+    }
+    if !matches!(head.method, Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
+        return Err(s3_error!(MethodNotAllowed));
+    }
+    head.uri = match (head.uri.query(), object.split_once('/')) {
+        // The usual case needs no decoding: the rest of the path is already the S3 path.
+        (None, Some((bucket, key))) if is_bucket_name(bucket) && !key.is_empty() => {
+            PathAndQuery::try_from(&head.uri.path()[PREFIX.len() - 1..]).map_err(|_| s3_error!(InvalidURI))?.into()
         }
-        Box::pin(self.pass_on(context, request, uri)).await
-    }
-
-    /// Runs the request as an S3 request for `uri`.
-    async fn pass_on(
-        &self,
-        context: &Arc<RequestContext>,
-        request: S3Request<Body>,
-        uri: Uri,
-    ) -> S3Result<S3Response<Body>> {
-        let mut inner = Request::new(request.input);
-        *inner.method_mut() = request.method;
-        *inner.uri_mut() = uri;
-        *inner.headers_mut() = request.headers;
-        inner.extensions_mut().insert(Arc::clone(context));
-        let response = self.objects.call(inner).await.map_err(s3wire::error::unbuildable)?;
-        let (head, body) = response.into_parts();
-        Ok(S3Response { output: body, status: Some(head.status), headers: head.headers, extensions: head.extensions })
-    }
+        (query, _) => address(object, query.unwrap_or_default())?,
+    };
+    Ok(())
 }
 
-/// The S3 URL of the object. A key that would make the native path exceed S3's length limit can be passed as `?key=`.
+/// The S3 URL of the object. The key may also be passed as `?key=`.
 fn address(object: &str, query: &str) -> S3Result<Uri> {
     let (bucket, key) = object.split_once('/').unwrap_or((object, ""));
     let mut key = percent_decode_str(key).decode_utf8().map_err(|_| s3_error!(InvalidURI))?.into_owned();

@@ -1,4 +1,4 @@
-//! Objects by their native route: the same ones, under the same rules, as through S3.
+//! The native object route serves the same objects as S3, under the same rules.
 
 use node::Secret;
 use serde_json::Value;
@@ -45,7 +45,7 @@ async fn both_doors_show_the_same_object() {
             }
         }
     }
-    // What S3 has put, too, and the other way round.
+    // Each API reads what the other wrote.
     client.put("/bkt/a b+c").body(vec![7; 300_000]).send().await.expect_status(200);
     let got = client.get(&native("bkt/a b+c")).header("range", "bytes=1-2").send().await.expect_status(206);
     assert_eq!((got.body.as_slice(), got.header("content-range")), ([7, 7].as_slice(), "bytes 1-2/300000"));
@@ -57,6 +57,7 @@ async fn both_doors_show_the_same_object() {
     let long = "k".repeat(1024);
     client.put(&native("bkt")).query("key", &long).body("long").send().await.expect_status(200);
     assert_eq!(client.get(&format!("/bkt/{long}")).send().await.expect_status(200).text(), "long");
+    assert_eq!(client.get(&native(&format!("bkt/{long}"))).send().await.expect_status(200).text(), "long");
     server.stop().await;
 }
 
@@ -90,7 +91,7 @@ async fn the_rules_of_a_bucket_hold_natively() {
     let (server, client) = Server::with_bucket().await;
     let (path, secret) = (native("bkt/k"), "another-secret-of-the-tests");
     client.put("/bkt/k").header("x-amz-acl", "public-read").body("hello").send().await.expect_status(200);
-    // Natively, nobody is anonymous, also where S3 would answer.
+    // The native route refuses anonymous clients, even where S3 would serve them.
     client.get("/bkt/k").anonymous().send().await.expect_status(200);
     client.get(&path).anonymous().send().await.expect_error(403, "AccessDenied");
     client.with_credentials("AKTEST", "wrong").get(&path).send().await.expect_error(403, "SignatureDoesNotMatch");
@@ -132,6 +133,10 @@ async fn a_native_path_is_about_an_object() {
         request.send().await.expect_error(400, "InvalidArgument");
     }
     client.post(&native("bkt/k")).send().await.expect_error(405, "MethodNotAllowed");
+    for path in ["bkt", "bkt/"] {
+        client.delete(&native(path)).send().await.expect_error(400, "InvalidURI");
+    }
+    client.get(&native("_entangle/v1/keys")).send().await.expect_error(400, "InvalidBucketName");
     client.get(&native("bkt/k")).query("versionId", "x").send().await.expect_error(400, "InvalidArgument");
     let too_long = client.put(&native("bkt")).query("key", &"k".repeat(1025));
     too_long.send().await.expect_error(400, "KeyTooLongError");
@@ -147,7 +152,7 @@ async fn reads_say_how_fresh_they_are_to_be() {
     for path in ["/bkt/k".to_owned(), native("bkt/k"), "/bkt?list-type=2".to_owned(), "/bkt".to_owned()] {
         for read in ["stale", &order, "at=1"] {
             let got = client.get(&path).header("x-entangle-read", read).send().await.expect_status(200);
-            // Alone, a node knows everything: it is as old as the request.
+            // A single node is always current.
             let age: u64 = got.header("x-entangle-age-ms").parse().unwrap();
             assert!(age < 10_000, "{path} {read}: {:?}", got.headers);
             assert!(got.text().contains("hello") || got.text().contains("<Key>k</Key>"), "{}", got.text());
@@ -160,7 +165,7 @@ async fn reads_say_how_fresh_they_are_to_be() {
     let missing = client.head("/bkt/none").header("x-entangle-read", "stale").send().await.expect_status(404);
     assert!(missing.header("x-entangle-age-ms").parse::<u64>().is_ok(), "{:?}", missing.headers);
     client.get("/none/k").header("x-entangle-read", "stale").send().await.expect_error(404, "NoSuchBucket");
-    // Rules may be as old as what is read by them: not for everyone.
+    // A stale read uses stale rules, so only signed requests may ask for one.
     client.put("/bkt/k").header("x-amz-acl", "public-read").body("hello").send().await.expect_status(200);
     let anonymous = client.get("/bkt/k").anonymous();
     anonymous.clone().send().await.expect_status(200);
@@ -201,7 +206,7 @@ async fn what_became_of_a_request_can_be_asked() {
     client.put("/made").header("x-entangle-request-id", "four").send().await.expect_status(200);
     assert_eq!(ask("made", "", "four").await["state"], "done");
 
-    // Ids are those of an access key, and who may not read an object is told nothing of it.
+    // Request IDs belong to an access key. A caller who may not read the object learns nothing about it.
     let secret = "another-secret-of-the-tests";
     server.node.put_access_key("", "AKOTHER", &Secret::new(secret.to_owned()), "tests").await.unwrap();
     let other = client.with_credentials("AKOTHER", secret);
