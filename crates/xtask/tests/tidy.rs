@@ -223,6 +223,32 @@ fn every_module_of_node_is_in_a_layer() {
 }
 
 #[test]
+fn import_cycles_are_refused() {
+    for (directory, root) in [("s3/src", "crate"), ("mesh/src/links", "crate::links")] {
+        let errors = |last: &str| {
+            let mut tree = tidy_tree();
+            for (file, code) in [
+                ("a.rs", "use super::b::B;"),
+                ("b/inner.rs", format!("fn f() {{ {root}::c::g(); }}").as_str()),
+                ("c.rs", last),
+            ] {
+                tree.files.push((format!("crates/{directory}/{file}"), format!("//! A.\n{code}\n")));
+            }
+            check(&tree)
+                .iter()
+                .filter(|finding| finding.is_error())
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join("\n")
+        };
+        assert_eq!(errors("use std::fmt;"), "");
+        assert_eq!(errors("#[cfg(test)]\nmod tests { use super::super::a::A; }"), "");
+        assert!(errors(&format!("use {root}::{{a::A, c::C}};")).contains("c.rs:2: import cycle: c -> a -> b -> c"));
+        assert!(errors("use super::ReExported;").contains("names no module"));
+    }
+}
+
+#[test]
 fn large_structs_in_node_are_refused() {
     let with_fields = |name: &str, count: usize| {
         let field = |at| format!("/// Note: a, b.\n#[n(0)]\npub(crate) f{at}: std::Map<fn(x: u8) -> u8, [u8; 2]>,\n");

@@ -42,12 +42,12 @@ const LAYERS: [&str; 28] = [
 ];
 
 /// A module or item, from the crate root.
-type Path<'a> = Vec<&'a str>;
+pub(super) type Path<'a> = Vec<&'a str>;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, text) in tree.ending(".rs") {
-        let Some(module) = module_of(file) else { continue };
+        let Some(module) = module_of(file, NODE_SOURCES) else { continue };
         let Some(own) = layer_of(&module) else {
             if !is_above_layers(&module) {
                 let text = "is in no layer of `node`: move it into one, or add it to LAYERS in tidy/layers.rs";
@@ -70,8 +70,9 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn module_of(file: &str) -> Option<Path<'_>> {
-    let mut module: Path<'_> = file.strip_prefix(NODE_SOURCES)?.strip_suffix(".rs")?.split('/').collect();
+/// The module of a file in the directory `sources`.
+pub(super) fn module_of<'a>(file: &'a str, sources: &str) -> Option<Path<'a>> {
+    let mut module: Path<'_> = file.strip_prefix(sources)?.strip_suffix(".rs")?.split('/').collect();
     if module == ["lib"] || module.last() == Some(&"mod") {
         module.pop();
     }
@@ -88,7 +89,7 @@ fn is_above_layers(module: &[&str]) -> bool {
 }
 
 /// The paths in a file that can lead out of its module, with their lines.
-fn references<'a>(tokens: &[Token<'a>], file_module: &[&'a str]) -> Vec<(usize, Path<'a>)> {
+pub(super) fn references<'a>(tokens: &[Token<'a>], file_module: &[&'a str]) -> Vec<(usize, Path<'a>)> {
     let (mut found, mut module) = (Vec::new(), file_module.to_vec());
     // Where each of the open inline modules ends.
     let mut ends = Vec::new();

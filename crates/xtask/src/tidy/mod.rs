@@ -2,6 +2,7 @@
 //!
 //! Checks read a [`Tree`] of file texts, so that tests can show each of them a tree that it must refuse.
 
+mod cycles;
 mod documents;
 mod layers;
 mod manifests;
@@ -133,6 +134,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings.extend(words::check(tree));
     findings.extend(documents::check(tree));
     findings.extend(layers::check(tree));
+    findings.extend(cycles::check(tree));
     findings.extend(structs::check(tree));
     findings
 }
