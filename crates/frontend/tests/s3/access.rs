@@ -1,4 +1,4 @@
-//! Who may do what: anonymous clients, access keys that are denied something, and tricks.
+//! Authorization of anonymous clients and denied access keys, and attempts to get around it.
 
 use node::Secret;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::client::{Client, Request, read_answer, send_raw};
 use crate::server::Server;
 
-/// A statement about everyone, the bucket and its objects; `more`: further fields.
+/// A statement for every principal, on the bucket and its objects. `more` adds fields.
 pub(crate) fn statement(effect: &str, actions: &str, more: &str) -> String {
     format!(
         r#"{{"Effect":"{effect}","Principal":"*","Action":[{actions}],"Resource":["arn:aws:s3:::bkt","arn:aws:s3:::bkt/*"]{more}}}"#
@@ -21,7 +21,7 @@ fn block(switch: &str) -> String {
     format!("<PublicAccessBlockConfiguration><{switch}>true</{switch}></PublicAccessBlockConfiguration>")
 }
 
-/// A bucket with an object that everyone may read, and one that only access keys may.
+/// A bucket with one public object and one private object.
 async fn furnish(client: &Client) {
     client.put("/bkt/open").header("x-amz-acl", "public-read").body("open").send().await.expect_status(200);
     client.put("/bkt/shut").body("shut").send().await.expect_status(200);
@@ -33,7 +33,7 @@ async fn second_key(server: &Server) -> Client {
     server.client().with_credentials("AKOTHER", secret)
 }
 
-/// What is tried, and in which order the columns of the tables below have it.
+/// The requests to try, in the order of the columns below.
 fn attempts(client: &Client) -> [Request; 9] {
     [
         client.get("/bkt/open"),
@@ -86,7 +86,7 @@ async fn anonymous_clients_may_do_what_is_allowed_to_everyone() {
             *status = attempt.anonymous().send().await.status;
         }
         assert_eq!(got, expected, "ACL {acl}, policy {policy}, block {switch}");
-        // An access key may do all of it, but for what is denied to everyone.
+        // An access key may do all of it, except what is denied to everyone.
         let denied = policy.contains("Deny");
         for (attempt, reads) in attempts(&client).into_iter().zip([true, true, true].into_iter().chain([false; 6])) {
             let answer = attempt.send().await;
@@ -109,7 +109,7 @@ async fn anonymous_reads_are_reads_like_others() {
     get().header("if-none-match", tag.as_str()).send().await.expect_status(304);
     get().header("if-match", "\"x\"").send().await.expect_error(412, "PreconditionFailed");
     assert_eq!(client.head("/bkt/open").anonymous().send().await.expect_status(200).header("etag"), tag);
-    // Nothing of an object that is shut is told by a condition, or a range.
+    // Conditions and ranges reveal nothing about a private object.
     let shut = || client.get("/bkt/shut").anonymous();
     shut().header("if-match", "\"x\"").send().await.expect_error(403, "AccessDenied");
     shut().header("range", "bytes=9-").send().await.expect_error(403, "AccessDenied");
@@ -117,13 +117,13 @@ async fn anonymous_reads_are_reads_like_others() {
     client.head("/bkt").anonymous().send().await.expect_status(403);
     client.head("/none").anonymous().send().await.expect_status(404);
     client.get("/none/k").anonymous().send().await.expect_error(404, "NoSuchBucket");
-    // Who lists a public bucket is not told whose access keys write to it.
+    // An anonymous listing does not reveal the access keys of writers.
     client.post("/bkt/up?uploads").send().await.expect_status(200);
     client.put("/bkt?acl").header("x-amz-acl", "public-read").send().await.expect_status(200);
     let uploads = client.get("/bkt?uploads").anonymous().send().await.expect_status(200);
     assert!(uploads.elements("Key") == ["up"] && !uploads.text().contains("AKTEST"), "{}", uploads.text());
     client.put("/bkt?acl").header("x-amz-acl", "private").send().await.expect_status(200);
-    // An overwrite is private again, and so is what was deleted.
+    // An overwritten object is private again, and so is a deleted one.
     client.put("/bkt/open").body("new").send().await.expect_status(200);
     get().send().await.expect_error(403, "AccessDenied");
     server.stop().await;
@@ -204,7 +204,7 @@ async fn no_trick_opens_what_is_shut() {
         );
         let answer = send_raw(server.address, wire.as_bytes(), method).await;
         let text = answer.text();
-        // What the client said itself stands behind the message.
+        // The rest of the document only repeats the client's request.
         let told = text.split("<Resource>").next().unwrap_or_default();
         let is_told = ["shut", "AKTEST", "<ETag>"].iter().any(|secret| told.contains(secret));
         assert!([400, 403, 404, 501].contains(&answer.status) && !is_told, "{wire}{} {text}", answer.status);
@@ -212,7 +212,7 @@ async fn no_trick_opens_what_is_shut() {
     assert_eq!(client.get("/bkt/shut").send().await.expect_status(200).text(), "shut");
     client.get("/bkt/copy").send().await.expect_error(404, "NoSuchKey");
     client.get("/bkt/shut").anonymous().send().await.expect_error(403, "AccessDenied");
-    // As a key, that path is a name like any other, in the bucket where it stands.
+    // Within a bucket, that path is an ordinary key.
     client.put("/bkt/../vault/shut").header("x-amz-acl", "public-read").body("other").send().await.expect_status(200);
     assert_eq!(client.get("/bkt/../vault/shut").anonymous().send().await.expect_status(200).text(), "other");
     server.stop().await;
@@ -253,7 +253,7 @@ async fn what_is_denied_to_an_access_key_binds_it_and_no_other() {
         (r#""s3:GetObject""#, other.get("/bkt/open"), 403),
         (r#""s3:GetObject""#, other.head("/bkt/shut"), 403),
         (r#""s3:GetObject""#, other.put("/bkt/shut").body("shut"), 200),
-        // An answer to a guess is worth reading, too; that something is there is no secret from who writes.
+        // Guessing at an ETag needs the read permission. A writer may learn that the key exists.
         (r#""s3:GetObject""#, other.put("/bkt/shut").header("if-match", "\"x\"").body("x"), 403),
         (r#""s3:GetObject""#, client.put("/bkt/shut").header("if-match", "\"x\"").body("x"), 412),
         (r#""s3:GetObject""#, other.put("/bkt/shut").header("if-none-match", "*").body("x"), 412),
@@ -290,7 +290,7 @@ async fn what_is_denied_to_an_access_key_binds_it_and_no_other() {
         let answer = attempt.send().await;
         assert_eq!(answer.status, status, "{actions}: {}", answer.text());
     }
-    // Of several keys, each is judged by itself.
+    // DeleteObjects authorizes each key separately.
     let some = deny(r#""s3:DeleteObject""#).replace("bkt/*", "bkt/shut").replace(r#""arn:aws:s3:::bkt","#, "");
     client.put("/bkt?policy").body(some).send().await.expect_status(204);
     let keys = "<Delete><Object><Key>shut</Key></Object><Object><Key>open</Key></Object></Delete>";
@@ -352,7 +352,7 @@ async fn conditions_are_about_this_request() {
         let answer = attempt.send().await;
         assert_eq!(answer.status == 403, holds, "denied if {condition}: {}", answer.text());
     }
-    // A listing that says two things at once is none.
+    // A listing with conflicting parameters is refused.
     let near = r#","Condition":{"StringEquals":{"s3:prefix":"op"}}"#;
     client.put("/bkt?policy").body(policy(&[statement("Allow", r#""s3:ListBucket""#, near)])).send().await;
     for query in ["&prefix=op&prefix=", "&prefix=op&prefix=sh", "&prefix=a&prefix=op"] {
@@ -362,7 +362,7 @@ async fn conditions_are_about_this_request() {
     server.stop().await;
 }
 
-/// A body may take hours: what holds when it is written counts, and not what held when it began.
+/// An upload can take hours. The rules at its commit apply, not those at its start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_began_before_a_bucket_was_closed_does_not_end_after_it() {
     let server = Server::start().await;
@@ -381,7 +381,7 @@ async fn a_write_that_began_before_a_bucket_was_closed_does_not_end_after_it() {
     server.stop().await;
 }
 
-/// Else a link to a public text would make a page of it, with scripts.
+/// Otherwise a link could serve a public text as HTML with scripts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_do_not_choose_the_headers_of_answers() {
     let (server, client) = Server::with_bucket().await;

@@ -5,7 +5,7 @@ use crate::server::Server;
 
 const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 
-/// The permissions of an ACL, those of everyone behind those of the owner.
+/// The permissions of an ACL: first the owner's, then the public ones.
 fn permissions(answer: &Answer) -> String {
     assert_eq!(answer.elements("URI").len() + 1, answer.elements("Permission").len(), "{}", answer.text());
     answer.elements("Permission").join(" ")

@@ -1,4 +1,4 @@
-//! How bodies travel and what vouches for them: checksums, aws-chunked, trailers, presigned URLs.
+//! Body encodings and their verification: checksums, aws-chunked, trailers, presigned URLs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -69,7 +69,7 @@ async fn large_chunked_bodies_in_chunks_of_any_size() {
     put.send().await.expect_status(200);
     assert!(client.get("/bkt/trailer").send().await.body == body);
 
-    // A byte changed on the way: the chunk's signature, or the checksum, finds it; nothing is stored.
+    // The chunk signature or the checksum detects a byte that changed in transit, and nothing is stored.
     let changed = |request: crate::client::Request| {
         let mut wire = request.into_wire();
         let at = wire.len() - 1_000_000;
@@ -134,7 +134,7 @@ async fn presigned_urls() {
     wire[at] = b'j';
     let other = crate::client::send_raw(server.address, &wire, "GET").await;
     other.expect_error(403, "SignatureDoesNotMatch");
-    // Whoever holds a URL to put an object must not be able to copy another one with it.
+    // A presigned PUT must not be usable to copy another object.
     client.put("/bkt/secret").body("secret").send().await.expect_status(200);
     let smuggled = client.put("/bkt/mine").send_presigned(600, &[("x-amz-copy-source", "/bkt/secret")]).await;
     smuggled.expect_error(403, "AccessDenied");
@@ -169,7 +169,7 @@ async fn the_documents_of_all_requests_share_one_room() {
     let delete = |document: &str| client.post("/bkt?delete").body(document);
     let open = || delete(&long).wire_body(&long[..70_000]).open();
     let (mut stream, method) = open().await;
-    // Until its bytes have come in. If the other one's come in between, it is itself refused, and tried again.
+    // Repeats until the first document holds its memory. If the second arrives in between, the first is refused and sent again.
     let began = std::time::Instant::now();
     let mut opened = began;
     let refused = loop {
@@ -186,7 +186,7 @@ async fn the_documents_of_all_requests_share_one_room() {
     stream.write_all(&long.as_bytes()[70_000..]).await.unwrap();
     read_answer(&mut stream, &method).await.expect_status(200);
     delete(&other).send().await.expect_status(200);
-    // Many short tags are more than a document of that length.
+    // Many short tags need more memory than their length suggests.
     let tags = format!("<Delete>{}</Delete>", "<Object/>".repeat(1_000));
     delete(&tags).send().await.expect_error(503, "SlowDown");
     server.stop().await;
@@ -221,7 +221,7 @@ async fn who_holds_a_url_leaves_room_for_those_who_have_a_key() {
     let mut first = begin(&download).await;
     first.read_u8().await.unwrap();
     let second = begin(&download).await;
-    // By the second time the others have taken what they can get.
+    // By the second round the other clients hold all the memory that they can get.
     for _ in 0..2 {
         client.get("/bkt/large").send().await.expect_status(200);
     }

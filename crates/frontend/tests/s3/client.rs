@@ -1,4 +1,4 @@
-//! A client that signs what it is told to and sends the bytes that it is told to, right or wrong.
+//! A test client that can sign and send any request, including invalid ones.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub(crate) struct Client {
     tls: Option<TlsConnector>,
 }
 
-/// How the payload travels and what vouches for it.
+/// How the payload is encoded and signed.
 #[derive(Clone)]
 pub(crate) enum Payload {
     /// Its SHA-256.
@@ -41,7 +41,7 @@ pub(crate) enum Payload {
     UnsignedTrailer(&'static str, String),
     /// aws-chunked with signed chunks, and a signed trailer if given.
     SignedChunks(Option<(&'static str, String)>),
-    /// Whatever header value.
+    /// Any value for the header.
     Claim(String),
 }
 
@@ -212,7 +212,7 @@ impl Request {
             let _ = stream.flush().await;
             return read_answer(&mut stream, &method).await;
         }
-        // A server may answer and close before it has read everything.
+        // A server may respond and close before it has read everything.
         let _ = stream.write_all(&wire).await;
         read_answer(&mut stream, &method).await
     }
@@ -450,7 +450,7 @@ pub(crate) async fn send_raw(address: SocketAddr, wire: &[u8], method: &str) -> 
     read_answer(&mut stream, method).await
 }
 
-/// Reads one answer; the connection must be closed behind it.
+/// Reads one response. The server must close the connection after it.
 pub(crate) async fn read_answer(stream: &mut (impl tokio::io::AsyncRead + Unpin), method: &str) -> Answer {
     let mut bytes = Vec::new();
     let mut buffer = vec![0; 64 * 1024];

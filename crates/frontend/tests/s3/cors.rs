@@ -1,4 +1,4 @@
-//! CORS: the configuration, preflights, and the headers of actual answers.
+//! CORS: the configuration, preflights, and the headers of other responses.
 
 use crate::client::{Answer, Client, Request, send_raw};
 use crate::server::Server;
@@ -23,7 +23,7 @@ fn preflight(client: &Client, origin: &str, method: &str) -> Request {
     request.header("access-control-request-method", method)
 }
 
-/// What the page of an origin is told, the short way.
+/// The CORS headers that an origin gets, in short form.
 fn told(answer: &Answer) -> [&str; 2] {
     [answer.header("access-control-allow-origin"), answer.header("access-control-allow-credentials")]
 }

@@ -1,4 +1,4 @@
-//! Encryption at rest (SSE-S3): what is asked for, by whom, and what answers say of it.
+//! Encryption at rest (SSE-S3): request headers, bucket defaults and response headers.
 
 use crate::client::{Answer, Client, hex};
 use crate::server::Server;
@@ -32,7 +32,7 @@ impl Encrypted for Answer {
     }
 }
 
-/// Says of a bucket that what is written from now on has to be encrypted.
+/// Makes a bucket require encryption.
 pub(crate) async fn demand(client: &Client, bucket: &str) {
     let rule = "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
                 </ApplyServerSideEncryptionByDefault></Rule>";
@@ -149,10 +149,10 @@ async fn a_copy_is_encrypted_where_the_request_or_the_bucket_wants_it() {
             assert_eq!(head.header("x-amz-checksum-crc64nvme"), of_source.header("x-amz-checksum-crc64nvme"));
             assert_eq!(head.header("x-amz-meta-a"), "1");
         }
-        // What is encrypted stays so, wherever it is copied to.
+        // The copy of an encrypted object is encrypted in any bucket.
         copy("/safe/copy", "/bkt/again").send().await.expect_status(200).encrypted(true);
         reads(&client, "/bkt/again", &body).await;
-        // The usual way to encrypt what is there: a copy onto itself.
+        // The usual way to encrypt an existing object: a copy onto itself.
         copy(&source, &source).send().await.expect_error(400, "InvalidRequest");
         copy(&source, &source).header(ASK, "AES256").send().await.expect_status(200).encrypted(true);
         reads(&client, &source, &body).await;
@@ -161,7 +161,7 @@ async fn a_copy_is_encrypted_where_the_request_or_the_bucket_wants_it() {
     server.stop().await;
 }
 
-/// Clients copy what is long in parts, and nobody told them that this would make it plain.
+/// Clients copy large objects in parts, and that must not decrypt them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_part_that_is_copied_from_what_is_encrypted_stays_encrypted() {
     let (server, client) = Server::with_bucket().await;

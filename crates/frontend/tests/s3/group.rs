@@ -1,5 +1,4 @@
-//! Three nodes with a gateway each, of which one hears late of what the others have agreed on: who was told at one of them what holds
-//! of a bucket finds the same at all.
+//! Three nodes, of which the third receives messages late. A change to a bucket that one node has acknowledged applies at all of them.
 
 use std::time::Duration;
 
@@ -28,14 +27,14 @@ pub(crate) async fn start() -> (Group, Vec<Server>) {
     (group, servers)
 }
 
-/// What is asked of the third node after the first has confirmed a change that the third does not know yet.
+/// Sends requests to the third node after the first has acknowledged a change that the third has not received.
 async fn ask_late(group: &Group, near: &Client, change: Request, asked: Vec<Request>) -> Vec<u16> {
     for from in [1, 2] {
         group.net.hold(from, 3, true);
     }
     change.send().await.expect_status(204);
     let asked: Vec<_> = asked.into_iter().map(|request| tokio::spawn(request.send())).collect();
-    // They wait for what the third node has not heard of; more is written meanwhile.
+    // The requests wait for the missing change, while more is written.
     near.put("/bkt/meanwhile").body("x").send().await.expect_status(200);
     tokio::time::sleep(Duration::from_millis(100)).await;
     for from in [1, 2] {
@@ -86,7 +85,7 @@ async fn a_bucket_that_was_closed_or_opened_at_one_node_is_so_at_all() {
     let change = || near.put("/bkt?policy");
     let both = || [asked(&other), anonymous(&far)].concat();
     let refused = ask_late(&group, &near, change().body(closed), both()).await;
-    // DeleteObjects says of each key by itself that it was refused.
+    // DeleteObjects reports the denial for each key.
     assert_eq!(refused, [403, 403, 403, 403, 200, 403, 403, 403, 403, 403]);
     near.get("/bkt/k").send().await.expect_status(200);
     near.get("/bkt/new").send().await.expect_error(404, "NoSuchKey");

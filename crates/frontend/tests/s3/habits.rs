@@ -1,8 +1,8 @@
-//! What clients have come to rely on at AWS, though no reference says it. Each test names the client that does.
+//! Undocumented behaviour of AWS that clients rely on. Each test names the client.
 
 use crate::server::Server;
 
-/// Browsers, wget and other downloaders go on where they stopped, if it still is the same object; else they want all of the new one.
+/// Browsers and wget resume a download if the object is unchanged. Otherwise they expect the whole new object.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_goes_on_only_if_nothing_has_changed() {
     let (server, client) = Server::with_bucket().await;
@@ -19,7 +19,7 @@ async fn a_download_goes_on_only_if_nothing_has_changed() {
     server.stop().await;
 }
 
-/// Who works out the last byte asks for `bytes=0--1` of an empty object, and viewers of PDF for several ranges at once.
+/// Clients that compute the last byte ask for `bytes=0--1` of an empty object. PDF viewers ask for several ranges at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_range_that_is_none_is_ignored() {
     let server = Server::start_with(|config| config.domains = vec!["s3.example.com".to_owned()]).await;
@@ -63,7 +63,7 @@ async fn headers_in_a_signed_url_count() {
     let copy = client.put("/bkt/copy").query("x-amz-copy-source", "/bkt/k").send_presigned(60, &[]).await;
     copy.expect_status(200);
     assert_eq!(client.get("/bkt/copy").send().await.text(), "hello");
-    // That for JavaScript signs the checksum of an empty body, since it has no other yet; AWS does not look at it.
+    // The JavaScript SDK presigns the checksum of an empty body, and AWS ignores it.
     put("x-amz-checksum-crc32", "AAAAAA==").await.expect_status(200);
     let both =
         client.put("/bkt/k").query("x-amz-sdk-checksum-algorithm", "CRC32").query("x-amz-checksum-crc32", "AAAAAA==");
@@ -71,7 +71,7 @@ async fn headers_in_a_signed_url_count() {
     server.stop().await;
 }
 
-/// Clients that put every tag into quotes do so with the star, too, and mean: only if there is none.
+/// Clients that quote every ETag also quote the wildcard.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_star_in_quotes_is_a_star() {
     let (server, client) = Server::with_bucket().await;
@@ -83,8 +83,8 @@ async fn a_star_in_quotes_is_a_star() {
     server.stop().await;
 }
 
-/// Writers of XML may give other characters than ASCII as numbers, and text in CDATA sections. What cannot be read is refused: a rule for some
-/// objects must not become one for all.
+/// XML writers may use character references and CDATA sections. An unreadable document is refused, so that a narrow rule never applies
+/// to all objects.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn text_counts_or_is_refused() {
     let (server, client) = Server::with_bucket().await;
@@ -138,7 +138,7 @@ async fn s3fs_reads_which_condition_failed() {
     server.stop().await;
 }
 
-/// The AWS SDKs for Rust and Go send metadata as UTF-8; all of them get it as RFC 2047 has it.
+/// The AWS SDKs for Rust and Go send metadata as UTF-8. Responses encode it as in RFC 2047.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_need_not_be_ascii() {
     let (server, client) = Server::with_bucket().await;

@@ -142,7 +142,7 @@ async fn an_acknowledged_revocation_holds_at_a_node_that_has_not_heard_of_it() {
         client.put("/bkt/k").send().await.expect_status(200);
     }
 
-    // The third node hears late. It still knows the keys, and so lets these requests in.
+    // The third node receives messages late. It still knows the keys, so these requests pass authentication.
     [1, 2].into_iter().for_each(|from| group.net.hold(from, 3, true));
     for route in ["keys/late", "keys/boss", "roles/writer"] {
         native(&near, "DELETE", route, &json!({})).send().await.expect_status(204);
@@ -159,12 +159,13 @@ async fn an_acknowledged_revocation_holds_at_a_node_that_has_not_heard_of_it() {
     let sent = requests.map(|request| tokio::spawn(request.send()));
     tokio::time::sleep(Duration::from_millis(200)).await;
     [1, 2].into_iter().for_each(|from| group.net.hold(from, 3, false));
-    for answer in sent {
-        let answer = answer.await.unwrap();
-        assert!(answer.status >= 400, "{}", answer.text());
+    let [by_keys @ .., by_session] = sent;
+    for response in by_keys {
+        response.await.unwrap().expect_error(403, "InvalidAccessKeyId");
     }
+    by_session.await.unwrap().expect_error(400, "InvalidToken");
 
-    // The third node is cut off, and never hears.
+    // The third node is cut off, and never learns of the revocation.
     within(PATIENCE, async || (isolated.get("/bkt/k").send().await.status == 200).then_some(())).await;
     let links = [(3, 1), (1, 3), (3, 2), (2, 3)];
     links.iter().for_each(|(from, to)| group.net.cut(*from, *to));

@@ -1,4 +1,4 @@
-//! The lifecycle of buckets: the rules as clients put and get them, and objects that go by them.
+//! Bucket lifecycle: storing and returning rules, and expiring objects.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::server::Server;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Long ago: what a rule says of it is due.
+/// A date in the past, so that a rule with it is due.
 const PAST: &str = "<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>";
 
 fn document(rules: &[&str]) -> String {

@@ -1,4 +1,4 @@
-//! Object lock, through the door: what is locked stays, and says why.
+//! Object Lock through S3: locked versions cannot be deleted, and the error says why.
 
 use crate::client::{Answer, Client, Request};
 use crate::server::Server;
@@ -61,7 +61,7 @@ async fn compliance_stands_whoever_asks() {
         let change = client.put("/bkt/k?retention").body(weaker);
         bypass(change).send().await.expect_error(403, "AccessDenied");
     }
-    // Hidden and covered, it is still there.
+    // The version remains under a delete marker and a newer version.
     let marker = version(&client.delete("/bkt/k").send().await.expect_status(204));
     client.put("/bkt/k").body("y").send().await.expect_status(200);
     let items = format!(
@@ -95,7 +95,7 @@ async fn governance_yields_to_those_who_say_so() {
     bypass(change("<Retention/>".into())).send().await.expect_status(200);
     client.get("/bkt/k?retention").send().await.expect_error(404, "NoSuchObjectLockConfiguration");
     change(retention("GOVERNANCE", FAR)).send().await.expect_status(200);
-    // Whatever a policy opens to everyone, locks take an access key.
+    // Lock operations need an access key, whatever the policy allows to everyone.
     let open = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::bkt/*"}]}"#;
     client.put("/bkt?policy").body(open).send().await.expect_status(204);
     client.put("/bkt/other").anonymous().body("x").send().await.expect_status(200);
@@ -160,7 +160,7 @@ async fn a_bucket_gets_object_lock_and_keeps_it() {
     configure(default_retention("GOVERNANCE", "<Years>1</Years>")).await.expect_status(200);
     let got = client.get("/bkt?object-lock").send().await.expect_status(200);
     assert_eq!((got.element("Mode").as_str(), got.element("Years").as_str()), ("GOVERNANCE", "1"));
-    // The default locks what comes without locks, and so it must come with something to check it by.
+    // A default retention locks the object, so the upload needs a checksum.
     client.put("/bkt/new").body("x").send().await.expect_error(400, "InvalidRequest");
     let md5 = client.put("/bkt/new").header("content-md5", "ndTkYSaMgDT1yFZOFVxnpg==").body("x");
     md5.send().await.expect_status(200);

@@ -1,4 +1,4 @@
-//! A real node behind a real port, and a client that signs what it is told to, right or wrong.
+//! S3 tests against real nodes on real ports.
 #![allow(clippy::unwrap_used)]
 
 mod access;

@@ -119,7 +119,7 @@ async fn what_goes_wrong() {
         client.get("/bkt/k").query("uploadId", id).send().await.expect_error(404, "NoSuchUpload");
         client.delete("/bkt/k").query("uploadId", id).send().await.expect_error(404, "NoSuchUpload");
     }
-    // Conditions are judged at completion.
+    // Conditions are evaluated at completion.
     client.put("/bkt/k").body("there already").send().await.expect_status(200);
     let conditional = client.post("/bkt/k").query("uploadId", &upload).header("if-none-match", "*");
     conditional.body(completion(&[(1, &small)])).send().await.expect_error(412, "PreconditionFailed");
@@ -173,7 +173,7 @@ async fn checksums_of_parts_and_of_the_whole() {
             let wrong = complete().header("x-amz-checksum-crc32", "AAAAAA==").header("x-amz-checksum-type", kind);
             wrong.send().await.expect_error(400, "BadDigest");
         }
-        // With it comes the checksum of the object, not that of the document.
+        // The checksum header describes the object, not the document.
         let right = complete().header("x-amz-checksum-crc32", &expected).header("x-amz-checksum-type", kind);
         let done = right.send().await.expect_status(200);
         assert_eq!((done.element("ChecksumCRC32"), done.element("ChecksumType").as_str()), (expected.clone(), kind));

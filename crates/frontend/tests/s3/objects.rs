@@ -253,7 +253,7 @@ async fn attributes_and_acl() {
     server.stop().await;
 }
 
-/// What the gateway reads of a source for a copy is not what the client asks for.
+/// Values that the server derives from the source do not distinguish a retry from its original.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_is_sent_again_is_known_although_its_source_has_changed() {
     let (server, client) = Server::with_bucket().await;

@@ -1,4 +1,4 @@
-//! Bucket policies and public access blocks as configuration: put, read, removed, refused. What they do: `access`.
+//! Storing, returning, deleting and validating bucket policies and public access blocks. `access.rs` tests their effect.
 
 use crate::access::{policy, statement};
 use crate::server::Server;

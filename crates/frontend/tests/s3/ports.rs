@@ -77,7 +77,7 @@ async fn a_download_that_fails_after_its_first_chunk_counts_as_an_error() {
     server.stop().await;
 }
 
-/// Whatever a client stops in the middle of, it does not keep its place.
+/// A client that stalls at any point loses its connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_on_which_nothing_happens_are_closed() {
     let server = Server::start_with(|config| config.idle_timeout = Duration::from_millis(300)).await;
@@ -95,7 +95,7 @@ async fn connections_on_which_nothing_happens_are_closed() {
     server.stop().await;
 }
 
-/// A request that takes long is no idleness.
+/// A slow request does not count as idle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_upload_outlives_the_idle_time_out() {
     let server = Server::start_with(|config| config.idle_timeout = Duration::from_millis(300)).await;
@@ -111,7 +111,7 @@ async fn a_slow_upload_outlives_the_idle_time_out() {
     server.stop().await;
 }
 
-/// Who asks for large objects and reads nothing holds neither a connection nor memory for ever.
+/// A client that requests large objects and reads nothing cannot hold a connection or memory forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_nothing_of_an_answer_is_given_up() {
     let server = Server::start_with(|config| {
@@ -130,7 +130,7 @@ async fn who_takes_nothing_of_an_answer_is_given_up() {
     let mut first = [0; 12];
     stalled.read_exact(&mut first).await.unwrap();
     assert_eq!(&first, b"HTTP/1.1 200");
-    // There is room for one of them: the next one waits until the other is given up.
+    // The budget fits one response, so the next waits until the first is dropped.
     assert!(client.get("/bkt/large").send().await.expect_status(200).body == body);
     let mut rest = Vec::new();
     let _ = tokio::time::timeout(Duration::from_secs(20), stalled.read_to_end(&mut rest)).await.unwrap();

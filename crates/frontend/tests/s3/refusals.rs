@@ -1,4 +1,4 @@
-//! What bad input gets: each a clear error with its S3 code, and nothing half-written.
+//! Invalid requests get a clear error with its S3 code, and write nothing.
 
 use std::time::Duration;
 
@@ -165,7 +165,7 @@ async fn expect_100_continue() {
     server.stop().await;
 }
 
-/// Who means to take back a hold, or the logging of a bucket, must not lose the object or the bucket.
+/// Deleting a legal hold, or a bucket's logging, must not delete the object or the bucket.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_to_a_part_is_none_to_the_whole() {
     let (server, client) = Server::with_bucket().await;
@@ -189,7 +189,7 @@ async fn a_change_to_a_part_is_none_to_the_whole() {
     client.head("/empty").send().await.expect_status(200);
     client.put("/new?what-comes-next").send().await.expect_error(405, "MethodNotAllowed");
     client.head("/new").send().await.expect_status(404);
-    // What means nothing is ignored, as SDKs rely on it.
+    // Unknown parameters are ignored, because SDKs rely on that.
     client.put("/bkt/k?x-id=PutObject").body("x").send().await.expect_status(200);
     client.delete("/bkt/k?x-id=DeleteObject").send().await.expect_status(204);
     server.stop().await;

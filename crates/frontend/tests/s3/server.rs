@@ -1,4 +1,4 @@
-//! A real node with its gateway on a free port, in a temporary folder.
+//! A real node with its ports, in a temporary directory.
 
 use std::net::SocketAddr;
 
@@ -24,7 +24,7 @@ pub(crate) struct Server {
     _folder: Option<tempfile::TempDir>,
 }
 
-/// In memory where the system has a file system there: these tests are about HTTP, not about the disk.
+/// Uses a memory file system if there is one: these tests are about HTTP, not about the disk.
 fn folder() -> tempfile::TempDir {
     let memory = std::path::Path::new("/dev/shm");
     if memory.is_dir()
@@ -76,7 +76,7 @@ impl Server {
         Self { tls: Some(connector), ..Self::start_with(|config| config.tls = Some(files)).await }
     }
 
-    /// A gateway before a node that runs.
+    /// Opens ports for a running node.
     pub(crate) async fn before(node: Node, adjust: impl FnOnce(&mut PortsConfig)) -> Self {
         let any: SocketAddr = ([127, 0, 0, 1], 0).into();
         let mut config = PortsConfig::new(any);
@@ -111,7 +111,7 @@ impl Server {
         node.shutdown().await;
     }
 
-    /// Stops the gateway, and lets its node run.
+    /// Closes the ports, and leaves the node running.
     pub(crate) async fn close(self) {
         self.stop.send(()).unwrap();
         self.served.await.unwrap();

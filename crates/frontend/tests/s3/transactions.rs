@@ -1,4 +1,4 @@
-//! Transactions over several keys: all or nothing, for whom all of it is allowed.
+//! Transactions on several keys: atomic, and only for callers who may perform every part.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -142,7 +142,7 @@ async fn one_denied_bucket_refuses_all_of_it() {
         client.get("/free/new").send().await.expect_error(404, "NoSuchKey");
         client.get("/bkt/k").send().await.expect_status(200);
         if action == "s3:GetObject" {
-            // A compare tells of an object what only who may read it may know.
+            // A compare reveals information about an object, so it needs the read permission.
             let compare = json!([{"bucket": "bkt", "key": "k", "exists": true}]);
             let refused = transact(&other, &json!({"compare": compare, "operations": [harmless]})).await;
             refused.expect_error(403, "AccessDenied");
@@ -209,7 +209,7 @@ async fn what_is_locked_stays() {
     assert_eq!(refused.header("x-entangle-failed"), "operation 1");
     client.get("/bkt/new").send().await.expect_error(404, "NoSuchKey");
     assert_eq!(text(&client, &format!("/bkt/k?versionId={version}")).await, "hello");
-    // As with PutObject: what is locked by default has to come with something to check it by.
+    // As with PutObject, an object that a default retention locks needs a checksum.
     let rule = "<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>";
     let rule = format!(
         "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"

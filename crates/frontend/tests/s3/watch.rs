@@ -16,7 +16,7 @@ pub(crate) fn watcher(server: &Server) -> client::Client {
     client::Client::new(options).unwrap()
 }
 
-/// The next changes, so many, and the position behind the last.
+/// The next changes, up to a given number, and the position after the last.
 async fn next(watching: &mut Watching, count: usize) -> (Vec<Value>, String) {
     let (mut changes, mut last) = (Vec::new(), String::new());
     while changes.len() < count {
@@ -59,7 +59,7 @@ async fn changes_come_as_events_and_go_on_from_any_of_them() {
     assert_eq!((&changes[1]["kind"], &changes[1]["predecessor"]), (&"delete".into(), &created["order"]));
     drop(watching);
 
-    // What was written meanwhile, by the header with which browsers connect again, whatever their address says.
+    // `Last-Event-ID` resumes the stream, and takes precedence over the URL.
     client.put("/bkt/a b/2").body("x").send().await.expect_status(200);
     let mut watching = watcher.watch("bkt", "", Some(&last)).await.unwrap();
     let (changes, _) = next(&mut watching, 1).await;
@@ -68,13 +68,13 @@ async fn changes_come_as_events_and_go_on_from_any_of_them() {
     let text = tokio::spawn(again.send());
     let mut watching = watcher.watch("bkt", "", Some("beginning")).await.unwrap();
     assert_eq!(next(&mut watching, 4).await.0[1]["key"], "other");
-    // Both are being answered.
+    // Both streams are open.
 
     while server.node.status().watchers < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 
-    // The gateway ends the streams when it stops, and does not wait for them.
+    // Shutdown ends the streams instead of waiting for them.
     tokio::time::timeout(Duration::from_secs(120), server.stop()).await.expect("the gateway waits for its watchers");
     assert_eq!(watching.next().await.unwrap(), None);
     let text = text.await.unwrap().expect_status(200);
