@@ -1,15 +1,15 @@
-//! What policies call what can be done: the actions of AWS for the operations that there are.
+//! The actions that policies can name: those of AWS, for the operations that are implemented.
 
-/// What an action is done to.
+/// The kind of resource that an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// A bucket: its configuration. Only those with an access key ever may.
+    /// A bucket's configuration. Never open to anonymous clients.
     Configuration,
-    /// A bucket: what is in it.
+    /// A bucket's contents.
     Bucket,
     /// An object.
     Object,
-    /// An object, by what always takes an access key: uploads in parts, and locks.
+    /// An object, for multipart uploads and Object Lock. Never open to anonymous clients.
     Keyed,
     /// The set of buckets. Only the policies of identities can name these actions.
     Account,
@@ -19,11 +19,11 @@ pub(crate) enum Target {
 
 macro_rules! actions {
     ($($target:ident { $($name:ident)* })*) => {
-        /// An action; in policies `s3:` and its name.
+        /// An action. Policies write its name with the prefix `s3:`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Action { $($(#[doc = stringify!($name)] $name,)*)* }
 
-        /// All of them.
+        /// All actions, with their names and targets.
         const ACTIONS: &[(Action, &str, Target)] = &[$($((Action::$name, stringify!($name), Target::$target),)*)*];
     };
 }
@@ -113,13 +113,13 @@ impl Action {
         &ACTIONS[self as usize]
     }
 
-    /// What it is done to.
+    /// The kind of resource that the action applies to.
     pub(crate) fn target(self) -> Target {
         self.row().2
     }
 
-    /// Whether only those with an access key ever may, whatever a bucket says of everyone.
-    pub(crate) fn takes_key(self) -> bool {
+    /// Whether the action needs credentials, even if a bucket policy allows it to everyone.
+    pub(crate) fn needs_credentials(self) -> bool {
         !matches!(self.target(), Target::Bucket | Target::Object)
     }
 

@@ -45,20 +45,20 @@ impl Authorizer {
         Self { identities: Identities::new(node.clone()), node, rules_cache, revocation_bound }
     }
 
-    /// The rules of a bucket as they are known here.
+    /// The rules of a bucket in the local state; `None` if the bucket does not exist.
     pub fn rules(&self, bucket: &str) -> S3Result<Option<Arc<Rules>>> {
         let rules = self.node.of_bucket(&self.rules_cache, bucket, |rows| Rules::read(rows, bucket));
         rules.map_err(|error| error::read(&error))
     }
 
-    /// Authorizes a claim, and returns the version of the bucket's rules that granted it.
+    /// Authorizes a permission, and returns the version of the bucket's rules that granted it.
     pub async fn authorize(&self, permission: &Permission) -> S3Result<Judged> {
         let current = || -> S3Result<_> {
             let rules = if permission.is_in_bucket() { self.rules(&permission.bucket)? } else { None };
             Ok((self.identities.principal(&permission.caller)?, rules))
         };
         // Without a bucket the operation fails by itself; should one be created meanwhile, its version differs from the default.
-        let judged = |rules: Option<Arc<Rules>>| Judged {
+        let version = |rules: Option<Arc<Rules>>| Judged {
             bucket: permission.bucket.clone(),
             access: rules.map_or_else(OrderKey::default, |rules| rules.access),
         };
@@ -68,7 +68,7 @@ impl Authorizer {
             && !reads_object_tags(&principal, rules.as_deref())
             && self.verdict(permission, &principal, rules.as_deref(), None)? != Verdict::Refused
         {
-            return Ok(judged(rules));
+            return Ok(version(rules));
         }
         Box::pin(reads::catch_up(&self.node, &permission.bucket, permission.object.as_deref().unwrap_or_default()))
             .await?;
@@ -76,12 +76,12 @@ impl Authorizer {
         match self.verdict(permission, &principal, rules.as_deref(), None)? {
             Verdict::Refused if rules.is_none() && permission.is_in_bucket() => Err(s3_error!(NoSuchBucket)),
             Verdict::Refused => Err(denied()),
-            Verdict::Granted | Verdict::IfPublic => Ok(judged(rules)),
+            Verdict::Granted | Verdict::IfPublic => Ok(version(rules)),
         }
     }
 
-    /// Authorizes an action on the cluster. Administration first catches up, so a revoked key has none at any node. Monitoring goes by
-    /// what this node knows, because it has to work without a quorum.
+    /// Authorizes an action on the cluster. Administration catches up first, so that a revoked key fails at every node. Monitoring uses
+    /// the local state, because it must work without a quorum.
     pub async fn authorize_on_cluster(&self, context: &RequestContext, action: Action) -> S3Result<()> {
         if action == Action::Monitor && self.expect_cluster_right(context, action).is_ok() {
             return Ok(());
@@ -90,7 +90,7 @@ impl Authorizer {
         self.expect_cluster_right(context, action)
     }
 
-    /// The same by what this node knows.
+    /// Authorizes an action on the cluster by the local state.
     pub fn expect_cluster_right(&self, context: &RequestContext, action: Action) -> S3Result<()> {
         let principal = self.identities.principal(&context.caller)?;
         let context =
@@ -115,7 +115,7 @@ impl Authorizer {
             || self.rules(bucket).is_ok_and(|rules| may_use(principal, bucket, rules.as_deref(), context))
     }
 
-    /// Evaluates a claim now. Conditions see the tags of `shown`, or else of the version that the claim addresses.
+    /// Evaluates a permission. Conditions see the tags of `shown`, or else of the version that the permission names.
     fn verdict(
         &self,
         permission: &Permission,
@@ -133,7 +133,7 @@ impl Authorizer {
         Ok(permission.evaluate(principal, rules, observed(object_tags)))
     }
 
-    /// Whether a claim is granted by what this node knows, without catching up.
+    /// Whether the local state grants a permission, without catching up.
     pub fn still_grants(&self, permission: &Permission) -> bool {
         let verdict = || {
             let (principal, rules) = (self.identities.principal(&permission.caller)?, self.rules(&permission.bucket)?);
@@ -152,7 +152,7 @@ impl Authorizer {
         reads::catch_up(&self.node, bucket, key).await
     }
 
-    /// Gives the answer to a read if the rules grant it now.
+    /// Returns the response of a read only if the current rules grant it. Other responses pass unchanged.
     pub fn release<T>(&self, context: &RequestContext, response: S3Result<S3Response<T>>) -> S3Result<S3Response<T>> {
         let (permission, shown) = (context.permission()?, context.take_shown());
         if !permission.reads || !permission.is_in_bucket() {
@@ -163,18 +163,18 @@ impl Authorizer {
             let is_granted = self.verdict(permission, &principal, None, shown)? == Verdict::Granted;
             return if is_granted { response } else { Err(s3_error!(NoSuchBucket)) };
         };
-        let is_missing = response.as_ref().is_err_and(is_about_what_is_missing);
+        let is_missing = response.as_ref().is_err_and(reveals_absence);
         let is_signed = !permission.caller.is_anonymous();
         let is_public = shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
         match self.verdict(permission, &principal, Some(&rules), shown)? {
             Verdict::Refused => Err(denied()),
-            _ if is_missing && !permission.may_know_what_is_missing(&principal, &rules, observed(&[])) => Err(denied()),
+            _ if is_missing && !permission.may_learn_absence(&principal, &rules, observed(&[])) => Err(denied()),
             Verdict::IfPublic if !is_missing && !is_public => Err(denied()),
             Verdict::IfPublic | Verdict::Granted => response,
         }
     }
 
-    /// Whether the local state grants `claim` to a principal under `rules`, which the caller has already looked up.
+    /// Whether the local state grants `permission` to a principal under `rules`, which the caller has already looked up.
     pub fn grants(&self, permission: &Permission, principal: &Principal, rules: Option<&Rules>) -> bool {
         matches!(self.verdict(permission, principal, rules, None), Ok(Verdict::Granted))
     }
@@ -194,8 +194,8 @@ pub fn reads_object_tags(principal: &Principal, rules: Option<&Rules>) -> bool {
     principal.reads_object_tags() || rules.is_some_and(Rules::reads_object_tags)
 }
 
-/// Whether an error tells that a key or a version is not there, or was deleted.
-fn is_about_what_is_missing(error: &S3Error) -> bool {
+/// Whether an error reveals that a key or a version does not exist, or is a delete marker.
+fn reveals_absence(error: &S3Error) -> bool {
     let deleted = error.headers().is_some_and(|headers| headers.contains_key("x-amz-delete-marker"));
     deleted || matches!(error.code(), S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion)
 }

@@ -1,4 +1,4 @@
-//! What the gateway knows of one request beside the input that s3s parses: its id, its signer, its body, and what it turned out to be.
+//! The state of one request besides the input that s3s parses: its ID, caller, body, and what metrics and logs need.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::auth::Caller;
 use crate::permission::Permission;
 use crate::policy::ConditionValues;
 
-/// State of one request, shared between the edge and the operation through the request's extensions.
+/// The state of one request. The pipeline and the operation share it through the request's extensions.
 pub struct RequestContext {
-    /// Its id.
+    /// The request ID.
     pub id: RequestId,
     /// The request body.
     pub inbound: Arc<Inbound>,
@@ -30,11 +30,11 @@ pub struct RequestContext {
     pub signer: Option<Signer>,
     /// Who sent the request.
     pub caller: Caller,
-    /// What the head said, checked.
+    /// How the payload is signed, and the ID for retries.
     pub summary: HeadSummary,
     /// The headers that normalization took out of the head.
     pub removed_headers: RemovedHeaders,
-    /// What the head says that rules of access can speak of.
+    /// The values for policy conditions that come from the head and the connection.
     pub condition_values: ConditionValues,
     /// The stateless gateway that offers to handle the body.
     pub delegate: Option<Arc<Delegate>>,
@@ -119,8 +119,7 @@ impl RequestContext {
         self.error_code.get().map(String::as_str)
     }
 
-    /// The context of a request that s3s passed on. `None` cannot happen to a request that came in through
-    /// the edge; it answers as an internal error.
+    /// The context of a request that s3s passes on. The pipeline always adds one, so its absence is an internal error.
     pub fn of<T>(request: &S3Request<T>) -> S3Result<Arc<Self>> {
         request
             .extensions
@@ -147,7 +146,7 @@ impl RequestContext {
         Permission { caller: self.caller.clone(), condition_values, ..Permission::default() }
     }
 
-    /// Notes as of when the answer is known to have everything, where the request did not want to wait for all that there is.
+    /// Notes how fresh the state was, for a read that is not linearizable.
     pub fn set_as_of(&self, as_of: AsOf) {
         let _ = self.as_of.set(as_of);
     }
@@ -157,17 +156,17 @@ impl RequestContext {
         self.as_of.get().copied()
     }
 
-    /// Notes what the request was let in for.
+    /// Notes the permission that the access check granted.
     pub fn set_permission(&self, permission: Permission) {
         let _ = self.permission.set(permission);
     }
 
-    /// What the request was let in for. `None` cannot happen to an operation; it answers as an internal error.
+    /// The permission that the access check granted. Every operation runs after that check, so its absence is an internal error.
     pub fn permission(&self) -> S3Result<&Permission> {
         self.permission.get().ok_or_else(|| s3_error!(InternalError, "a request was not authorized"))
     }
 
-    /// The bucket that the request was let in to, if that is known.
+    /// The bucket of the granted permission, if there is one.
     pub fn bucket(&self) -> Option<&str> {
         self.permission.get().map(|permission| permission.bucket.as_str()).filter(|bucket| !bucket.is_empty())
     }

@@ -1,5 +1,4 @@
-//! What a bucket says to browsers about pages of other origins (CORS). It lets a page see an answer; whether there is one is the
-//! affair of who asks.
+//! The CORS rules of a bucket. They decide whether a browser lets a page read a response. They never grant access.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
@@ -8,7 +7,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::dto::{CORSConfiguration, CORSRule};
 
-/// What answers depend on.
+/// The request headers that a response depends on.
 const VARIES: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
 /// Rules of one bucket (AWS).
 const RULES_MAX: usize = 100;
@@ -74,13 +73,12 @@ impl Cors {
         Ok(Self { rules: rules.iter().map(rule).collect::<Result<_, _>>()? })
     }
 
-    /// The headers of an answer to a request that a page of `origin` may see; `None`: it may not.
+    /// The CORS headers for a response to `origin`; `None` if no rule matches.
     pub fn response_headers(&self, origin: &str, method: &str) -> Option<HeaderMap> {
         self.rules.iter().find_map(|rule| rule.allow(origin, method))
     }
 
-    /// The headers that answer a preflight: whether a page of `origin` may send such a request. `headers`: the names that it
-    /// wants to send.
+    /// The headers for a preflight response; `None` if no rule allows the request. `headers` are the names that the page wants to send.
     pub fn preflight(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
         let takes = |rule: &Rule| headers.iter().all(|name| rule.headers.iter().any(|allowed| allowed.matches(name)));
         let mut response = self.rules.iter().filter(|rule| takes(rule)).find_map(|rule| rule.allow(origin, method))?;
@@ -91,7 +89,7 @@ impl Cors {
     }
 }
 
-/// Says to caches that an answer of a bucket with CORS is not the same for every origin.
+/// Tells caches that the response depends on the origin.
 pub fn vary(headers: &mut HeaderMap) {
     headers.append(VARY, HeaderValue::from_static(VARIES));
 }
@@ -188,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_matches_answers() {
+    fn the_first_matching_rule_applies() {
         let mut shop = given(&["https://shop.example.com", "http://*.example.org"], &["GET", "PUT"], &["x-amz-*"]);
         shop.expose_headers = Some(texts(&["ETag", "x-amz-meta-a"]));
         shop.max_age_seconds = Some(600);

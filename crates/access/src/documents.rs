@@ -1,18 +1,18 @@
-//! Documents of a bucket's configuration as they are kept: the XML of S3.
+//! Bucket configuration documents, which are stored as S3 XML.
 
 use bytes::Bytes;
 use s3s::xml::{DeError, Deserialize, Deserializer, Serialize, Serializer};
 use s3s::{S3Result, s3_error};
 use types::attributes::Document;
 
-/// The document that is kept.
+/// Serializes a configuration for storage.
 pub fn write(configuration: &impl Serialize) -> S3Result<Document> {
     let mut text = Vec::new();
     configuration.serialize(&mut Serializer::new(&mut text)).map_err(|error| s3_error!(error, InternalError))?;
     Ok(Document(Bytes::from(text)))
 }
 
-/// What a document says.
+/// Parses a stored document.
 pub fn read<T: for<'xml> Deserialize<'xml>>(text: &[u8]) -> Result<T, DeError> {
     let mut deserializer = Deserializer::new(text);
     let configuration = T::deserialize(&mut deserializer)?;

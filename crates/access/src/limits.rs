@@ -6,9 +6,9 @@ use std::time::Duration;
 pub const PRESIGNED_SECONDS_MAX: u64 = 604_800;
 /// Difference between the clocks of client and server above which a request is refused, in seconds (AWS).
 pub const CLOCK_SKEW_SECONDS_MAX: u32 = 900;
-/// Bytes of the rules of buckets (policies, CORS) that are kept read and understood.
+/// Bytes of the cache of parsed bucket rules (policies, CORS).
 pub const RULES_CACHE_LEN_MAX: usize = 64 * 1024 * 1024;
-/// How often a write is judged whose bucket's rules change meanwhile, before it is given up.
+/// Attempts at a write whose rules keep changing between authorization and execution.
 pub const AUTHORIZATION_ATTEMPTS_MAX: usize = 4;
 /// Bytes of the access keys, and of the roles, that are cached with their parsed rights.
 pub const IDENTITY_CACHE_LEN_MAX: usize = 32 * 1024 * 1024;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-/// The addresses that share their first bits with one of them.
+/// A range of addresses with a common prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Network {
     address: IpAddr,
@@ -10,7 +10,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// `None` if the text is no range: its address must be the first one in it.
+    /// `None` if the text is not a range, or if its address is not the first of the range.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, bits) = match text.split_once('/') {
             Some((address, bits)) => (address, Some(bits)),
@@ -27,21 +27,21 @@ impl Network {
         };
         let network = Self { address, bits };
         let is_first = network.first_bits(address) == Some(number(address));
-        // Addresses are compared as what they are, so that one of IPv4 in the form of IPv6 would match nothing.
+        // Client addresses are made canonical before they are compared, so an IPv4-mapped range would never match.
         (is_first && address == address.to_canonical()).then_some(network)
     }
 
-    /// Whether an address lies in it. One of IPv4 that came over IPv6 counts as what it is.
+    /// Whether the range contains an address. An IPv4-mapped IPv6 address counts as IPv4.
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
         self.first_bits(address.to_canonical()).is_some_and(|bits| bits == number(self.address))
     }
 
-    /// Whether it holds so many addresses that naming it restricts nothing (AWS: wider than /8, of IPv6 than /32).
+    /// Whether the range is too wide to count as a restriction (AWS: wider than /8 for IPv4, or /32 for IPv6).
     pub(crate) fn is_broad(&self) -> bool {
         self.bits < if self.address.is_ipv4() { 8 } else { 32 }
     }
 
-    /// The address with all bits cleared that do not count; `None` for one of the other kind.
+    /// The address without its host bits; `None` if it belongs to the other address family.
     fn first_bits(&self, address: IpAddr) -> Option<u128> {
         let len = len_of(self.address);
         let kept = u128::MAX.checked_shl(u32::from(len - self.bits)).unwrap_or(0);

@@ -1,6 +1,6 @@
-//! Texts with wildcards, as policies have them: `*` is any number of characters, `?` is one.
+//! The wildcard patterns of policies: `*` matches any number of characters, and `?` matches one.
 
-/// A text with wildcards.
+/// A wildcard pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pattern(String);
 
@@ -9,11 +9,10 @@ impl Pattern {
         Self(text.into())
     }
 
-    /// Whether the whole text matches. Goes back to the last `*` alone: that is enough, since what an earlier one could take
-    /// instead, the last one can take as well.
+    /// Whether the whole text matches. Backtracks only to the last `*`, which can absorb anything that an earlier one could.
     pub(crate) fn matches(&self, text: &str) -> bool {
         let (mut pattern, mut text) = (self.0.chars(), text.chars());
-        // What stands behind the last `*`, and the text from which that is tried.
+        // The pattern after the last `*`, and the position in the text at which it is being tried.
         let mut last = None;
         loop {
             let text_before = text.clone();
@@ -37,11 +36,11 @@ impl Pattern {
         }
     }
 
-    /// Whether some text matches that begins with `start` and goes on behind it. Takes time for each character of both together, not more:
-    /// patterns come from clients, and are read again by every node.
+    /// Whether the pattern matches some text that begins with `start` and is longer. The time is bounded by the product of both
+    /// lengths: patterns come from clients, and every node parses them again.
     pub(crate) fn matches_beyond(&self, start: &str) -> bool {
         let pattern: Vec<char> = self.0.chars().collect();
-        // Whether one can be in front of the character of this number after what was read.
+        // For each position in the pattern, whether the text read so far can reach it.
         let mut places = vec![false; pattern.len() + 1];
         places[0] = true;
         skip_stars(&pattern, &mut places);
@@ -61,7 +60,7 @@ impl Pattern {
     }
 }
 
-/// A `*` may stand for nothing: adds the places behind it.
+/// A `*` can match nothing, so the position after it is reachable too.
 fn skip_stars(pattern: &[char], places: &mut [bool]) {
     for (place, wanted) in pattern.iter().enumerate() {
         if *wanted == '*' && places[place] {
@@ -76,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// What matching means, word for word.
+    /// The definition of matching, without optimization.
     fn naive(pattern: &[char], text: &[char]) -> bool {
         match (pattern.split_first(), text.split_first()) {
             (None, None) => true,
@@ -146,7 +145,7 @@ mod tests {
 
         #[test]
         fn going_on_is_matching_something_longer(pattern in "[ab*?]{0,5}", start in "[ab]{0,3}") {
-            // Nothing that a pattern of five can tell apart needs a longer text.
+            // Patterns of up to five characters need no longer texts to tell them apart.
             let can = texts(6).any(|more| naive(&chars(&pattern), &chars(&format!("{start}{more}"))));
             prop_assert_eq!(Pattern::new(&*pattern).matches_beyond(&start), can);
         }

@@ -1,4 +1,4 @@
-//! What a request wants to do, by its head: which actions on which bucket and object.
+//! The permission that a request needs: which actions, on which bucket and object.
 
 use http::HeaderMap;
 use s3s::access::S3AccessContext;
@@ -14,12 +14,12 @@ use crate::policy::{ConditionValues, HEADER_KEYS, Observed};
 use crate::principal::{HEAD_BUCKET, Principal};
 use crate::rules::{Rules, Verdict};
 
-/// What is asked of one bucket. All of it must be granted.
+/// The actions that a caller needs on one bucket or object. All of them must be granted.
 #[derive(Clone, Debug, Default)]
 pub struct Permission {
     /// Who needs the permission.
     pub caller: Caller,
-    /// Empty where no bucket's rules are concerned.
+    /// Empty if no bucket is involved.
     pub bucket: String,
     /// The object key, or `None` for the bucket itself.
     pub object: Option<String>,
@@ -33,7 +33,7 @@ pub struct Permission {
     pub reads: bool,
 }
 
-/// An operation of S3: what it is in a policy, what with a `versionId`, and whether it can be open to everyone.
+/// How policies see an S3 operation: its action, its action with a `versionId`, and whether anonymous clients can be allowed to use it.
 struct Operation {
     action: Action,
     versioned: Action,
@@ -117,17 +117,19 @@ impl Operation {
             "PutObjectTagging" => (PutObjectTagging, Some(PutObjectVersionTagging)),
             _ => return None,
         };
-        // AWS: nobody unknown copies, or uploads in parts.
-        let open = !action.takes_key() && (action != PutObject || name == "PutObject");
+        // As in AWS, anonymous clients can neither copy nor use multipart uploads.
+        let open = !action.needs_credentials() && (action != PutObject || name == "PutObject");
         Some(Self { action, versioned: versioned.unwrap_or(action), open })
     }
 }
 
-/// Conditions of writes that tell more of an object than that it is there.
-const TELLING: [&str; 4] = ["if-match", "if-none-match", "x-amz-if-match-last-modified-time", "x-amz-if-match-size"];
+/// Write conditions that reveal more about an object than its existence.
+const REVEALING_CONDITIONS: [&str; 4] =
+    ["if-match", "if-none-match", "x-amz-if-match-last-modified-time", "x-amz-if-match-size"];
 
 impl Permission {
-    /// What the head of a request claims for an access key, or for nobody known; `None` if nobody unknown may do this, whatever is said of the bucket.
+    /// The permission that an S3 request needs, from its head. `None` if the caller is anonymous and the request always needs
+    /// credentials.
     pub fn of(request: &S3AccessContext<'_>, caller: Caller, condition_values: ConditionValues) -> Option<Self> {
         let operation = Operation::named(request.s3_op().name());
         if caller.is_anonymous() && !operation.as_ref().is_some_and(|operation| operation.open) {
@@ -158,11 +160,11 @@ impl Permission {
         let action = if versioned { operation.versioned } else { operation.action };
         permission.actions.push(action);
         permission.add_implied(action, request.headers());
-        (!permission.caller.is_anonymous() || !permission.actions.iter().any(|action| action.takes_key()))
+        (!permission.caller.is_anonymous() || !permission.actions.iter().any(|action| action.needs_credentials()))
             .then_some(permission)
     }
 
-    /// What headers, or the operation itself, ask for beside it.
+    /// Adds the actions that the operation or its headers imply.
     fn add_implied(&mut self, action: Action, headers: &HeaderMap) {
         let mut add = |asked: bool, action| self.actions.extend(asked.then_some(action));
         let has = |name: &str| headers.contains_key(name);
@@ -195,29 +197,30 @@ impl Permission {
         }
         let asks = |name: &&str| headers.get_all(*name).iter().any(|value| value != "*");
         if matches!(action, Action::PutObject | Action::DeleteObject | Action::DeleteObjectVersion)
-            && TELLING.iter().any(asks)
+            && REVEALING_CONDITIONS.iter().any(asks)
         {
             self.add_reading();
         }
     }
 
-    /// Whoever learns whether a condition on what is in an object holds can guess until it does: it takes the right to read (as in AWS).
+    /// Adds the read action. As in AWS, a condition on an object's content needs it, because repeated guesses would reveal the ETag or
+    /// size.
     pub fn add_reading(&mut self) {
         let is_version = self.actions.contains(&Action::DeleteObjectVersion);
         self.actions.push(if is_version { Action::GetObjectVersion } else { Action::GetObject });
     }
 
-    /// The same caller's claim to an action on a bucket.
+    /// The same caller's permission for an action on a bucket.
     pub fn to_bucket(&self, action: Action, bucket: &str) -> Self {
         Self { object: None, ..self.to(action, bucket, "") }
     }
 
-    /// Whether the rules of its bucket apply. They do not to creating and listing buckets.
+    /// Whether the bucket's rules apply. They do not apply to creating and listing buckets.
     pub fn is_in_bucket(&self) -> bool {
         self.actions.first().is_some_and(|action| action.target() != Target::Account)
     }
 
-    /// The same one's claim to do something else.
+    /// The same caller's permission for an action on an object.
     pub fn to(&self, action: Action, bucket: &str, object: &str) -> Self {
         let mut condition_values = self.condition_values.clone();
         condition_values.set("versionId", None::<String>);
@@ -233,7 +236,7 @@ impl Permission {
         }
     }
 
-    /// The same claim for one version of its object.
+    /// The same permission for one version of its object.
     pub fn of_version(mut self, version: Option<VersionSelector>) -> Self {
         let text = version.map(|version| match version {
             VersionSelector::Null => "null".to_owned(),
@@ -256,7 +259,7 @@ impl Permission {
             ) {
                 Verdict::Refused => return Verdict::Refused,
                 Verdict::IfPublic if self.reads => verdict = Verdict::IfPublic,
-                // What an object says of itself is looked at when it is given out; a write gives out nothing.
+                // An object's ACL is checked when a read is released. A write has no such step, so it is refused.
                 Verdict::IfPublic => return Verdict::Refused,
                 Verdict::Granted => {}
             }
@@ -264,13 +267,8 @@ impl Permission {
         verdict
     }
 
-    /// Whether it may be told that a key of the bucket does not exist (AWS: who may list may know).
-    pub(crate) fn may_know_what_is_missing(
-        &self,
-        principal: &Principal,
-        rules: &Rules,
-        observed: Observed<'_>,
-    ) -> bool {
+    /// Whether the caller may learn that a key does not exist. As in AWS, that needs the permission to list the bucket.
+    pub(crate) fn may_learn_absence(&self, principal: &Principal, rules: &Rules, observed: Observed<'_>) -> bool {
         let condition_values = ConditionValues { prefix: self.object.clone(), ..self.condition_values.clone() };
         let resource = Resource::S3 { bucket: &self.bucket, object: None, rules: Some(rules) };
         let context = Context { operation: Action::ListBucket, condition_values: &condition_values, observed };
@@ -278,12 +276,12 @@ impl Permission {
     }
 }
 
-/// Whether an operation is judged by the rules of its bucket.
+/// Whether an S3 operation maps to a policy action.
 pub fn has_policy_action(operation: &str) -> bool {
     Operation::named(operation).is_some()
 }
 
-/// What the head of a request says that conditions can speak of.
+/// The values for policy conditions that come from a request head.
 pub fn head_condition_values(
     headers: &HeaderMap,
     removed_headers: &RemovedHeaders,

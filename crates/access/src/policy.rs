@@ -1,7 +1,7 @@
-//! The policies of buckets, identities and sessions: what they mean. `policy/text.rs` reads them.
+//! The policies of buckets, identities and sessions, and their evaluation. `policy/text.rs` parses them.
 //!
-//! A statement says who (`Principal`) may, or may not, do what (`Action`) to what (`Resource`), and when (`Condition`). What any
-//! statement denies is denied, whatever others allow. Nothing here reads a clock, the state, or a request.
+//! A statement allows or denies a `Principal` an `Action` on a `Resource`, under a `Condition`. A denial overrides every allowance.
+//! Evaluation reads no clock, state or request.
 
 mod condition;
 mod json;
@@ -17,7 +17,7 @@ pub(crate) use condition::HEADER_KEYS;
 use condition::{Condition, Key};
 pub use text::PolicyError;
 
-/// What is asked: who wants to do what, to what, and under which circumstances.
+/// One question to a policy: may this caller perform this action on this resource?
 #[derive(Clone, Copy, Debug)]
 pub struct PolicyQuery<'a> {
     /// The access key ID, or `role/NAME`; `None` for an anonymous client.
@@ -26,7 +26,7 @@ pub struct PolicyQuery<'a> {
     pub action: Action,
     /// The bucket name.
     pub bucket: &'a str,
-    /// The key of the object, for what is done to one.
+    /// The object key, for an action on an object.
     pub object: Option<&'a str>,
     /// The values of condition keys that come from the request.
     pub condition_values: &'a ConditionValues,
@@ -34,7 +34,7 @@ pub struct PolicyQuery<'a> {
     pub observed: Observed<'a>,
 }
 
-/// What conditions can speak of that the request itself does not say.
+/// The values of condition keys that come from the node and not from the request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Observed<'a> {
     /// The current time, in Unix seconds.
@@ -43,18 +43,18 @@ pub struct Observed<'a> {
     pub object_tags: &'a [(String, String)],
 }
 
-/// What conditions can speak of. What a request does not say is `None`.
+/// The values of condition keys that come from the request. An absent value is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConditionValues {
-    /// The address that the connection comes from.
+    /// The client's IP address.
     pub source: Option<IpAddr>,
-    /// It came over TLS.
+    /// Whether the client uses TLS.
     pub secure: bool,
     /// The `Referer` header.
     pub referer: Option<String>,
     /// The `User-Agent` header.
     pub user_agent: Option<String>,
-    /// What a listing is asked for.
+    /// The `prefix` of a listing.
     pub prefix: Option<String>,
     /// The `delimiter` of a listing.
     pub delimiter: Option<String>,
@@ -81,7 +81,7 @@ impl ConditionValues {
     }
 }
 
-/// What a statement does.
+/// The effect of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// A statement allows the action, and none denies it.
@@ -120,12 +120,12 @@ enum Principal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Resources {
     patterns: Vec<Pattern>,
-    /// All but these.
+    /// `NotResource`: matches every other resource.
     inverted: bool,
 }
 
 impl Policy {
-    /// Denies everything to everyone: what holds while a policy cannot be read.
+    /// A policy that denies everything. It replaces a policy that cannot be parsed.
     pub fn closed() -> Self {
         let resources = Resources { patterns: Vec::new(), inverted: true };
         let actions = Actions::of_identities();
@@ -141,14 +141,14 @@ impl Policy {
         Self { statements: vec![statement] }
     }
 
-    /// What it says; `None`: nothing.
+    /// The effect on a request; `None` if no statement applies.
     pub fn evaluate(&self, query: &PolicyQuery<'_>) -> Option<Effect> {
-        self.judge_by(query, |_| true)
+        self.evaluate_statements(query, |_| true)
     }
 
     /// Whether a statement that names the principal allows the request.
     pub(crate) fn allows_by_name(&self, query: &PolicyQuery<'_>) -> bool {
-        self.judge_by(query, |statement| statement.principal != Principal::Everyone) == Some(Effect::Allow)
+        self.evaluate_statements(query, |statement| statement.principal != Principal::Everyone) == Some(Effect::Allow)
     }
 
     /// Whether a statement allows anything to this principal by name.
@@ -172,7 +172,7 @@ impl Policy {
         })
     }
 
-    fn judge_by(&self, query: &PolicyQuery<'_>, counts: impl Fn(&Statement) -> bool) -> Option<Effect> {
+    fn evaluate_statements(&self, query: &PolicyQuery<'_>, counts: impl Fn(&Statement) -> bool) -> Option<Effect> {
         let named;
         let resource = match query.object {
             None => query.bucket,

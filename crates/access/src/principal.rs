@@ -1,4 +1,4 @@
-//! Principals: who asks, with their rights in the form in which they are evaluated.
+//! Principals: callers with their rights, in the form in which they are evaluated.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use types::identity::{ClusterRight, Grant, Level, Rights};
 use crate::action::{Action, Target};
 use crate::policy::{Policy, PolicyQuery};
 
-/// Marks HeadBucket in [`ConditionValues::values`](super::Circumstances::values). Policies see that operation as a listing.
+/// Marks HeadBucket in [`ConditionValues::values`](crate::ConditionValues::values). Policies see that operation as a listing.
 pub(crate) const HEAD_BUCKET: &str = "head-bucket";
 
-/// Who asks. The default is an anonymous client.
+/// A caller with its current rights. The default is an anonymous client.
 #[derive(Clone, Debug, Default)]
 pub struct Principal {
     /// The access key or the role; `None` for an anonymous client.

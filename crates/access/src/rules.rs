@@ -1,4 +1,4 @@
-//! Who may do what with a bucket: what its ACL, its ownership controls, its public access block and its policy say together.
+//! The access rules of a bucket: its ACL, ownership controls, public access block and policy, evaluated together.
 
 use bytes::Bytes;
 use catalog::query;
@@ -14,10 +14,10 @@ use crate::cors::Cors;
 use crate::documents;
 use crate::policy::{Effect, Policy, PolicyQuery};
 
-/// What is said of a bucket, as far as it decides about requests.
+/// The settings of a bucket that decide about requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Names these rules: others have another.
+    /// The version of these rules. Every change gives a new one.
     pub access: OrderKey,
     /// The bucket's ACL.
     pub acl: CannedAcl,
@@ -35,13 +35,13 @@ pub struct Rules {
 /// The four switches of a public access block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Block {
-    /// No ACL can be set that is public.
+    /// `BlockPublicAcls`: public ACLs cannot be set.
     pub new_acls: bool,
-    /// ACLs that are public do not count.
+    /// `IgnorePublicAcls`: public ACLs have no effect.
     pub(crate) acls: bool,
-    /// No policy can be set that is public.
+    /// `BlockPublicPolicy`: a public policy cannot be set.
     pub new_policies: bool,
-    /// What a policy that is public allows to everyone does not count.
+    /// `RestrictPublicBuckets`: a public policy grants nothing to everyone.
     pub(crate) policies: bool,
 }
 
@@ -69,18 +69,18 @@ impl Block {
     }
 }
 
-/// Whether something may be done.
+/// The result of authorizing an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The action is allowed.
     Granted,
-    /// If the ACL of the object itself says that everyone may read it.
+    /// The action is allowed only if the object's own ACL lets the caller read.
     IfPublic,
     /// The action is denied.
     Refused,
 }
 
-/// Whether an ACL lets a principal read, who has signed the request or is anonymous.
+/// Whether an ACL allows reading. `is_signed` is false for an anonymous client.
 pub(crate) fn acl_lets_read(acl: CannedAcl, is_signed: bool) -> bool {
     acl.is_readable_by_anyone() || (is_signed && acl == CannedAcl::AuthenticatedRead)
 }
@@ -92,13 +92,14 @@ impl Kept for Rules {
 }
 
 impl Rules {
-    /// The rules of a bucket, if it exists. Documents that this build cannot read close the bucket: they may come from a newer one.
+    /// The rules of a bucket, if it exists. A policy or a public access block that this build cannot parse denies access, because a
+    /// newer build may have written it.
     pub fn read(state: &dyn StateRead, bucket: &str) -> Result<Option<Self>, ReadError> {
         let Some(row) = query::bucket(state, bucket)? else { return Ok(None) };
         let mut len = 0;
         let mut document = |kind| -> Result<Option<Bytes>, ReadError> {
             let found = query::document(state, bucket, kind)?.map(|row| row.document.0);
-            // What is made of a text is about as long again.
+            // The parsed form takes about as much memory as the text.
             len += found.as_ref().map_or(0, |text| 2 * text.len());
             Ok(found)
         };
@@ -127,16 +128,17 @@ impl Rules {
         Self { access, acl, ownership, block, policy: None, cors: None, len: 0 }
     }
 
-    /// The verdict for an administrator or an anonymous client, on an action that is part of `operation`. An administrator may do what
-    /// is not denied, and can always read, replace and remove the policy: else nobody could reopen a bucket that was closed by mistake.
+    /// The verdict for an administrator or an anonymous client, on an action that is part of `operation`. An administrator may do
+    /// whatever is not denied, and can always read, replace and delete the policy. Otherwise a bucket that was closed by mistake could
+    /// never be reopened.
     pub(crate) fn evaluate_admin_or_anonymous(&self, query: &PolicyQuery<'_>, operation: Action) -> Verdict {
         let is_rescue =
             matches!(query.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
-        let said = match &self.policy {
+        let effect = match &self.policy {
             Some(policy) if query.key.is_none() || !is_rescue => policy.evaluate(query),
             _ => None,
         };
-        match (said, query.key) {
+        match (effect, query.key) {
             (Some(Effect::Deny), _) => Verdict::Refused,
             (_, Some(_)) => Verdict::Granted,
             (Some(Effect::Allow), None) if !self.is_restricted() => Verdict::Granted,
@@ -161,12 +163,12 @@ impl Rules {
         self.policy.as_ref().is_some_and(Policy::reads_object_tags)
     }
 
-    /// Whether ACLs can be set, and count.
+    /// Whether ACLs are enabled.
     pub fn has_acls(&self) -> bool {
         self.ownership != Ownership::Enforced
     }
 
-    /// Whether what the policy allows to everyone does not count.
+    /// Whether the public access block cancels what the policy allows to everyone.
     fn is_restricted(&self) -> bool {
         self.block.policies && self.policy.as_ref().is_some_and(Policy::is_public)
     }

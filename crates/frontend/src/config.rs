@@ -1,4 +1,4 @@
-//! What a gateway is told when it is bound.
+//! The settings of a node's ports.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use serving::limits::{BODY_IDLE_TIMEOUT, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TI
 
 use crate::limits::{DOCUMENTS_LEN_MAX, KEEP_ALIVE_AFTER};
 
-/// Settings of a gateway. [`PortsConfig::new`] gives the defaults.
+/// The settings of a node's ports. [`PortsConfig::new`] gives the defaults.
 #[derive(Clone, Debug)]
 pub struct PortsConfig {
     /// Where S3 and the native routes are served.
@@ -27,7 +27,7 @@ pub struct PortsConfig {
     pub tls: Option<TlsConfig>,
     /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
     pub domains: Vec<String>,
-    /// The region that `GetBucketLocation` answers. Any region is accepted in signatures.
+    /// The region that `GetBucketLocation` returns. Any region is accepted in signatures.
     pub region: String,
     /// Whether checkpoint, tiles and entries of the ledger are served to anyone.
     pub ledger_public: bool,
@@ -41,15 +41,15 @@ pub struct PortsConfig {
     pub keep_alive_after: Duration,
     /// Time without a byte after which a request body counts as stalled.
     pub body_idle_timeout: Duration,
-    /// Time that a connection may stay open while nothing happens on it, or the head of a request take.
+    /// Time that a connection may stay idle, and time that a client may take to send a request head.
     pub idle_timeout: Duration,
-    /// Time that requests in flight are given when the gateway stops.
+    /// Time that requests in flight get to finish at shutdown.
     pub drain_timeout: Duration,
     /// Connections served at once on the S3 port.
     pub connections_max: usize,
-    /// Bytes of all request documents in memory together, and of what is made of them.
+    /// Bytes of all request documents in memory, including their parsed form.
     pub documents_len_max: usize,
-    /// Bytes of all long bodies that were read to be sent and wait for their clients to take them; at least 8 MiB.
+    /// Bytes of all large response bodies that wait for their clients; at least 8 MiB.
     pub sending_len_max: usize,
     /// What the status shows as `mesh`, for a node that has links to others.
     pub links: Option<LinksReport>,

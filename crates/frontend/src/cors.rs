@@ -1,4 +1,4 @@
-//! Requests of pages of other origins: preflights, and the headers that let a page see an answer (`access::Cors` decides).
+//! Applies a bucket's CORS rules: responds to preflight requests, and adds CORS headers to other responses.
 
 use access::{Authorizer, RequestContext, vary};
 use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
@@ -13,17 +13,17 @@ use s3wire::names::is_bucket_name;
 use s3wire::reads;
 use s3wire::request::host;
 
-/// Answers to pages of other origins.
+/// Looks up the CORS rules of the bucket that a request names.
 pub(crate) struct CorsHandler {
     node: Node,
     authorizer: Authorizer,
     domains: Domains,
 }
 
-/// What is remembered of a request until its answer is there.
-pub(crate) struct Asked {
-    /// The origin of the page that asks, and the bucket, by the head alone: a request may be refused before anything else is known.
-    by_page: Option<(String, String)>,
+/// The CORS headers of a request, kept until its response is ready.
+pub(crate) struct CorsRequest {
+    /// The `Origin` header and the bucket. Both come from the raw head, so that early errors get CORS headers too.
+    origin_and_bucket: Option<(String, String)>,
     /// `Access-Control-Request-Method`. As in AWS, it selects the rule outside preflights too.
     method: Option<String>,
 }
@@ -33,34 +33,43 @@ impl CorsHandler {
         Self { node, authorizer, domains }
     }
 
-    pub(crate) fn note(&self, head: &Parts) -> Asked {
+    pub(crate) fn note(&self, head: &Parts) -> CorsRequest {
         let origin = text(&head.headers, ORIGIN.as_str());
         let method = text(&head.headers, ACCESS_CONTROL_REQUEST_METHOD.as_str()).map(str::to_owned);
-        Asked { by_page: origin.and_then(|origin| Some((origin.to_owned(), self.bucket(head)?))), method }
+        CorsRequest {
+            origin_and_bucket: origin.and_then(|origin| Some((origin.to_owned(), self.bucket(head)?))),
+            method,
+        }
     }
 
-    /// Lets a page see the answer, errors included, if the bucket says so.
-    pub(crate) fn complete(&self, asked: &Asked, method: &Method, context: &RequestContext, response: &mut HeaderMap) {
-        let by_page = asked.by_page.as_ref();
-        let bucket = by_page.map(|(_, bucket)| bucket.as_str()).or_else(|| context.bucket());
+    /// Adds the CORS headers that the bucket's rules allow, also to errors.
+    pub(crate) fn complete(
+        &self,
+        request: &CorsRequest,
+        method: &Method,
+        context: &RequestContext,
+        response: &mut HeaderMap,
+    ) {
+        let origin_and_bucket = request.origin_and_bucket.as_ref();
+        let bucket = origin_and_bucket.map(|(_, bucket)| bucket.as_str()).or_else(|| context.bucket());
         let rules = bucket.and_then(|bucket| self.authorizer.rules(bucket).ok().flatten());
         let Some(cors) = rules.as_ref().and_then(|rules| rules.cors.as_ref()) else { return };
-        // Whoever asks: a cache must not give to a page what it got for a request without an origin.
+        // Also without an `Origin`: a cache must not reuse such a response for a cross-origin request.
         vary(response);
-        if let Some((origin, _)) = by_page {
+        if let Some((origin, _)) = origin_and_bucket {
             response.extend(
-                cors.response_headers(origin, asked.method.as_deref().unwrap_or(method.as_str())).unwrap_or_default(),
+                cors.response_headers(origin, request.method.as_deref().unwrap_or(method.as_str())).unwrap_or_default(),
             );
         }
     }
 
-    /// Answers `OPTIONS`: whether a page may send the request that it describes. Needs no signature.
+    /// Responds to a preflight request (`OPTIONS`), which needs no signature.
     pub(crate) async fn preflight(&self, head: &Parts) -> S3Result<Response<Body>> {
         let insufficient = |message: &'static str| custom("BadRequest", StatusCode::BAD_REQUEST, message);
-        let asked = |name: http::HeaderName| text(&head.headers, name.as_str());
+        let header = |name: http::HeaderName| text(&head.headers, name.as_str());
         let origin =
-            asked(ORIGIN).ok_or_else(|| insufficient("Insufficient information. Origin request header needed."))?;
-        let method = asked(ACCESS_CONTROL_REQUEST_METHOD)
+            header(ORIGIN).ok_or_else(|| insufficient("Insufficient information. Origin request header needed."))?;
+        let method = header(ACCESS_CONTROL_REQUEST_METHOD)
             .ok_or_else(|| insufficient("Invalid Access-Control-Request-Method: null"))?;
         let headers: Vec<String> = head
             .headers

@@ -67,7 +67,7 @@ impl Documents {
             tags_left = tags_left.checked_sub(tags).ok_or(BodyFault::TooLarge)?;
             // The budget is charged as bytes arrive: a length that is only declared takes nothing from other requests.
             let cost = u32::try_from(piece.len() + tags * TAG_HELD_LEN).unwrap_or(u32::MAX);
-            let more = Arc::clone(budget).try_acquire_many_owned(cost).map_err(|_| BodyFault::NoRoom)?;
+            let more = Arc::clone(budget).try_acquire_many_owned(cost).map_err(|_| BodyFault::NoMemory)?;
             match &mut held {
                 Some(held) => held.merge(more),
                 None => held = Some(more),

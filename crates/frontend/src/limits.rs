@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Connections served at once on the port of a witness.
 pub const WITNESS_CONNECTIONS_MAX: usize = 256;
-/// Bytes of all request documents in memory together, and of what is made of them; one more answers `SlowDown`.
+/// Bytes of all request documents in memory, including their parsed form. Beyond this, requests get `SlowDown`.
 pub const DOCUMENTS_LEN_MAX: usize = 128 * 1024 * 1024;
 /// Bytes of the document of an anonymous request: tags or an ACL.
 pub const ANONYMOUS_DOCUMENT_LEN_MAX: usize = 64 * 1024;
@@ -14,7 +14,7 @@ pub const ANONYMOUS_DOCUMENTS_LEN_MAX: usize = 16 * 1024 * 1024;
 pub const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(10);
 /// Time between the spaces that keep such a connection alive.
 pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Bytes, about, that are made of each tag of an XML document.
+/// Estimated bytes of memory for each parsed tag of an XML document.
 pub const TAG_HELD_LEN: usize = 128;
 /// Tags of an XML document. A completion of 10,000 parts has about 80,000.
 pub const TAGS_MAX: usize = 512 * 1024;

@@ -16,7 +16,7 @@ use serving::InFlight;
 
 use crate::access_log::Pending;
 
-/// How old an answer may be that was wanted at once, in milliseconds.
+/// An upper bound on the staleness of a read that was not linearizable, in milliseconds.
 const AGE_HEADER: HeaderName = HeaderName::from_static("x-entangle-age-ms");
 
 /// Adds what s3s leaves out of a response, and corrects what it gets wrong.
@@ -44,7 +44,7 @@ pub(crate) fn complete(
     response
 }
 
-/// Every write that anyone was told of longer ago than this is in the answer.
+/// The response reflects every write that was acknowledged longer ago than this.
 fn age(as_of: AsOf) -> HeaderValue {
     let Some(age) = as_of.age() else { return HeaderValue::from_static("unknown") };
     // Rounded up: it is a bound.
@@ -65,7 +65,7 @@ fn unquote_etag(response: &mut Response<Body>) {
     response.headers_mut().remove(header::CONTENT_LENGTH);
 }
 
-/// A body that counts what goes out, and the request once it is answered.
+/// A response body that counts its bytes, and records the request when it is dropped.
 pub(crate) struct CountedBody {
     inner: Body,
     in_flight: InFlight,

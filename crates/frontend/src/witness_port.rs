@@ -27,7 +27,7 @@ pub struct WitnessPort {
 }
 
 impl WitnessPort {
-    /// Binds the port: logs may connect, and are answered once it runs.
+    /// Binds the port. Logs can connect, and are served once [`WitnessPort::run`] is called.
     pub async fn bind(address: SocketAddr, witness: Arc<Witness>) -> Result<Self, BindError> {
         let (listener, address) = listen(address).await?;
         Ok(Self { listener, address, witness })
@@ -51,11 +51,11 @@ impl WitnessPort {
             idle: IDLE_TIMEOUT,
             metrics: None,
         };
-        let told = async move {
+        let wait = async move {
             shutdown.await;
             stop.send_replace(true);
         };
-        tokio::join!(port.serve(Service(self.witness), stopped), told);
+        tokio::join!(port.serve(Service(self.witness), stopped), wait);
     }
 }
 
@@ -82,7 +82,7 @@ async fn respond(witness: Arc<Witness>, request: Request<Incoming>) -> Response<
         (&Method::POST, _) if path == "/add-checkpoint" => add(witness, request).await,
         (&Method::GET, Some(origin)) => {
             let origin = origin.to_owned();
-            match evaluate(move || witness.checkpoint(&origin)).await {
+            match blocking(move || witness.checkpoint(&origin)).await {
                 Ok(Some(checkpoint)) => plain_response(StatusCode::OK, TEXT, checkpoint),
                 Ok(None) => plain_response(
                     StatusCode::NOT_FOUND,
@@ -119,17 +119,15 @@ async fn add(witness: Arc<Witness>, request: Request<Incoming>) -> Response<Full
         Err(_) => return plain_response(StatusCode::REQUEST_TIMEOUT, TEXT, "The request took too long.\n"),
     };
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    match evaluate(move || witness.add(&body, now)).await {
+    match blocking(move || witness.add(&body, now)).await {
         Ok(line) => plain_response(StatusCode::OK, TEXT, line),
         Err(refusal) => refused(&refusal),
     }
 }
 
-/// The judgement reads and writes the disk.
-async fn evaluate<T: Send + 'static>(
-    judgement: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
-    tokio::task::spawn_blocking(judgement)
+/// Runs a call of the witness on a blocking thread, because it reads and writes the disk.
+async fn blocking<T: Send + 'static>(call: impl FnOnce() -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
+    tokio::task::spawn_blocking(call)
         .await
         .unwrap_or_else(|_| Err(Refusal::Failed("the witness panicked, which is a bug; see its log".to_owned())))
 }
@@ -141,7 +139,7 @@ fn refused(refusal: &Refusal) -> Response<Full<Bytes>> {
         Refusal::Size(size) => plain_response(status, SIZE_CONTENT_TYPE, format!("{size}\n")),
         _ => plain_response(status, TEXT, format!("{refusal}\n")),
     };
-    // What is true of a head now is not tomorrow.
+    // A refusal depends on the witness's current checkpoint, so it must not be cached.
     response.headers_mut().insert(header::CACHE_CONTROL, http::HeaderValue::from_static("no-store"));
     response
 }

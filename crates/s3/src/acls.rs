@@ -1,6 +1,5 @@
-//! Access control lists: the canned ones, and grants that say the same.
+//! Access control lists: canned ACLs, and grants that equal one.
 
-use http::HeaderValue;
 use s3s::dto::{
     AccessControlPolicy, GetBucketAclInput, GetBucketAclOutput, GetObjectAclInput, GetObjectAclOutput, Grant, Grantee,
     Permission, PutBucketAclInput, PutBucketAclOutput, PutObjectAclInput, PutObjectAclOutput, Type,
@@ -18,20 +17,6 @@ use crate::state::S3Api;
 /// Everyone with an access key.
 const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 
-/// The ACL that a header names.
-pub(crate) fn canned(header: &HeaderValue) -> S3Result<CannedAcl> {
-    match header.as_bytes() {
-        // The bucket's owner owns its objects, whoever writes them, and the AWS services that the last two name do not exist here.
-        b"private" | b"bucket-owner-full-control" | b"bucket-owner-read" | b"aws-exec-read" | b"log-delivery-write" => {
-            Ok(CannedAcl::Private)
-        }
-        b"public-read" => Ok(CannedAcl::PublicRead),
-        b"public-read-write" => Ok(CannedAcl::PublicReadWrite),
-        b"authenticated-read" => Ok(CannedAcl::AuthenticatedRead),
-        _ => Err(s3_error!(InvalidArgument, "x-amz-acl is not a canned ACL")),
-    }
-}
-
 impl S3Api {
     pub(crate) async fn get_bucket_acl(
         &self,
@@ -47,7 +32,7 @@ impl S3Api {
     ) -> S3Result<S3Response<PutBucketAclOutput>> {
         let mut call = Call::of(&mut request)?;
         let input = request.input;
-        let acl = self.asked(&mut call, input.access_control_policy.as_ref())?;
+        let acl = self.requested_acl(&mut call, input.access_control_policy.as_ref())?;
         let op = Op::ConfigureBucket(ConfigureBucket { bucket: input.bucket, change: BucketChange::Acl(acl) });
         let (_, headers) = self.write(&call, op).await?;
         Ok(S3Response::with_headers(PutBucketAclOutput {}, headers))
@@ -69,7 +54,7 @@ impl S3Api {
     ) -> S3Result<S3Response<PutObjectAclOutput>> {
         let mut call = Call::of(&mut request)?;
         let input = request.input;
-        let acl = self.asked(&mut call, input.access_control_policy.as_ref())?;
+        let acl = self.requested_acl(&mut call, input.access_control_policy.as_ref())?;
         let op = Op::ChangeObject(ChangeObject {
             bucket: input.bucket,
             key: input.key,
@@ -89,8 +74,8 @@ impl S3Api {
         }
     }
 
-    /// The ACL that is to be set: in the header, or as grants in the body.
-    fn asked(&self, call: &mut Call, grants: Option<&AccessControlPolicy>) -> S3Result<CannedAcl> {
+    /// The requested ACL, from the header or from the grants in the body.
+    fn requested_acl(&self, call: &mut Call, grants: Option<&AccessControlPolicy>) -> S3Result<CannedAcl> {
         let acl = match (call.acl.take(), grants) {
             (Some(acl), None) => acl,
             (None, Some(grants)) => self.canned_by_grants(grants)?,
@@ -108,7 +93,7 @@ impl S3Api {
         Ok(acl)
     }
 
-    /// Grants as they are shown.
+    /// The grants that GetBucketAcl and GetObjectAcl return for an ACL.
     fn grants(&self, acl: CannedAcl) -> Vec<Grant> {
         let owner = self.owner();
         let owner = Grantee {
@@ -141,7 +126,7 @@ impl S3Api {
         groups.chain([grant(owner, Permission::FULL_CONTROL)]).collect()
     }
 
-    /// The canned ACL that grants what these do.
+    /// The canned ACL that equals the grants in `policy`.
     fn canned_by_grants(&self, policy: &AccessControlPolicy) -> S3Result<CannedAcl> {
         let unsupported = || {
             s3_error!(

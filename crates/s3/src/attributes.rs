@@ -1,7 +1,7 @@
-//! Attributes of objects: what writes say of them in headers, how they are changed, and how reads show them.
+//! Object attributes (tags, retention and legal hold): parsed from write headers, changed in place, and returned by reads.
 
 use catalog::rows::BucketRow;
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use s3s::dto::{ObjectLockLegalHoldStatus, ObjectLockMode, Timestamp};
 use s3s::{S3Result, s3_error};
 use s3wire::body::{ALGORITHMS, checksum_name};
@@ -12,20 +12,20 @@ use types::command::{VersionSelector, Versioning};
 use types::{Op, Outcome};
 
 use crate::call::Call;
-use crate::convert::unix_ms;
+use crate::convert::{selector_text, unix_ms};
 use crate::state::S3Api;
+use crate::storage_class;
 use crate::tags::{self, Tags};
-use crate::versions::selector_text;
 use crate::write::unexpected;
 
-/// The headers with which a write locks what it makes.
+/// The Object Lock headers of a write.
 pub(crate) struct LockHeaders<'a> {
     pub(crate) mode: Option<&'a ObjectLockMode>,
     pub(crate) retain_until: Option<&'a Timestamp>,
     pub(crate) legal_hold: Option<&'a ObjectLockLegalHoldStatus>,
 }
 
-/// The [`LockHeaders`] of an input: those of PutObject, CopyObject and CreateMultipartUpload name them alike.
+/// The [`LockHeaders`] of a PutObject, CopyObject or CreateMultipartUpload input. All three use the same field names.
 macro_rules! lock_headers {
     ($input:expr) => {
         $crate::attributes::LockHeaders {
@@ -37,7 +37,7 @@ macro_rules! lock_headers {
 }
 pub(crate) use lock_headers;
 
-/// The attributes that a write gives.
+/// The attributes of a new object.
 pub(crate) fn of_write(tags: Tags, locks: &LockHeaders<'_>) -> S3Result<Attributes> {
     let retention = match (locks.mode, locks.retain_until) {
         (None, None) => None,
@@ -62,7 +62,7 @@ pub(crate) fn of_write(tags: Tags, locks: &LockHeaders<'_>) -> S3Result<Attribut
     Ok(Attributes { tags, retention, legal_hold, ..Attributes::default() })
 }
 
-/// The mode of a retention, as S3 writes it.
+/// Parses a retention mode.
 pub(crate) fn mode_of(text: &str) -> Option<RetentionMode> {
     match text {
         ObjectLockMode::GOVERNANCE => Some(RetentionMode::Governance),
@@ -79,14 +79,14 @@ pub(crate) fn mode_text(mode: RetentionMode) -> &'static str {
     }
 }
 
-/// Whether an object with these attributes will be locked when it comes into the bucket.
+/// Whether a new object will be locked, by its own attributes or by the bucket's default retention.
 pub(crate) fn locks(attributes: &Attributes, bucket: &BucketRow) -> bool {
     let by_default = bucket.lock.is_some_and(|rule| rule.default.is_some());
     attributes.retention.is_some() || attributes.legal_hold.is_some() || by_default
 }
 
-/// What is locked must have come as it was sent: AWS takes such a body only with something to check it by. `what`: the
-/// operation, as AWS calls it there.
+/// As in AWS, a body that will be locked needs a checksum, because a corrupted upload could not be deleted. `what` names the operation
+/// in the error message.
 pub(crate) fn expect_checksum(headers: &HeaderMap, what: &str) -> S3Result<()> {
     let has = |name: &str| headers.get(name).is_some_and(|value| !value.is_empty());
     let named = ALGORITHMS.into_iter().map(checksum_name).chain(["content-md5", "x-amz-trailer"]).any(has);
@@ -99,29 +99,21 @@ pub(crate) fn expect_checksum(headers: &HeaderMap, what: &str) -> S3Result<()> {
     ))
 }
 
-/// What reads show of the attributes of an object.
-pub(crate) struct Shown {
+/// The attributes of an object as response fields.
+pub(crate) struct AttributeFields {
     pub(crate) mode: Option<ObjectLockMode>,
     pub(crate) retain_until: Option<Timestamp>,
     pub(crate) legal_hold: Option<ObjectLockLegalHoldStatus>,
-    pub(crate) tag_count: Option<i32>,
 }
 
-impl Shown {
+impl AttributeFields {
     pub(crate) fn of(attributes: &Attributes) -> Self {
         let retention = attributes.retention;
         Self {
             mode: retention.map(|retention| ObjectLockMode::from_static(mode_text(retention.mode))),
             retain_until: retention.map(|retention| crate::convert::timestamp(retention.until_ms)),
             legal_hold: attributes.legal_hold.map(hold_status),
-            tag_count: i32::try_from(attributes.tags.len()).ok().filter(|count| *count > 0),
         }
-    }
-
-    /// The header that s3s has for answers to GET only.
-    pub(crate) fn tag_count_header(&self) -> HeaderMap {
-        let count = self.tag_count.map(|count| ("x-amz-tagging-count", HeaderValue::from(count)));
-        count.into_iter().map(|(name, value)| (http::HeaderName::from_static(name), value)).collect()
     }
 }
 
@@ -134,7 +126,13 @@ pub(crate) fn hold_status(hold: bool) -> ObjectLockLegalHoldStatus {
 }
 
 impl S3Api {
-    /// Changes an object in its place: bucket, key, and version if one is named. Tells the version as answers show it.
+    /// Adds the ACL and the storage class that a write asks for to the attributes of its object.
+    pub(crate) fn attributes(&self, call: &mut Call, given: Attributes) -> S3Result<Attributes> {
+        let storage_class = storage_class::of_headers(&call.headers)?;
+        Ok(Attributes { acl: self.object_acl(call.take_acl()), storage_class, ..given })
+    }
+
+    /// Changes an attribute of an existing object version. Returns the version ID for the response, and the receipt headers.
     pub(crate) async fn change_object(
         &self,
         call: &Call,
@@ -145,7 +143,7 @@ impl S3Api {
         let op = ChangeObject { bucket: bucket.clone(), key, version: selector, change };
         let (outcome, headers) = self.write(call, Op::ChangeObject(op)).await?;
         let Outcome::Changed(changed) = outcome else { return Err(unexpected(&outcome)) };
-        // As with reads: a bucket that never was versioned shows no version, unless it was asked for.
+        // As with reads, a bucket that was never versioned returns a version ID only if the request named one.
         let is_shown = selector.is_some()
             || changed != VersionSelector::Null
             || reads::expect_bucket(&self.node, &bucket).await?.versioning != Versioning::Off;

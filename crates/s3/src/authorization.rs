@@ -1,6 +1,6 @@
 //! Authorizes S3 writes just before they are proposed. `access::Authorizer` explains why the local state is enough for that.
 
-use access::{self, Action, Principal, Rules, reads_object_tags};
+use access::{Action, Principal, Rules, reads_object_tags};
 use s3s::{S3Result, s3_error};
 use s3wire::{error, reads};
 use types::OrderKey;
@@ -11,7 +11,7 @@ use crate::call::{Call, Publishes};
 use crate::state::S3Api;
 
 impl S3Api {
-    /// Whether the source of a copy may be read, now and when the copy is executed.
+    /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write.
     pub(crate) async fn authorize_source(&self, call: &mut Call, source: &Source) -> S3Result<()> {
         let action = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         let permission = call.context.permission()?.to(action, &source.bucket, &source.key).of_version(source.version);
@@ -20,16 +20,16 @@ impl S3Api {
         Ok(())
     }
 
-    /// By what a write is judged, or its refusal.
+    /// Authorizes all permissions of a write. Returns the versions of the key, role and bucket rules that allowed it.
     pub(crate) async fn authorize_write(&self, call: &Call) -> S3Result<Vec<Judged>> {
         let permission = call.context.permission()?;
-        let mut judged = self.authorizer.identities.versions(&permission.caller)?;
+        let mut versions = self.authorizer.identities.versions(&permission.caller)?;
         for permission in
             [permission].into_iter().chain(&call.others).filter(|permission| !permission.actions.is_empty())
         {
-            let by = self.authorizer.authorize(permission).await?;
-            if permission.is_in_bucket() && !judged.contains(&by) {
-                judged.push(by);
+            let version = self.authorizer.authorize(permission).await?;
+            if permission.is_in_bucket() && !versions.contains(&version) {
+                versions.push(version);
             }
         }
         if call.publishes != Publishes::Nothing
@@ -38,10 +38,10 @@ impl S3Api {
         {
             may_publish(&rules, call.publishes)?;
         }
-        Ok(judged)
+        Ok(versions)
     }
 
-    /// Which of several deletions are granted, and by what they are judged.
+    /// Authorizes each item of a DeleteObjects. Returns the versions of the rules, and whether each item is allowed.
     pub(crate) async fn authorize_deletions(
         &self,
         call: &Call,
@@ -49,7 +49,7 @@ impl S3Api {
         items: &[DeleteItem],
     ) -> S3Result<(Vec<Judged>, Vec<bool>)> {
         let permission = call.context.permission()?;
-        let mut judged = self.authorizer.identities.versions(&permission.caller)?;
+        let mut versions = self.authorizer.identities.versions(&permission.caller)?;
         let is_granted = |principal: &Principal, rules: Option<&Rules>, item: &DeleteItem| {
             let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
             let mut permission = permission.to(action, bucket, &item.key).of_version(item.version);
@@ -62,8 +62,10 @@ impl S3Api {
         let evaluate = || -> S3Result<(OrderKey, Vec<bool>)> {
             let (principal, rules) =
                 (self.authorizer.identities.principal(&permission.caller)?, self.authorizer.rules(bucket)?);
-            let is_free = principal.is_administrator() && rules.as_ref().is_none_or(|rules| rules.policy.is_none());
-            let granted = items.iter().map(|item| is_free || is_granted(&principal, rules.as_deref(), item)).collect();
+            let is_unrestricted =
+                principal.is_administrator() && rules.as_ref().is_none_or(|rules| rules.policy.is_none());
+            let granted =
+                items.iter().map(|item| is_unrestricted || is_granted(&principal, rules.as_deref(), item)).collect();
             Ok((rules.map_or_else(OrderKey::default, |rules| rules.access), granted))
         };
         if reads_object_tags(
@@ -77,8 +79,8 @@ impl S3Api {
             reads::catch_up(&self.node, bucket, "").await?;
             (access, granted) = evaluate()?;
         }
-        judged.push(Judged { bucket: bucket.to_owned(), access });
-        Ok((judged, granted))
+        versions.push(Judged { bucket: bucket.to_owned(), access });
+        Ok((versions, granted))
     }
 }
 

@@ -1,8 +1,6 @@
-//! Buckets: make, look at, remove, list; their versioning.
+//! Creates, deletes and lists buckets, and sets their versioning.
 
 use access::RequestContext;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as TOKEN;
 use catalog::query;
 use s3s::dto::{
     Bucket, BucketLocationConstraint, BucketVersioningStatus, CreateBucketInput, CreateBucketOutput, DeleteBucketInput,
@@ -20,8 +18,8 @@ use types::limits::BUCKETS_MAX;
 
 use crate::call::Call;
 use crate::convert::timestamp;
-use crate::list::of_view;
-use crate::permissions::ownership;
+use crate::headers::ownership;
+use crate::list::{of_view, read_token, write_token};
 use crate::state::S3Api;
 use crate::tags;
 
@@ -44,8 +42,8 @@ impl S3Api {
         }
         let region = configuration.location_constraint.map(|region| region.as_str().to_owned());
         let location = format!("/{}", input.bucket);
-        let asked = input.object_ownership.as_ref().and_then(|asked| ownership(asked.as_str()));
-        let (acl, ownership) = (call.take_acl(), asked.unwrap_or_default());
+        let requested = input.object_ownership.as_ref().and_then(|requested| ownership(requested.as_str()));
+        let (acl, ownership) = (call.take_acl(), requested.unwrap_or_default());
         if ownership == Ownership::Enforced && acl != CannedAcl::Private {
             return Err(s3_error!(
                 InvalidBucketAclWithObjectOwnership,
@@ -57,7 +55,7 @@ impl S3Api {
         let create = CreateBucket { bucket: input.bucket, region, lock, acl, ownership };
         let headers = match self.write(&call, Op::CreateBucket(create.clone())).await {
             Ok((_, headers)) => headers,
-            Err(error) if tags.is_none() && self.is_repetition(&call, &create, &error).await? => {
+            Err(error) if tags.is_none() && self.is_same_bucket_again(&call, &create, &error).await? => {
                 error.headers().cloned().unwrap_or_default()
             }
             Err(error) => return Err(error),
@@ -69,19 +67,25 @@ impl S3Api {
         Ok(S3Response::with_headers(CreateBucketOutput { location: Some(location) }, headers))
     }
 
-    /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here it also has to be the bucket that
-    /// the request asks for.
-    async fn is_repetition(&self, call: &Call, asked: &CreateBucket, error: &s3s::S3Error) -> S3Result<bool> {
+    /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here the existing bucket must also
+    /// have the requested settings.
+    async fn is_same_bucket_again(
+        &self,
+        call: &Call,
+        requested: &CreateBucket,
+        error: &s3s::S3Error,
+    ) -> S3Result<bool> {
         let signed_for = call.context.signer.as_ref().and_then(|signer| signer.region());
-        let regions = [Some(&*self.region), signed_for, asked.region.as_deref().filter(|region| !region.is_empty())];
+        let regions =
+            [Some(&*self.region), signed_for, requested.region.as_deref().filter(|region| !region.is_empty())];
         if *error.code() != S3ErrorCode::BucketAlreadyOwnedByYou
             || regions.into_iter().flatten().any(|region| region != NAMELESS_REGION)
         {
             return Ok(false);
         }
-        let row = reads::read_bucket(&self.node, &asked.bucket).await?;
-        let same_ownership = asked.ownership == Ownership::Unsaid || asked.ownership == row.ownership;
-        Ok(row.acl == asked.acl && same_ownership && (row.lock.is_some() || !asked.lock))
+        let row = reads::read_bucket(&self.node, &requested.bucket).await?;
+        let same_ownership = requested.ownership == Ownership::Unsaid || requested.ownership == row.ownership;
+        Ok(row.acl == requested.acl && same_ownership && (row.lock.is_some() || !requested.lock))
     }
 
     pub(crate) async fn delete_bucket(
@@ -195,18 +199,6 @@ impl S3Api {
         let (_, headers) = self.write(&call, op).await?;
         Ok(S3Response::with_headers(PutBucketVersioningOutput {}, headers))
     }
-}
-
-/// A paging token: opaque to clients, the last name or key that was given.
-pub(crate) fn write_token(last: &str) -> String {
-    TOKEN.encode(format!("1{last}"))
-}
-
-/// The inverse of [`write_token`].
-pub(crate) fn read_token(token: &str) -> S3Result<String> {
-    let bytes = TOKEN.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let last = bytes.as_deref().and_then(|text| text.strip_prefix('1'));
-    last.map(str::to_owned).ok_or_else(|| s3_error!(InvalidArgument, "The continuation token provided is incorrect"))
 }
 
 #[cfg(test)]

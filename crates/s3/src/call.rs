@@ -7,21 +7,21 @@ use http::HeaderMap;
 use s3s::{S3Request, S3Result};
 use types::attributes::CannedAcl;
 
-use crate::{acls, conditions, headers};
+use crate::{conditions, headers};
 
-/// What an operation that writes knows of its request beside its input.
+/// The context of one write operation.
 pub(crate) struct Call {
     pub(crate) context: Arc<RequestContext>,
     pub(crate) principal: String,
     pub(crate) headers: HeaderMap,
-    /// What else it does than it was let in for, and must be granted as well: reading the source of a copy.
+    /// Permissions that the write needs besides the request's own, such as reading the source of a copy.
     pub(crate) others: Vec<Permission>,
-    /// The ACL that its head asks for; an operation that sets one takes it.
+    /// The ACL from `x-amz-acl`. An operation that sets an ACL takes it; any other refuses a public one.
     pub(crate) acl: Option<CannedAcl>,
     pub(crate) publishes: Publishes,
-    /// Stands for an encrypted body in the recognition of retries.
+    /// Replaces the digests of an SSE-C body in the retry token.
     pub(crate) fingerprint: Option<[u8; 32]>,
-    /// A second write of the same request, which must not use the request's id again.
+    /// The second write of a request, which must not reuse the request ID.
     pub(crate) is_follow_up: bool,
 }
 
@@ -31,8 +31,8 @@ impl Call {
         let principal = context.caller.name().to_owned();
         let mut headers = core::mem::take(&mut request.headers);
         headers.extend(context.removed_headers.stored.clone());
-        let acl = headers.remove("x-amz-acl").map(|header| acls::canned(&header)).transpose()?;
-        headers::refuse_unbuilt(&headers)?;
+        let acl = headers.remove("x-amz-acl").map(|header| headers::canned_acl(&header)).transpose()?;
+        headers::refuse_unsupported(&headers)?;
         conditions::refuse_ignored(context.operation(), &headers)?;
         Ok(Self {
             context,
@@ -46,7 +46,7 @@ impl Call {
         })
     }
 
-    /// The ACL for what it makes.
+    /// Takes the ACL for the new bucket or object.
     pub(crate) fn take_acl(&mut self) -> CannedAcl {
         let acl = self.acl.take().unwrap_or_default();
         if acl != CannedAcl::Private {
@@ -56,15 +56,15 @@ impl Call {
     }
 }
 
-/// What a write makes public: what is said of its bucket may forbid that.
+/// How a write changes public access. The bucket's ownership controls or public access block may forbid the change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Publishes {
     #[default]
     Nothing,
-    /// An ACL is set.
+    /// The write sets this ACL.
     Acl(CannedAcl),
-    /// A policy that is public.
+    /// The write sets a public policy.
     Policy,
-    /// Nothing: ACLs are to count no more.
+    /// The write disables ACLs.
     NoAcls,
 }

@@ -1,4 +1,4 @@
-//! Checksums between the five fields that s3s has for them and one value of ours.
+//! Converts between the five checksum fields of s3s and a [`Checksum`].
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -16,7 +16,7 @@ pub(crate) fn text(checksum: &Checksum, parts: u16) -> String {
     }
 }
 
-/// The dto's name of what a checksum covers.
+/// The s3s value of a checksum type.
 pub(crate) fn kind(kind: ChecksumKind) -> dto::ChecksumType {
     let name = match kind {
         ChecksumKind::FullObject => dto::ChecksumType::FULL_OBJECT,
@@ -25,7 +25,7 @@ pub(crate) fn kind(kind: ChecksumKind) -> dto::ChecksumType {
     dto::ChecksumType::from_static(name)
 }
 
-/// The dto's name of an algorithm.
+/// The s3s value of an algorithm.
 pub(crate) fn algorithm(algorithm: ChecksumAlgorithm) -> dto::ChecksumAlgorithm {
     dto::ChecksumAlgorithm::from_static(algorithm_name(algorithm))
 }
@@ -66,8 +66,7 @@ macro_rules! read_checksum {
 }
 pub(crate) use read_checksum;
 
-/// The one checksum among the fields. A `-N` behind it is dropped; whether it fits the parts is judged by
-/// the value.
+/// The checksum in the one field that is set. A `-N` suffix is dropped: a wrong number of parts also gives a wrong value.
 pub(crate) fn one_of(fields: [(ChecksumAlgorithm, Option<&str>); 5]) -> S3Result<Option<(ChecksumAlgorithm, Bytes)>> {
     let mut found = None;
     for (algorithm, text) in fields {

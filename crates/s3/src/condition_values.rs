@@ -11,7 +11,7 @@ use crate::state::S3Api;
 use crate::{storage_class, tags};
 
 impl S3Api {
-    /// Completes a claim. Malformed input adds nothing here; the operation refuses it.
+    /// Adds the version and these values to a permission. Malformed input adds nothing here; the operation refuses it.
     pub(crate) async fn describe(
         &self,
         permission: &mut Permission,

@@ -1,4 +1,4 @@
-//! Conditions: from headers to what the state machine judges, and those that reads judge here.
+//! Conditional requests. The state machine evaluates the conditions of writes; those of reads are evaluated here.
 
 use http::HeaderMap;
 use s3s::dto::{ETagCondition, Timestamp, TimestampFormat};
@@ -8,12 +8,11 @@ use s3wire::request::dates;
 use types::Refusal;
 use types::command::{Condition, EtagMatch};
 
-/// An entity tag condition as the state machine takes it. The opaque tags count; whether they are weak does
-/// not, since S3 has no weak ones.
+/// Converts an ETag condition for the state machine. The weak prefix `W/` is ignored, because S3 has no weak ETags.
 pub(crate) fn etag_match(condition: &ETagCondition) -> EtagMatch {
     match condition {
         ETagCondition::Any => EtagMatch::Any,
-        // No object has this tag, and who puts it into quotes means what stands without them.
+        // No object has the ETag `*`, so a client that quotes it means the wildcard.
         ETagCondition::ETag(etag) if etag.value() == "*" => EtagMatch::Any,
         // s3s reads a list `"a", "b"` as one tag with quotes and commas in it.
         ETagCondition::ETag(etag) => EtagMatch::OneOf(tags(etag.value())),
@@ -48,10 +47,10 @@ pub(crate) fn raw_destination(headers: &HeaderMap) -> S3Result<Condition> {
     Ok(destination(parse("if-match")?.as_ref(), parse("if-none-match")?.as_ref()))
 }
 
-/// Refuses a condition that a write would ignore, or that says nothing (s3s takes an empty header for none): whoever relies on one must
-/// hear of it before, and not lose what another client wrote.
+/// Refuses a condition that the operation would ignore, or that is empty (s3s treats an empty header as absent). Otherwise a client
+/// that relies on the condition could overwrite another client's data.
 pub(crate) fn refuse_ignored(operation: &str, headers: &HeaderMap) -> S3Result<()> {
-    let judged: &[&str] = match operation {
+    let supported: &[&str] = match operation {
         "PutObject" | "CopyObject" | "CompleteMultipartUpload" => &["if-match", "if-none-match"],
         "DeleteObject" => &["if-match", "x-amz-if-match-last-modified-time", "x-amz-if-match-size"],
         "AbortMultipartUpload" => &["x-amz-if-match-initiated-time"],
@@ -64,7 +63,7 @@ pub(crate) fn refuse_ignored(operation: &str, headers: &HeaderMap) -> S3Result<(
         if !is_condition {
             continue;
         }
-        if !of_source && !judged.contains(&name) {
+        if !of_source && !supported.contains(&name) {
             return Err(s3_error!(
                 NotImplemented,
                 "A header you provided implies functionality that is not implemented: {name}"
@@ -89,7 +88,7 @@ const ON_SOURCE: [&str; 4] = [
     "x-amz-copy-source-If-Modified-Since",
 ];
 
-/// The answer to a refused write. If it was for a condition, it names the first that the request has.
+/// The error for a refused write. For a failed precondition, it names the first condition header in the request.
 pub(crate) fn refusal(refusal: &Refusal, headers: &HeaderMap) -> S3Error {
     let names = match refusal {
         Refusal::PreconditionFailed => ON_DESTINATION.as_slice(),
@@ -108,7 +107,7 @@ pub(crate) fn unix_secs(timestamp: &Timestamp) -> u64 {
     text.and_then(|text| text.split('.').next()?.parse().ok()).unwrap_or(0)
 }
 
-/// Whether `If-Range` lets a range be given of an object; else all of it is: who goes on with a download must not get the end of another object.
+/// Whether `If-Range` allows a partial response. If not, the whole object is sent, so that a resumed download never mixes two objects.
 pub(crate) fn is_range_wanted(headers: &HeaderMap, etag: &str, modified_secs: u64) -> bool {
     let Some(value) = headers.get(http::header::IF_RANGE) else { return true };
     let text = value.to_str().unwrap_or_default().trim();
@@ -131,11 +130,11 @@ pub(crate) struct ReadCondition<'a> {
     pub(crate) if_unmodified_since: Option<&'a Timestamp>,
 }
 
-/// What a read condition asks for.
+/// The result of evaluating a [`ReadCondition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Answer.
-    Go,
+    /// Serve the object.
+    Proceed,
     /// 304.
     NotModified,
     /// 412.
@@ -143,7 +142,7 @@ pub(crate) enum Verdict {
 }
 
 impl ReadCondition<'_> {
-    /// Judges by RFC 9110, section 13.2.2, as S3 does: a tag condition overrides its date condition.
+    /// Follows RFC 9110, section 13.2.2, as S3 does: an ETag condition overrides the matching date condition.
     pub(crate) fn evaluate(&self, etag: &str, modified_secs: u64) -> Verdict {
         let matches = |condition: &ETagCondition| match etag_match(condition) {
             EtagMatch::Any => true,
@@ -162,10 +161,10 @@ impl ReadCondition<'_> {
             (None, Some(since)) => modified_secs <= unix_secs(since),
             (None, None) => false,
         };
-        if unchanged { Verdict::NotModified } else { Verdict::Go }
+        if unchanged { Verdict::NotModified } else { Verdict::Proceed }
     }
 
-    /// The condition to which a verdict other than `Go` is due.
+    /// The header that caused a verdict other than `Proceed`.
     pub(crate) fn name(&self, verdict: Verdict) -> &'static str {
         match verdict {
             Verdict::NotModified if self.if_none_match.is_some() => "If-None-Match",
@@ -229,20 +228,20 @@ mod tests {
             ReadCondition { if_match, if_none_match, if_modified_since: since, if_unmodified_since: unmodified }
                 .evaluate("a", 100)
         };
-        assert_eq!(evaluate(None, None, None, None), Verdict::Go);
-        assert_eq!(evaluate(Some(&a), None, None, None), Verdict::Go);
+        assert_eq!(evaluate(None, None, None, None), Verdict::Proceed);
+        assert_eq!(evaluate(Some(&a), None, None, None), Verdict::Proceed);
         assert_eq!(evaluate(Some(&b), None, None, None), Verdict::Failed);
         assert_eq!(evaluate(None, Some(&a), None, None), Verdict::NotModified);
         assert_eq!(evaluate(None, Some(&star), None, None), Verdict::NotModified);
-        assert_eq!(evaluate(None, Some(&b), None, None), Verdict::Go);
+        assert_eq!(evaluate(None, Some(&b), None, None), Verdict::Proceed);
         assert_eq!(evaluate(None, None, Some(&late), None), Verdict::NotModified);
         assert_eq!(evaluate(None, None, Some(&same), None), Verdict::NotModified);
-        assert_eq!(evaluate(None, None, Some(&early), None), Verdict::Go);
+        assert_eq!(evaluate(None, None, Some(&early), None), Verdict::Proceed);
         assert_eq!(evaluate(None, None, None, Some(&early)), Verdict::Failed);
-        assert_eq!(evaluate(None, None, None, Some(&same)), Verdict::Go);
+        assert_eq!(evaluate(None, None, None, Some(&same)), Verdict::Proceed);
         // Tags override dates.
-        assert_eq!(evaluate(Some(&a), None, None, Some(&early)), Verdict::Go);
-        assert_eq!(evaluate(None, Some(&b), Some(&late), None), Verdict::Go);
+        assert_eq!(evaluate(Some(&a), None, None, Some(&early)), Verdict::Proceed);
+        assert_eq!(evaluate(None, Some(&b), Some(&late), None), Verdict::Proceed);
     }
 
     #[test]

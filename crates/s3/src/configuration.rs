@@ -33,7 +33,7 @@ fn no_such_configuration() -> S3Error {
     custom("NoSuchConfiguration", StatusCode::NOT_FOUND, "The specified configuration does not exist.")
 }
 
-/// Reads of a bucket's configuration that answer an error, or an empty document.
+/// Implements reads of settings that cannot be changed. They return an error or an empty document.
 macro_rules! unset {
     ($($method:ident($input:ident) -> $output:ident = $response:expr;)*) => {
         impl S3Api {

@@ -5,18 +5,19 @@ use std::time::{Duration, SystemTime};
 use s3s::dto::{ETag, Timestamp};
 use s3s::{S3Result, s3_error};
 use types::OrderKey;
+use types::command::VersionSelector;
 
-/// The scheme by which a client has reached the cluster.
+/// The URL scheme that a client used.
 pub fn scheme(is_secure: bool) -> &'static str {
     if is_secure { "https" } else { "http" }
 }
 
-/// The upload id as clients send it. One that cannot be one names no upload.
+/// Parses an upload ID. A malformed ID gives `NoSuchUpload`.
 pub(crate) fn upload_id(text: &str) -> S3Result<OrderKey> {
     OrderKey::from_hex(text).ok_or_else(|| s3_error!(NoSuchUpload))
 }
 
-/// What is beyond the year 9999 (a lifecycle may count days without end) counts as its end: S3 cannot write it down.
+/// Converts Unix milliseconds.
 pub(crate) fn timestamp(unix_ms: u64) -> Timestamp {
     Timestamp::from(SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms))
 }
@@ -33,4 +34,12 @@ pub(crate) fn etag(value: impl Into<String>) -> ETag {
 
 pub(crate) fn len_i64(len: u64) -> i64 {
     i64::try_from(len).unwrap_or(i64::MAX)
+}
+
+/// A version ID as clients write it.
+pub(crate) fn selector_text(selector: VersionSelector) -> String {
+    match selector {
+        VersionSelector::Null => "null".to_owned(),
+        VersionSelector::Id(order) => OrderKey::to_hex(order),
+    }
 }

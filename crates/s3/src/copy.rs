@@ -1,5 +1,5 @@
-//! CopyObject: the body is shared in the catalog; the gateway reads it only when another checksum is asked
-//! for, when the copy has to be encrypted and the source is not, or when a customer's key is involved.
+//! CopyObject. The copy normally shares the source's body in the catalog. The body is read only for a different checksum, to encrypt a
+//! plain source, or with SSE-C.
 
 use std::sync::Arc;
 
@@ -24,12 +24,13 @@ use crate::call::Call;
 use crate::checksums::{self, set_checksum};
 use crate::convert::{etag, timestamp};
 use crate::customer_keys::CustomerKey;
-use crate::put::{Encryption, checksum_of};
+use crate::encryption::{self, Encryption};
+use crate::put::checksum_of;
 use crate::state::S3Api;
 use crate::write::unexpected;
-use crate::{conditions, encryption, headers};
+use crate::{conditions, headers};
 
-/// What a gateway makes of the bytes of a source, and the content for which it holds.
+/// What a copy computed from the source's bytes. `expect` is the digest that the source must still have when the copy executes.
 #[derive(Default)]
 pub(crate) struct Derived {
     pub(crate) checksum: Option<Checksum>,
@@ -42,7 +43,7 @@ impl S3Api {
         &self,
         mut request: S3Request<CopyObjectInput>,
     ) -> S3Result<S3Response<CopyObjectOutput>> {
-        let (asked_encryption, customer_key) = encryption::take_choice(&mut request)?;
+        let (requests_encryption, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         let source = source(
@@ -73,14 +74,14 @@ impl S3Api {
             Some(_) => return Err(s3_error!(InvalidArgument, "Unknown tagging directive.")),
         };
         let given = attributes::of_write(
-            // As in AWS, tags count only where they replace those of the source.
+            // As in AWS, the request's tags apply only with the directive REPLACE.
             named_tags(input.tagging.as_ref().filter(|_| replaces_tags))?,
             &lock_headers!(input),
         )?;
         let attributes = self.attributes(&mut call, given)?;
-        let asked =
+        let requested =
             input.checksum_algorithm.as_ref().map(|name| checksums::named_algorithm(name.as_str())).transpose()?;
-        let is_encrypted = asked_encryption || self.demands_encryption(&input.bucket)?;
+        let is_encrypted = requests_encryption || self.demands_encryption(&input.bucket)?;
         let copy = CopyObject {
             source,
             bucket: input.bucket,
@@ -89,18 +90,18 @@ impl S3Api {
             condition: conditions::raw_destination(&call.headers)?,
             attributes,
             replaces_tags,
-            encrypted: asked_encryption,
+            encrypted: requests_encryption,
             ..CopyObject::default()
         };
         let source_key = CustomerKey::of_source(&call.context)?;
         let (written, headers) = if source_key.is_some() || customer_key.is_some() {
-            // As with the node's own encryption, the copy of an encrypted object is never stored in plain.
+            // As with SSE-S3, the copy of an encrypted object is never stored unencrypted.
             let encryption =
                 Encryption { by_node: is_encrypted || customer_key.is_none(), customer_key: customer_key.as_ref() };
-            Box::pin(self.reencrypt(&mut call, copy, asked, source_key, encryption)).await?
+            Box::pin(self.reencrypt(&mut call, copy, requested, source_key, encryption)).await?
         } else {
             let Derived { checksum, expect, anew } =
-                self.derive(&copy.source, &copy.bucket, asked, is_encrypted).await?;
+                self.derive(&copy.source, &copy.bucket, requested, is_encrypted).await?;
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = self.write(&call, op).await?;
             let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };
@@ -125,18 +126,18 @@ impl S3Api {
         Ok(S3Response::with_headers(output, headers))
     }
 
-    /// A copy from or to a customer's key: the source is read, and written as a new object.
+    /// A copy with SSE-C on either side: reads the source, and writes it as a new object.
     async fn reencrypt(
         &self,
         call: &mut Call,
         copy: CopyObject,
-        asked: Option<ChecksumAlgorithm>,
+        requested: Option<ChecksumAlgorithm>,
         source_key: Option<CustomerKey>,
         encryption: Encryption<'_>,
     ) -> S3Result<(Written, HeaderMap)> {
         let CopyObject { source, bucket, key, metadata, mut condition, mut attributes, replaces_tags, .. } = copy;
         reads::expect_bucket(&self.node, &bucket).await?;
-        let version = source.version.map(crate::versions::selector_text);
+        let version = source.version.map(crate::convert::selector_text);
         let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
         let row = &object.row;
         let source_key = CustomerKey::verify(source_key, &row.attributes)?;
@@ -146,7 +147,8 @@ impl S3Api {
         expect_copyable(row.len)?;
         let present =
             row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
-        let algorithm = asked.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        let algorithm =
+            requested.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let pieces = self.plain_body(&object, 0..row.len, source_key);
         let stored = self.take_stored(&bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
@@ -171,13 +173,13 @@ impl S3Api {
         }
     }
 
-    /// What a copy needs of the source's bytes. What is wrong with the source otherwise the command itself finds, so that
-    /// the ledger has it.
+    /// Computes what a copy needs from the source's bytes. A missing source or a failed condition is left for the command to refuse, so
+    /// that the ledger records the refusal.
     pub(crate) async fn derive(
         &self,
         source: &Source,
         bucket: &str,
-        asked: Option<ChecksumAlgorithm>,
+        requested: Option<ChecksumAlgorithm>,
         is_encrypted: bool,
     ) -> S3Result<Derived> {
         reads::catch_up(&self.node, &source.bucket, &source.key).await?;
@@ -188,33 +190,36 @@ impl S3Api {
         CustomerKey::verify(None, &object.row.attributes)?;
         expect_copyable(object.row.len)?;
         if is_encrypted && !object.row.encrypted {
-            self.encrypt_stored(bucket, &object, asked).await
+            self.encrypt_stored(bucket, &object, requested).await
         } else {
-            self.checksum_stored(&object, asked).await
+            self.checksum_stored(&object, requested).await
         }
     }
 
-    /// A checksum that the source does not have yet, if one is asked for.
-    async fn checksum_stored(&self, object: &Arc<CachedObject>, asked: Option<ChecksumAlgorithm>) -> S3Result<Derived> {
+    /// Computes the requested checksum, unless the source already has it.
+    async fn checksum_stored(
+        &self,
+        object: &Arc<CachedObject>,
+        requested: Option<ChecksumAlgorithm>,
+    ) -> S3Result<Derived> {
         let has = |algorithm| {
             object.row.checksum.as_ref().is_some_and(|c| c.algorithm == algorithm && c.kind == ChecksumKind::FullObject)
         };
-        let Some(algorithm) = asked.filter(|&algorithm| !has(algorithm)) else { return Ok(Derived::default()) };
+        let Some(algorithm) = requested.filter(|&algorithm| !has(algorithm)) else { return Ok(Derived::default()) };
         let value = self.hash_stored(object, algorithm).await?;
         let checksum = Checksum { algorithm, kind: ChecksumKind::FullObject, value };
         Ok(Derived { checksum: Some(checksum), expect: Some(object.row.digest), anew: None })
     }
 
-    /// The source's bytes, encrypted, in one piece: so the copy has the MD5 of the whole for its ETag, and a checksum of the
-    /// whole, as AWS gives it to any copy.
+    /// Encrypts the source as a single body. As with any copy in AWS, the ETag and the checksum then cover the whole object.
     async fn encrypt_stored(
         &self,
         bucket: &str,
         object: &Arc<CachedObject>,
-        asked: Option<ChecksumAlgorithm>,
+        requested: Option<ChecksumAlgorithm>,
     ) -> S3Result<Derived> {
         let present = object.row.checksum.as_ref().map(|checksum| checksum.algorithm);
-        let algorithm = asked.or(present).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        let algorithm = requested.or(present).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let (pieces, encryption) =
             (self.node.body(object, 0..object.row.len), Encryption { by_node: true, customer_key: None });
         let stored = self.take_stored(bucket, pieces, object.row.len, Some(algorithm), encryption).await?;
@@ -224,7 +229,7 @@ impl S3Api {
         Ok(Derived { checksum, expect: Some(object.row.digest), anew })
     }
 
-    /// Takes stored bytes in once more, as a body of their own.
+    /// Stores bytes of an existing object again, as a new body.
     pub(crate) async fn take_stored(
         &self,
         bucket: &str,
@@ -276,7 +281,7 @@ pub(crate) fn expect_copyable(len: u64) -> S3Result<()> {
     Ok(())
 }
 
-/// The source of a copy, as the command names it.
+/// Converts a copy source for the command.
 pub(crate) fn source(source: &CopySource, condition: Condition) -> S3Result<Source> {
     match source {
         CopySource::Bucket { bucket, key, version_id } => Ok(Source {

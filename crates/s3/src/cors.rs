@@ -1,4 +1,4 @@
-//! The CORS configuration of buckets. `origins` applies it.
+//! Stores the CORS configuration of buckets. The crate `frontend` applies it to requests.
 
 use access::{Cors, documents};
 use s3s::dto::{

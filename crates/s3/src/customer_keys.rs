@@ -1,4 +1,4 @@
-//! Encryption with customer-provided keys (SSE-C). The gateway encrypts before the node sees a byte, and forgets the key with the
+//! Encryption with customer-provided keys (SSE-C). The body is encrypted before it reaches `node`, and the key is dropped with the
 //! request. Only a salt and a check value are stored (`docs/formats/keys.md`).
 
 use std::ops::Range;
@@ -26,7 +26,7 @@ use crate::state::S3Api;
 const OBJECT_PREFIX: &str = "x-amz-server-side-encryption-customer-";
 const SOURCE_PREFIX: &str = "x-amz-copy-source-server-side-encryption-customer-";
 
-/// The key that a request brings. It has no `Debug`, so that it cannot reach a log.
+/// The customer key of a request. It has no `Debug`, so that it cannot reach a log.
 pub(crate) struct CustomerKey {
     /// Boxed, because it is over a kilobyte, and the future of every request reserves space for it.
     key: Box<hmac::Key>,
@@ -80,7 +80,7 @@ impl CustomerKey {
         Ok(Some(Self { key: Box::new(hmac::Key::new(hmac::HMAC_SHA256, &bytes)), md5, salt }))
     }
 
-    /// Passes a key on if it is the one that an object or an upload was written with. One without SSE-C takes no key.
+    /// Returns the key if the object or upload was written with it. A key for an object without SSE-C is an error.
     pub(crate) fn verify(key: Option<Self>, attributes: &Attributes) -> S3Result<Option<Self>> {
         match (key, &attributes.customer_key) {
             (None, None) => Ok(None),

@@ -15,7 +15,7 @@ use s3wire::summary::PayloadHash;
 use types::limits::INLINE_BODY_LEN_MAX;
 
 use crate::customer_keys::{CustomerKey, salted_bodies};
-use crate::put::Encryption;
+use crate::encryption::Encryption;
 use crate::state::S3Api;
 
 /// The gateway that is to receive a request's body. Short bodies travel in their command, so the member needs them anyway.

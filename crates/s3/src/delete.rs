@@ -70,12 +70,12 @@ impl S3Api {
         let bypass = self.bypass(&input.bucket, input.bypass_governance_retention).await?;
         let mut errors = Vec::new();
         let mut items = Vec::with_capacity(named.len());
-        let mut asked = Vec::with_capacity(named.len());
+        let mut requested = Vec::with_capacity(named.len());
         for object in named {
             match item(&object) {
                 Ok(item) => {
                     items.push(DeleteItem { bypass, ..item });
-                    asked.push(object);
+                    requested.push(object);
                 }
                 Err(refused) => errors.push(failed(&object, &refused)),
             }
@@ -87,7 +87,7 @@ impl S3Api {
             headers = receipt_headers;
             let quiet = input.delete.quiet.unwrap_or(false);
             let mut deleted = Vec::new();
-            for (object, result) in asked.into_iter().zip(results) {
+            for (object, result) in requested.into_iter().zip(results) {
                 match &result {
                     None => errors.push(failed(&object, &denied())),
                     Some(DeleteResult { refused: Some(refused), .. }) => {
@@ -103,7 +103,7 @@ impl S3Api {
         Ok(S3Response::with_headers(output, headers))
     }
 
-    /// Deletes what the rules of the bucket let the client delete; `None` for the rest.
+    /// Deletes the items that the caller may delete. The result for every other item is `None`.
     async fn delete_granted(
         &self,
         call: &Call,
@@ -111,14 +111,14 @@ impl S3Api {
         items: &[DeleteItem],
     ) -> S3Result<(Vec<Option<DeleteResult>>, HeaderMap)> {
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
-            let (judged, granted) = self.authorize_deletions(call, bucket, items).await?;
+            let (versions, granted) = self.authorize_deletions(call, bucket, items).await?;
             let items: Vec<DeleteItem> =
                 items.iter().zip(&granted).filter(|(_, granted)| **granted).map(|(item, _)| item.clone()).collect();
             if items.is_empty() {
                 return Ok((vec![None; granted.len()], HeaderMap::new()));
             }
             let op = Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items });
-            let Ok((outcome, headers)) = self.propose(call, Box::new(op), judged).await? else { continue };
+            let Ok((outcome, headers)) = self.propose(call, Box::new(op), versions).await? else { continue };
             let Outcome::Deleted(results) = outcome else { return Err(unexpected(&outcome)) };
             let mut results = results.into_iter();
             return Ok((granted.iter().map(|granted| if *granted { results.next() } else { None }).collect(), headers));

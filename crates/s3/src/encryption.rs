@@ -1,4 +1,4 @@
-//! Encryption at rest (SSE-S3): what requests ask for, what answers say of it, and the default of a bucket. The node encrypts.
+//! Encryption at rest (SSE-S3): request and response headers, and the default of a bucket. `node` does the encryption.
 
 use access::RequestContext;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -19,26 +19,26 @@ use crate::state::S3Api;
 /// How a client asks for a body to be encrypted.
 const HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 
-/// Whether a write asks to be encrypted. The header is taken out: where it is left, it asks for what the operation does not do.
-pub(crate) fn take_asked(headers: &mut HeaderMap) -> S3Result<bool> {
+/// Whether a write requests SSE-S3. Removes the header, because `headers::refuse_unsupported` refuses it on all other operations.
+pub(crate) fn take_requested(headers: &mut HeaderMap) -> S3Result<bool> {
     headers.get_all(HEADER).iter().map(HeaderValue::as_bytes).try_for_each(check)?;
     Ok(headers.remove(HEADER).is_some())
 }
 
 /// How a write asks for its body to be encrypted: by the node (`true`), with the customer's key, or not at all.
 pub(crate) fn take_choice<T>(request: &mut S3Request<T>) -> S3Result<(bool, Option<CustomerKey>)> {
-    let asked = take_asked(&mut request.headers)?;
+    let requested = take_requested(&mut request.headers)?;
     let key = CustomerKey::of_object(&*RequestContext::of(request)?)?;
-    if asked && key.is_some() {
+    if requested && key.is_some() {
         return Err(s3_error!(
             InvalidArgument,
             "Server Side Encryption with Customer provided key is incompatible with the encryption method specified"
         ));
     }
-    Ok((asked, key))
+    Ok((requested, key))
 }
 
-/// What answers say of an object, an upload or a part.
+/// The `x-amz-server-side-encryption` value of a response.
 pub(crate) fn shown(is_encrypted: bool) -> Option<ServerSideEncryption> {
     is_encrypted.then(|| ServerSideEncryption::from_static(ServerSideEncryption::AES256))
 }
@@ -59,7 +59,7 @@ fn no_other_keys() -> S3Error {
     s3_error!(NotImplemented, "KMS keys are not implemented; request AES256, which uses the cluster's own key")
 }
 
-/// Whether a configuration is the one that there is: AES256 for everything.
+/// Accepts the only supported configuration: one rule with AES256.
 fn check_rules(configuration: &ServerSideEncryptionConfiguration) -> S3Result<()> {
     let [rule] = configuration.rules.as_slice() else { return Err(s3_error!(MalformedXML)) };
     let Some(default) = &rule.apply_server_side_encryption_by_default else { return Err(s3_error!(MalformedXML)) };
@@ -72,7 +72,7 @@ fn check_rules(configuration: &ServerSideEncryptionConfiguration) -> S3Result<()
 }
 
 impl S3Api {
-    /// Whether a bucket demands encryption, as far as it is known here; execution judges again.
+    /// Whether the bucket requires encryption in the local state. Execution checks this again.
     pub(crate) fn demands_encryption(&self, bucket: &str) -> S3Result<bool> {
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         Ok(row.is_some_and(|row| row.encrypted))
@@ -119,29 +119,36 @@ impl S3Api {
     }
 }
 
+/// How a new body is encrypted. Both layers apply if the bucket requires encryption and the client sends an SSE-C key.
+#[derive(Clone, Copy)]
+pub(crate) struct Encryption<'a> {
+    pub(crate) by_node: bool,
+    pub(crate) customer_key: Option<&'a CustomerKey>,
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
-    fn asked(values: &[&'static str]) -> Result<bool, String> {
+    fn requested(values: &[&'static str]) -> Result<bool, String> {
         let mut headers = HeaderMap::new();
         for value in values {
             headers.append(HEADER, HeaderValue::from_static(value));
         }
-        let asked = take_asked(&mut headers).map_err(|error| error.code().as_str().to_owned())?;
+        let requested = take_requested(&mut headers).map_err(|error| error.code().as_str().to_owned())?;
         assert!(headers.is_empty());
-        Ok(asked)
+        Ok(requested)
     }
 
     #[test]
     fn only_the_own_keys_are_there() {
-        assert_eq!(asked(&[]), Ok(false));
-        assert_eq!(asked(&["AES256"]), Ok(true));
-        assert_eq!(asked(&["AES256", "aws:kms"]), Err("NotImplemented".to_owned()));
-        assert_eq!(asked(&["aws:kms:dsse"]), Err("NotImplemented".to_owned()));
+        assert_eq!(requested(&[]), Ok(false));
+        assert_eq!(requested(&["AES256"]), Ok(true));
+        assert_eq!(requested(&["AES256", "aws:kms"]), Err("NotImplemented".to_owned()));
+        assert_eq!(requested(&["aws:kms:dsse"]), Err("NotImplemented".to_owned()));
         for wrong in ["", "aes256", "AES128"] {
-            assert_eq!(asked(&[wrong]), Err("InvalidEncryptionAlgorithmError".to_owned()), "{wrong}");
+            assert_eq!(requested(&[wrong]), Err("InvalidEncryptionAlgorithmError".to_owned()), "{wrong}");
         }
     }
 

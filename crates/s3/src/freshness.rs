@@ -1,4 +1,4 @@
-//! How fresh the answer to a read has to be: `x-entangle-read`.
+//! The consistency level of a read, which the header `x-entangle-read` selects.
 
 use access::RequestContext;
 use http::{HeaderMap, HeaderName};
@@ -10,17 +10,16 @@ use types::OrderKey;
 
 use crate::state::S3Api;
 
-/// What a read asks for.
 const READ_HEADER: HeaderName = HeaderName::from_static("x-entangle-read");
 
-/// How fresh an answer has to be.
+/// How current the state must be for a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Freshness {
-    /// It has every write that anyone was told of before the request.
+    /// The state has every write that was acknowledged before the request.
     Linearizable,
-    /// It is what the node has, at once.
+    /// The local state, without waiting.
     Stale,
-    /// It has what is in the ledger up to a position.
+    /// The state has everything in the ledger up to this position.
     After(Position),
 }
 
@@ -46,8 +45,8 @@ impl Freshness {
 }
 
 impl S3Api {
-    /// Returns when the state here is as fresh as a read of this key asks for; an empty key: of the whole bucket. The answer tells how
-    /// old it may be.
+    /// Waits until the local state is as fresh as the request demands, for a key or, if `key` is empty, for the bucket. Notes the age
+    /// of the state for the response.
     pub(crate) async fn refresh(
         &self,
         context: &RequestContext,
@@ -59,8 +58,8 @@ impl S3Api {
         if freshness == Freshness::Linearizable {
             return reads::catch_up(&self.node, bucket, key).await;
         }
-        // What is read as it was is judged by the rules as they were. Others must see nothing of a bucket once it is closed.
-        // SigV2 does not cover this header, so anyone on the path could add it.
+        // A stale read is authorized by equally stale rules. Anonymous clients and presigned URLs must lose access as soon as a bucket
+        // is closed, so they get no stale reads. SigV2 does not cover this header, so anyone on the network path could add it.
         let is_v4 = context.signer.as_ref().is_some_and(|signer| signer.version == Version::V4);
         if !context.summary.is_signed_by_key || !is_v4 {
             return Err(s3_error!(
@@ -76,7 +75,7 @@ impl S3Api {
         Ok(())
     }
 
-    /// The state that a listing of the keys with a prefix asks for.
+    /// A view for listing the keys with a prefix, as fresh as the request demands.
     pub(crate) async fn view(
         &self,
         context: &RequestContext,

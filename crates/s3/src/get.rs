@@ -24,58 +24,75 @@ use types::command::{VersionSelector, Versioning};
 use types::limits::{LIST_PAGE_MAX, PARTS_MAX};
 use types::object::Checksum;
 
-use crate::attributes::Shown;
+use crate::attributes::AttributeFields;
 use crate::checksums::{self, set_checksum};
 use crate::conditions::{ReadCondition, Verdict, is_range_wanted};
 use crate::convert::{etag, len_i64, timestamp};
 use crate::customer_keys::CustomerKey;
-use crate::limits::{SEND_ROOM_TIMEOUT, SENT_HELD_LEN};
+use crate::limits::{SEND_MEMORY_TIMEOUT, SENT_HELD_LEN};
 use crate::state::S3Api;
 use crate::{encryption, headers, storage_class};
 
-/// What of an object is asked for.
+/// The bytes of an object that a request selects.
 struct Selection {
     bytes: Bytes<u64>,
-    /// It is a part of the whole: 206.
+    /// The response has status 206.
     partial: bool,
-    /// Number of parts, where one was asked for.
+    /// The object's number of parts, if the request names a part.
     parts: Option<i32>,
-    /// The checksum of the part that was asked for.
+    /// The checksum of that part.
     part_checksum: Option<Checksum>,
 }
 
-impl S3Api {
-    pub(crate) async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
-        headers::refuse_unbuilt(&request.headers)?;
-        let context = RequestContext::of(&request)?;
-        let input = request.input;
-        self.refresh(&context, &request.headers, &input.bucket, &input.key).await?;
-        let object = self.look(&input.bucket, &input.key, input.version_id.as_deref()).await?;
-        let row = &object.row;
-        context.set_shown(&object);
-        let mut customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
-        expect_known_to_override(&context, &request.uri)?;
-        evaluate(
-            &ReadCondition {
-                if_match: input.if_match.as_ref(),
-                if_none_match: input.if_none_match.as_ref(),
-                if_modified_since: input.if_modified_since.as_ref(),
-                if_unmodified_since: input.if_unmodified_since.as_ref(),
+/// The inputs that GetObject and HeadObject share.
+struct Read<'a> {
+    bucket: &'a str,
+    key: &'a str,
+    version: Option<&'a str>,
+    condition: ReadCondition<'a>,
+    range: Option<&'a Range>,
+    part: Option<i32>,
+}
+
+/// The [`Read`] of a GetObject or HeadObject input. Both use the same field names.
+macro_rules! read_of {
+    ($input:ident) => {
+        Read {
+            bucket: &$input.bucket,
+            key: &$input.key,
+            version: $input.version_id.as_deref(),
+            condition: ReadCondition {
+                if_match: $input.if_match.as_ref(),
+                if_none_match: $input.if_none_match.as_ref(),
+                if_modified_since: $input.if_modified_since.as_ref(),
+                if_unmodified_since: $input.if_unmodified_since.as_ref(),
             },
-            row,
-        )?;
-        let range = input.range.as_ref();
-        let range = range.filter(|_| is_range_wanted(&request.headers, &row.etag(), row.modified_ms() / 1000));
-        let selection = select(&object, range, input.part_number)?;
-        let shown = Shown::of(&row.attributes);
-        let mut output = GetObjectOutput {
+            range: $input.range.as_ref(),
+            part: $input.part_number,
+        }
+    };
+}
+
+/// An object version that has passed the checks of a read.
+struct Opened {
+    object: Arc<CachedObject>,
+    selection: Selection,
+    customer_key: Option<CustomerKey>,
+}
+
+/// Builds the output fields that GetObject and HeadObject share.
+macro_rules! output_of {
+    ($output:ident, $api:ident, $input:ident, $opened:ident) => {{
+        let Opened { object, selection, customer_key } = &$opened;
+        let (row, attributes) = (&object.row, AttributeFields::of(&object.row.attributes));
+        let mut output = $output {
             accept_ranges: Some("bytes".to_owned()),
             content_length: Some(len_i64(selection.bytes.end - selection.bytes.start)),
-            content_range: content_range(&selection, row.len),
+            content_range: content_range(selection, row.len),
             parts_count: selection.parts,
             e_tag: Some(etag(row.etag())),
             last_modified: Some(timestamp(row.modified_ms())),
-            version_id: self.shown_version(&object, input.version_id.is_some())?,
+            version_id: $api.shown_version(object, $input.version_id.is_some())?,
             content_type: Some(content_type(row)),
             content_encoding: row.metadata.content_encoding.clone(),
             content_disposition: row.metadata.content_disposition.clone(),
@@ -85,20 +102,30 @@ impl S3Api {
             website_redirect_location: row.metadata.website_redirect.clone(),
             metadata: user_metadata(row),
             server_side_encryption: encryption::shown(row.encrypted && customer_key.is_none()),
-            object_lock_mode: shown.mode,
-            object_lock_retain_until_date: shown.retain_until,
-            object_lock_legal_hold_status: shown.legal_hold,
-            tag_count: shown.tag_count,
-            expiration: if input.version_id.is_none() { self.expiration(&object)? } else { None },
-            ..GetObjectOutput::default()
+            object_lock_mode: attributes.mode,
+            object_lock_retain_until_date: attributes.retain_until,
+            object_lock_legal_hold_status: attributes.legal_hold,
+            expiration: if $input.version_id.is_none() { $api.expiration(object)? } else { None },
+            ..$output::default()
         };
-        if input.checksum_mode.is_some_and(|mode| mode.as_str() == "ENABLED")
+        if $input.checksum_mode.as_ref().is_some_and(|mode| mode.as_str() == "ENABLED")
             && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
         {
             set_checksum!(output, checksum.algorithm, text);
             output.checksum_type = Some(checksums::kind(checksum.kind));
         }
-        let headers = own_headers(&context, row, customer_key.as_ref());
+        output
+    }};
+}
+
+impl S3Api {
+    pub(crate) async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
+        let (context, input) = (RequestContext::of(&request)?, &request.input);
+        let opened = self.open(&context, &request.headers, &request.uri, read_of!(input)).await?;
+        let mut output = output_of!(GetObjectOutput, self, input, opened);
+        let Opened { object, selection, mut customer_key } = opened;
+        output.tag_count = tag_count(&object.row);
+        let headers = own_headers(&context, &object.row, customer_key.as_ref());
         output.body = Some(match self.delegate_download(&context, &object, &selection.bytes, &mut customer_key) {
             Some(body) => body.into(),
             None => self.blob(&object, selection.bytes, customer_key, context.summary.is_signed_by_key).await?,
@@ -110,68 +137,42 @@ impl S3Api {
         &self,
         request: S3Request<HeadObjectInput>,
     ) -> S3Result<S3Response<HeadObjectOutput>> {
-        headers::refuse_unbuilt(&request.headers)?;
-        let context = RequestContext::of(&request)?;
-        let input = request.input;
-        self.refresh(&context, &request.headers, &input.bucket, &input.key).await?;
-        let object = self.look(&input.bucket, &input.key, input.version_id.as_deref()).await?;
-        let row = &object.row;
-        context.set_shown(&object);
-        let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
-        expect_known_to_override(&context, &request.uri)?;
-        evaluate(
-            &ReadCondition {
-                if_match: input.if_match.as_ref(),
-                if_none_match: input.if_none_match.as_ref(),
-                if_modified_since: input.if_modified_since.as_ref(),
-                if_unmodified_since: input.if_unmodified_since.as_ref(),
-            },
-            row,
-        )?;
-        let range = input.range.as_ref();
-        let range = range.filter(|_| is_range_wanted(&request.headers, &row.etag(), row.modified_ms() / 1000));
-        let selection = select(&object, range, input.part_number)?;
-        let shown = Shown::of(&row.attributes);
-        let mut headers = shown.tag_count_header();
-        headers.extend(own_headers(&context, row, customer_key.as_ref()));
-        let kept = &row.metadata;
-        let mut output = HeadObjectOutput {
-            accept_ranges: Some("bytes".to_owned()),
-            content_length: Some(len_i64(selection.bytes.end - selection.bytes.start)),
-            content_range: content_range(&selection, row.len),
-            parts_count: selection.parts,
-            e_tag: Some(etag(row.etag())),
-            last_modified: Some(timestamp(row.modified_ms())),
-            version_id: self.shown_version(&object, input.version_id.is_some())?,
-            content_type: input.response_content_type.or_else(|| Some(content_type(row))),
-            content_encoding: input.response_content_encoding.or_else(|| kept.content_encoding.clone()),
-            content_disposition: input.response_content_disposition.or_else(|| kept.content_disposition.clone()),
-            content_language: input.response_content_language.or_else(|| kept.content_language.clone()),
-            cache_control: input.response_cache_control.or_else(|| kept.cache_control.clone()),
-            storage_class: storage_class::shown(row.attributes.storage_class),
-            website_redirect_location: kept.website_redirect.clone(),
-            metadata: user_metadata(row),
-            server_side_encryption: encryption::shown(row.encrypted && customer_key.is_none()),
-            object_lock_mode: shown.mode,
-            object_lock_retain_until_date: shown.retain_until,
-            object_lock_legal_hold_status: shown.legal_hold,
-            expiration: if input.version_id.is_none() { self.expiration(&object)? } else { None },
-            ..HeadObjectOutput::default()
-        };
-        if input.checksum_mode.is_some_and(|mode| mode.as_str() == "ENABLED")
-            && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
-        {
-            set_checksum!(output, checksum.algorithm, text);
-            output.checksum_type = Some(checksums::kind(checksum.kind));
+        let (context, input) = (RequestContext::of(&request)?, request.input);
+        let opened = self.open(&context, &request.headers, &request.uri, read_of!(input)).await?;
+        let mut output = output_of!(HeadObjectOutput, self, input, opened);
+        // s3s applies the `response-*` parameters, and has a field for the tag count, only for GetObject.
+        output.content_type = input.response_content_type.or(output.content_type);
+        output.content_encoding = input.response_content_encoding.or(output.content_encoding);
+        output.content_disposition = input.response_content_disposition.or(output.content_disposition);
+        output.content_language = input.response_content_language.or(output.content_language);
+        output.cache_control = input.response_cache_control.or(output.cache_control);
+        let mut headers = own_headers(&context, &opened.object.row, opened.customer_key.as_ref());
+        if let Some(count) = tag_count(&opened.object.row) {
+            headers.insert("x-amz-tagging-count", count.into());
         }
         Ok(S3Response::with_headers(output, headers))
+    }
+
+    /// Finds the object of a GetObject or HeadObject, and checks its SSE-C key, conditions and range.
+    async fn open(&self, context: &RequestContext, headers: &HeaderMap, uri: &Uri, read: Read<'_>) -> S3Result<Opened> {
+        headers::refuse_unsupported(headers)?;
+        self.refresh(context, headers, read.bucket, read.key).await?;
+        let object = self.find_local(read.bucket, read.key, read.version).await?;
+        let row = &object.row;
+        context.set_shown(&object);
+        let customer_key = CustomerKey::verify(CustomerKey::of_object(context)?, &row.attributes)?;
+        refuse_anonymous_overrides(context, uri)?;
+        evaluate(&read.condition, row)?;
+        let range = read.range.filter(|_| is_range_wanted(headers, &row.etag(), row.modified_ms() / 1000));
+        let selection = select(&object, range, read.part)?;
+        Ok(Opened { object, selection, customer_key })
     }
 
     pub(crate) async fn get_object_attributes(
         &self,
         request: S3Request<GetObjectAttributesInput>,
     ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
-        headers::refuse_unbuilt(&request.headers)?;
+        headers::refuse_unsupported(&request.headers)?;
         let context = RequestContext::of(&request)?;
         let input = request.input;
         let object = self.find(&input.bucket, &input.key, input.version_id.as_deref()).await?;
@@ -210,14 +211,14 @@ impl S3Api {
         Ok(S3Response::new(output))
     }
 
-    /// The object version that a read names, or why there is none.
+    /// Looks up an object version with a linearizable read. A delete marker is an error.
     pub(crate) async fn find(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
         reads::catch_up(&self.node, bucket, key).await?;
-        self.look(bucket, key, version).await
+        self.find_local(bucket, key, version).await
     }
 
-    /// The same in the state as it is here.
-    async fn look(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
+    /// Looks up an object version in the local state.
+    async fn find_local(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
         let selector = version_selector(version)?;
         let found = self.node.object(bucket, key, selector).map_err(|error| error::read(&error))?;
         let Some(object) = found else {
@@ -230,9 +231,9 @@ impl S3Api {
         if object.row.marker { Err(marker_error(&object.row, selector)) } else { Ok(object) }
     }
 
-    /// The version id that answers show: none in a bucket that never was versioned, unless it was asked for.
-    pub(crate) fn shown_version(&self, object: &CachedObject, asked: bool) -> S3Result<Option<String>> {
-        if !object.row.null || asked {
+    /// The version ID for a response. A bucket that was never versioned returns one only if the request named one.
+    pub(crate) fn shown_version(&self, object: &CachedObject, requested: bool) -> S3Result<Option<String>> {
+        if !object.row.null || requested {
             return Ok(Some(object.row.version_text()));
         }
         let bucket = self.node.bucket(&object.bucket).map_err(|error| error::read(&error))?;
@@ -260,14 +261,14 @@ impl S3Api {
             return Ok(StreamingBlob::from(Body::from(body)));
         }
         let len = object.row.len;
-        let share = if has_key { None } else { Some(room_to_send(&self.untrusted_sending, len).await?) };
-        let room = Arc::new((share, room_to_send(&self.sending, len).await?, reserve().await?));
+        let share = if has_key { None } else { Some(reserve_for_sending(&self.untrusted_sending, len).await?) };
+        let reserved = Arc::new((share, reserve_for_sending(&self.sending, len).await?, reserve().await?));
         let mut pieces = self.plain_body(object, bytes, customer_key);
         // The status goes out with the first bytes, so that an unreadable object is an error and not a broken 200.
         let first = pieces.next().await.transpose().map_err(|error| error::stored_body(&error))?;
         let pieces = futures::stream::iter(first.map(Ok))
             .chain(pieces)
-            .map(move |piece| piece.map(|piece| http_body::Frame::data(holding(piece, Arc::clone(&room)))));
+            .map(move |piece| piece.map(|piece| http_body::Frame::data(holding(piece, Arc::clone(&reserved)))));
         Ok(StreamingBlob::from(Body::http_body_unsync(http_body_util::StreamBody::new(pieces))))
     }
 }
@@ -289,7 +290,7 @@ fn whole_checksum(row: &ObjectRow, customer_key: Option<&CustomerKey>) -> Option
     row.checksum.clone().or_else(|| customer_key?.checksum(&row.attributes))
 }
 
-/// The headers that s3s has no field for. It would write `Expires` as a date, but the header is any text.
+/// The headers for which s3s has no suitable field. s3s would format `Expires` as a date, but the stored header may be any text.
 fn own_headers(context: &RequestContext, row: &ObjectRow, customer_key: Option<&CustomerKey>) -> HeaderMap {
     let mut headers = order_header(row.order);
     headers.extend(CustomerKey::confirmation(customer_key));
@@ -300,18 +301,18 @@ fn own_headers(context: &RequestContext, row: &ObjectRow, customer_key: Option<&
     headers
 }
 
-/// Room for what is read of a body and not sent yet. Clients that take their answers slowly hold it, so it is bounded for all of them.
-async fn room_to_send(rooms: &Arc<Semaphore>, len: u64) -> S3Result<OwnedSemaphorePermit> {
+/// Reserves the memory that a response body holds until the client reads it. The shared budget bounds what slow clients can hold.
+async fn reserve_for_sending(budget: &Arc<Semaphore>, len: u64) -> S3Result<OwnedSemaphorePermit> {
     let held = u32::try_from(len).unwrap_or(u32::MAX).min(SENT_HELD_LEN);
-    let room = Arc::clone(rooms).acquire_many_owned(held);
-    match timeout(SEND_ROOM_TIMEOUT, room).await {
-        Ok(Ok(room)) => Ok(room),
+    let reserved = Arc::clone(budget).acquire_many_owned(held);
+    match timeout(SEND_MEMORY_TIMEOUT, reserved).await {
+        Ok(Ok(reserved)) => Ok(reserved),
         Ok(Err(_)) | Err(_) => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
     }
 }
 
-/// Strangers do not choose the headers of answers (AWS): a link to a public object would make a page of it.
-fn expect_known_to_override(context: &RequestContext, uri: &Uri) -> S3Result<()> {
+/// As in AWS, anonymous requests may not override response headers. Otherwise a link could serve any public object as HTML.
+fn refuse_anonymous_overrides(context: &RequestContext, uri: &Uri) -> S3Result<()> {
     let mut names = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).map(|(name, _)| name);
     let mut overrides =
         || context.removed_headers.response_expires.is_some() || names.any(|name| name.starts_with("response-"));
@@ -341,7 +342,7 @@ fn attribute_parts(object: &CachedObject, max: Option<i32>, marker: Option<i32>)
         }
         dto
     };
-    // AWS lists the parts only where they have checksums; their number it always says.
+    // AWS lists the parts only if they have checksums, but always returns their number.
     let listed = object.parts.iter().any(|part| part.checksum.is_some());
     Ok(GetObjectAttributesParts {
         is_truncated: Some(truncated),
@@ -398,7 +399,7 @@ fn evaluate(condition: &ReadCondition<'_>, row: &ObjectRow) -> S3Result<()> {
     let tag = row.etag();
     let verdict = condition.evaluate(&tag, row.modified_ms() / 1000);
     let error = match verdict {
-        Verdict::Go => return Ok(()),
+        Verdict::Proceed => return Ok(()),
         Verdict::Failed => return Err(error::precondition(condition.name(verdict))),
         Verdict::NotModified => {
             let mut headers = HeaderMap::new();
@@ -457,6 +458,10 @@ fn invalid_part_number() -> S3Error {
 fn content_range(selection: &Selection, len: u64) -> Option<String> {
     let Bytes { start, end } = selection.bytes;
     (selection.partial && end > start).then(|| format!("bytes {start}-{}/{len}", end - 1))
+}
+
+fn tag_count(row: &ObjectRow) -> Option<i32> {
+    i32::try_from(row.attributes.tags.len()).ok().filter(|count| *count > 0)
 }
 
 fn content_type(row: &ObjectRow) -> String {

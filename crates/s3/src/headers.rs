@@ -1,28 +1,29 @@
-//! Headers of writes: what is kept with an object, and what is refused because it is not built.
+//! Request headers: the metadata that is stored with an object, and the features that are not implemented.
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use node::Wait;
+use s3s::dto::ObjectOwnership;
 use s3s::{S3Result, s3_error};
 use s3wire::body::algorithm_of;
+use types::attributes::{CannedAcl, Ownership};
 use types::limits::{SYSTEM_METADATA_LEN_MAX, USER_METADATA_LEN_MAX};
 use types::object::Metadata;
 
-use crate::permissions::ownership;
 use crate::storage_class;
 
-/// Refuses headers that ask for something that is not built, rather than ignoring them.
-pub(crate) fn refuse_unbuilt(headers: &HeaderMap) -> S3Result<()> {
+/// Refuses headers that request an unimplemented feature, instead of ignoring them.
+pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     storage_class::of_headers(headers)?;
     for (name, value) in headers {
         let name = name.as_str();
         let Some(rest) = name.strip_prefix("x-amz-") else { continue };
         let value = value.as_bytes();
         if rest == "server-side-encryption" {
-            // Operations that encrypt have taken it out.
+            // Operations that support encryption have already removed this header.
             return Err(s3_error!(InvalidArgument, "{name} header is not supported for this operation."));
         }
-        let built = match rest {
-            // Operations that set an ACL have taken it out.
+        let is_supported = match rest {
+            // Operations that set an ACL have already removed this header.
             "acl" => matches!(value, b"private" | b"bucket-owner-full-control"),
             // Bucket keys only affect KMS.
             "server-side-encryption-bucket-key-enabled" => true,
@@ -34,7 +35,7 @@ pub(crate) fn refuse_unbuilt(headers: &HeaderMap) -> S3Result<()> {
                 .iter()
                 .any(|prefix| rest.starts_with(prefix)),
         };
-        if !built {
+        if !is_supported {
             return Err(s3_error!(
                 NotImplemented,
                 "A header you provided implies functionality that is not implemented: {name}"
@@ -44,9 +45,9 @@ pub(crate) fn refuse_unbuilt(headers: &HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-/// When the client wants its answer: `x-entangle-wait`.
+/// The stage that a write must reach before the response is sent: `x-entangle-wait`.
 pub(crate) fn wait(headers: &HeaderMap) -> S3Result<Wait> {
-    match headers.get("x-entangle-wait").map(http::HeaderValue::as_bytes) {
+    match headers.get("x-entangle-wait").map(HeaderValue::as_bytes) {
         None | Some(b"commit") => Ok(Wait::Commit),
         Some(b"included") => Ok(Wait::Included),
         Some(b"witnessed") => Ok(Wait::Witnessed),
@@ -54,7 +55,7 @@ pub(crate) fn wait(headers: &HeaderMap) -> S3Result<Wait> {
     }
 }
 
-/// The headers that are kept with an object. `user` is the user metadata as s3s decoded it.
+/// The metadata to store with an object. `user` is the user metadata as s3s decoded it.
 pub(crate) fn metadata(headers: &HeaderMap, user: Option<s3s::dto::Metadata>) -> S3Result<Metadata> {
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let mut user: Vec<(String, String)> = user.into_iter().flatten().collect();
@@ -87,7 +88,7 @@ pub(crate) fn metadata(headers: &HeaderMap, user: Option<s3s::dto::Metadata>) ->
     Ok(metadata)
 }
 
-/// `aws-chunked` is how the body travelled, not how it is encoded.
+/// `aws-chunked` describes the transfer, not the stored object.
 fn without_aws_chunked(value: &str) -> Option<String> {
     if !value.to_ascii_lowercase().contains("aws-chunked") {
         return Some(value.to_owned()).filter(|value| !value.is_empty());
@@ -95,6 +96,30 @@ fn without_aws_chunked(value: &str) -> Option<String> {
     let left: Vec<&str> =
         value.split(',').map(str::trim).filter(|coding| !coding.eq_ignore_ascii_case("aws-chunked")).collect();
     Some(left.join(",")).filter(|value| !value.is_empty())
+}
+
+/// Parses the value of `ObjectOwnership` or `x-amz-object-ownership`.
+pub(crate) fn ownership(text: &str) -> Option<Ownership> {
+    match text {
+        ObjectOwnership::BUCKET_OWNER_ENFORCED => Some(Ownership::Enforced),
+        ObjectOwnership::BUCKET_OWNER_PREFERRED => Some(Ownership::Preferred),
+        ObjectOwnership::OBJECT_WRITER => Some(Ownership::Writer),
+        _ => None,
+    }
+}
+
+/// The ACL that a header names.
+pub(crate) fn canned_acl(header: &HeaderValue) -> S3Result<CannedAcl> {
+    match header.as_bytes() {
+        // The bucket owner always owns the objects, and the AWS services behind the last two names do not exist here.
+        b"private" | b"bucket-owner-full-control" | b"bucket-owner-read" | b"aws-exec-read" | b"log-delivery-write" => {
+            Ok(CannedAcl::Private)
+        }
+        b"public-read" => Ok(CannedAcl::PublicRead),
+        b"public-read-write" => Ok(CannedAcl::PublicReadWrite),
+        b"authenticated-read" => Ok(CannedAcl::AuthenticatedRead),
+        _ => Err(s3_error!(InvalidArgument, "x-amz-acl is not a canned ACL")),
+    }
 }
 
 #[cfg(test)]
@@ -117,10 +142,10 @@ mod tests {
             ("x-amz-checksum-md5", "XUFAKrxLKna5cZ2REBfFkg=="),
             ("x-amz-checksum-xxhash64", "XUFAKrxLKno="),
         ] {
-            let error = refuse_unbuilt(&headers(&[(name, value)])).unwrap_err();
+            let error = refuse_unsupported(&headers(&[(name, value)])).unwrap_err();
             assert_eq!(error.code().as_str(), "NotImplemented", "{name}");
         }
-        let error = refuse_unbuilt(&headers(&[("x-amz-server-side-encryption", "AES256")])).unwrap_err();
+        let error = refuse_unsupported(&headers(&[("x-amz-server-side-encryption", "AES256")])).unwrap_err();
         assert_eq!(error.code().as_str(), "InvalidArgument", "where nothing is encrypted");
         let fine = [
             ("x-amz-acl", "private"),
@@ -133,7 +158,7 @@ mod tests {
             ("x-amz-checksum-crc64nvme", "XUFAKrxLKno="),
             ("x-amz-checksum-algorithm", "SHA256"),
         ];
-        assert!(refuse_unbuilt(&headers(&fine)).is_ok());
+        assert!(refuse_unsupported(&headers(&fine)).is_ok());
     }
 
     #[test]

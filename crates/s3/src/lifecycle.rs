@@ -1,4 +1,4 @@
-//! The lifecycle of a bucket: between S3's document and the rules that the group goes by.
+//! Bucket lifecycle: converts between the S3 document and the rules that the catalog stores.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use aws_lc_rs::digest;
 use catalog::lifecycle::expiry_of_current;
 use catalog::query;
 use http::{HeaderMap, HeaderValue};
-use node::{CachedObject, Kept};
+use node::CachedObject;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::{
     AbortIncompleteMultipartUpload, BucketLifecycleConfiguration, DeleteBucketLifecycleInput,
@@ -28,26 +28,13 @@ use types::state::StateRead;
 
 use crate::call::Call;
 use crate::convert::{len_i64, timestamp, unix_ms};
-use crate::state::S3Api;
+use crate::state::{CachedLifecycle, S3Api};
 use crate::tags;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// What is kept of a bucket: its lifecycle, or that it has none.
-pub(crate) struct CachedLifecycle(Option<Lifecycle>);
-
-impl Kept for CachedLifecycle {
-    fn held_len(&self) -> usize {
-        let rule = |rule: &LifecycleRule| {
-            let tags: usize = rule.filter.tags.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
-            size_of::<LifecycleRule>() + rule.id.len() + rule.filter.prefix.as_ref().map_or(0, String::len) + tags
-        };
-        size_of::<Self>() + self.0.iter().flat_map(|lifecycle| &lifecycle.rules).map(rule).sum::<usize>()
-    }
-}
-
 impl S3Api {
-    /// As it is known here; `None`: there is no such bucket.
+    /// The bucket's lifecycle in the local state; `None` if the bucket does not exist.
     fn lifecycle(&self, bucket: &str) -> S3Result<Option<Arc<CachedLifecycle>>> {
         let read = |rows: &dyn StateRead| {
             let exists = query::bucket(rows, bucket)?.is_some();
@@ -94,11 +81,11 @@ impl S3Api {
         Ok(S3Response::with_headers(DeleteBucketLifecycleOutput {}, headers))
     }
 
-    /// `x-amz-expiration` of the current version of a key: when it goes, and by which rule.
+    /// `x-amz-expiration` for the current version of a key: the expiry date, and the rule that sets it.
     pub(crate) fn expiration(&self, object: &CachedObject) -> S3Result<Option<String>> {
         let Some(kept) = self.lifecycle(&object.bucket)? else { return Ok(None) };
         let expiry = kept.0.as_ref().and_then(|lifecycle| expiry_of_current(lifecycle, &object.key, &object.row));
-        // What a rule puts off for millions of years has no date that could be written down.
+        // An HTTP date cannot express a year after 9999.
         let Some(expiry) = expiry.filter(|expiry| expiry.at_ms <= RETAIN_UNTIL_MS_MAX) else { return Ok(None) };
         let mut date = Vec::new();
         timestamp(expiry.at_ms).format(TimestampFormat::HttpDate, &mut date).map_err(S3Error::internal_error)?;
@@ -106,12 +93,12 @@ impl S3Api {
         Ok(Some(format!("expiry-date=\"{}\", rule-id=\"{rule}\"", String::from_utf8_lossy(&date))))
     }
 
-    /// Tells the same of what was written a moment ago, unless it has been replaced since.
-    pub(crate) fn tell_expiration(&self, call: &Call, outcome: &Outcome, headers: &mut HeaderMap) {
+    /// Adds `x-amz-expiration` to the response of a write, unless the object has already been replaced.
+    pub(crate) fn add_expiration_header(&self, call: &Call, outcome: &Outcome, headers: &mut HeaderMap) {
         let (Outcome::Written(written), Ok(permission)) = (outcome, call.context.permission()) else { return };
         let (bucket, Some(key)) = (&permission.bucket, &permission.object) else { return };
         let has_rules = self.lifecycle(bucket).is_ok_and(|kept| kept.is_some_and(|kept| kept.0.is_some()));
-        // What goes wrong here must not make a failure of a write that took place.
+        // Errors are ignored: the write has succeeded, and must not be reported as failed.
         if has_rules
             && let Ok(Some(object)) = self.node.object(bucket, key, None)
             && object.row.order == written.order
@@ -123,7 +110,7 @@ impl S3Api {
     }
 }
 
-/// What clients are told, whatever they asked for: without transitions it makes no difference.
+/// The value that responses always report. It has no effect, because transitions are not implemented.
 fn no_transitions() -> TransitionDefaultMinimumObjectSize {
     TransitionDefaultMinimumObjectSize::from_static(TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K)
 }
@@ -145,7 +132,7 @@ fn of_document(document: BucketLifecycleConfiguration) -> S3Result<Lifecycle> {
     Ok(Lifecycle { rules })
 }
 
-/// A name for a rule that has none: the same rule gets the same.
+/// An ID for a rule that has none. It is derived from the rule, so it is stable.
 fn name(rule: &LifecycleRule, attempt: u32) -> String {
     let mut bytes = attempt.to_be_bytes().to_vec();
     minicbor::encode(rule, &mut bytes).expect("encoding into a vector cannot fail");
@@ -260,7 +247,7 @@ fn filter(prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Resu
         }
         _ => return Err(malformed()),
     };
-    // Of which nothing was understood, or meant: that must not be a rule for every object.
+    // An empty `And` is a mistake. Accepting it would apply the rule to every object.
     if matches!(form, FilterForm::And) && and == LifecycleRuleAndOperator::default() {
         return Err(malformed());
     }
@@ -279,7 +266,7 @@ fn filter(prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Resu
     Ok(Filter { form, prefix: and.prefix, tags, longer_than, shorter_than })
 }
 
-/// A rule as its client wrote it.
+/// A rule in the form in which the client wrote it.
 fn shown(rule: &LifecycleRule) -> RuleDto {
     let days = |days: u32| i32::try_from(days).ok();
     let expiration = rule.expiration.map(|expiration| match expiration {

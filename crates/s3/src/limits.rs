@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-/// Long bodies that come at once by presigned URLs or without a signature. The other places stay for those who have an access key.
+/// Concurrent large uploads that are anonymous or presigned. The other upload slots are reserved for clients with an access key.
 pub const UNTRUSTED_UPLOADS_MAX: usize = types::limits::BODIES_MAX / 2;
-/// Bytes of all long bodies that were read to be sent and wait for their clients to take them; who finds no room waits, and gets `SlowDown`.
+/// Bytes of all large response bodies that wait for their clients. A request that finds this used up waits, and then gets `SlowDown`.
 pub const SENDING_LEN_MAX: usize = 2 * 1024 * 1024 * 1024;
-/// Bytes that one of them holds: the chunk that is sent, and the next one.
+/// Bytes that one such body holds: the chunk that is being sent, and the next one.
 pub const SENT_HELD_LEN: u32 = 8 * 1024 * 1024;
 /// Time that a request waits for its part of [`SENDING_LEN_MAX`].
-pub const SEND_ROOM_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of the lifecycles of buckets that are kept decoded.
+pub const SEND_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of the cache of decoded lifecycle configurations.
 pub const LIFECYCLE_CACHE_LEN_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of a bucket policy (AWS).
 pub const POLICY_LEN_MAX: usize = 20 * 1024;

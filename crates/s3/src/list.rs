@@ -1,6 +1,8 @@
 //! ListObjectsV2 and ListObjects (V1).
 
 use access::RequestContext;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as TOKEN;
 use catalog::query::{self, ObjectsPage};
 use catalog::rows::ObjectRow;
 use http::HeaderMap;
@@ -15,21 +17,19 @@ use s3wire::{error, reads};
 use types::limits::LIST_PAGE_MAX;
 use types::state::ReadError;
 
-use crate::buckets::{read_token, write_token};
 use crate::convert::{etag, len_i64, timestamp};
 use crate::state::S3Api;
 use crate::{checksums, storage_class};
 
-/// How names are given: as they are, or percent-encoded for clients whose XML parser takes no control
-/// characters.
+/// Whether a listing percent-encodes names, for clients whose XML parser rejects control characters.
 #[derive(Clone, Copy)]
 pub(crate) struct Encoding {
     url: bool,
 }
 
 impl Encoding {
-    pub(crate) fn of(asked: Option<&EncodingType>) -> S3Result<Self> {
-        match asked.map(EncodingType::as_str) {
+    pub(crate) fn of(requested: Option<&EncodingType>) -> S3Result<Self> {
+        match requested.map(EncodingType::as_str) {
             None | Some("") => Ok(Self { url: false }),
             Some("url") => Ok(Self { url: true }),
             Some(_) => Err(s3_error!(InvalidArgument, "Invalid Encoding Method specified in Request")),
@@ -55,15 +55,15 @@ impl Encoding {
     }
 }
 
-/// `max-keys` and its like: at most a page, never negative.
-pub(crate) fn page_len(asked: Option<i32>, name: &str) -> S3Result<usize> {
-    let asked = asked.unwrap_or(1000);
-    let len = usize::try_from(asked)
+/// Validates `max-keys` or a similar parameter, and caps it at the page size.
+pub(crate) fn page_len(requested: Option<i32>, name: &str) -> S3Result<usize> {
+    let requested = requested.unwrap_or(1000);
+    let len = usize::try_from(requested)
         .map_err(|_| s3_error!(InvalidArgument, "Argument {name} must be an integer between 0 and 2147483647"))?;
     Ok(len.min(LIST_PAGE_MAX))
 }
 
-/// Runs a query of the keys with a prefix, which may go through many rows, where it blocks nobody.
+/// Runs a linearizable query of the keys with a prefix. It may scan many rows, so it runs on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     node: &Node,
     bucket: &str,
@@ -183,7 +183,7 @@ impl S3Api {
             marker: Some(encoding.name(input.marker.as_deref().unwrap_or_default())),
             max_keys: i32::try_from(max).ok(),
             is_truncated: Some(page.next.is_some()),
-            // AWS gives it only with a delimiter; a page that ends early needs it always.
+            // AWS returns it only with a delimiter, but a page that ends early always needs it.
             next_marker: page.next.as_deref().map(|next| encoding.name(next)),
             contents: self.contents(page.objects, encoding, true),
             common_prefixes: encoding.prefixes(&page.prefixes),
@@ -209,6 +209,18 @@ impl S3Api {
         let contents: Vec<Object> = objects.into_iter().map(object).collect();
         (!contents.is_empty()).then_some(contents)
     }
+}
+
+/// A continuation token. It encodes the last name or key of a page, and is opaque to clients.
+pub(crate) fn write_token(last: &str) -> String {
+    TOKEN.encode(format!("1{last}"))
+}
+
+/// The inverse of [`write_token`].
+pub(crate) fn read_token(token: &str) -> S3Result<String> {
+    let bytes = TOKEN.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let last = bytes.as_deref().and_then(|text| text.strip_prefix('1'));
+    last.map(str::to_owned).ok_or_else(|| s3_error!(InvalidArgument, "The continuation token provided is incorrect"))
 }
 
 #[cfg(test)]

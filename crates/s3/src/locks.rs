@@ -68,7 +68,7 @@ impl S3Api {
         let call = Call::of(&mut request)?;
         let input = request.input;
         let retention = match input.retention {
-            // An empty element takes it back.
+            // An empty element removes the retention.
             Some(ObjectLockRetention { mode: None, retain_until_date: None }) => None,
             Some(ObjectLockRetention { mode: Some(mode), retain_until_date: Some(until) }) => {
                 let mode = mode_of(mode.as_str()).ok_or_else(|| s3_error!(MalformedXML))?;
@@ -110,9 +110,9 @@ impl S3Api {
         Ok(S3Response::with_headers(PutObjectLegalHoldOutput::default(), headers))
     }
 
-    /// Whether a deletion passes over governance retentions. In a bucket without object lock the header has no effect.
-    pub(crate) async fn bypass(&self, bucket: &str, asked: Option<bool>) -> S3Result<bool> {
-        Ok(asked == Some(true) && reads::read_bucket(&self.node, bucket).await?.lock.is_some())
+    /// Whether a deletion bypasses governance retention. In a bucket without Object Lock the header has no effect.
+    pub(crate) async fn bypass(&self, bucket: &str, requested: Option<bool>) -> S3Result<bool> {
+        Ok(requested == Some(true) && reads::read_bucket(&self.node, bucket).await?.lock.is_some())
     }
 
     /// The attributes of an object in a bucket that has object lock.

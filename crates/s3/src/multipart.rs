@@ -26,13 +26,14 @@ use crate::checksums::{self, read_checksum, set_checksum};
 use crate::conditions::{self, ReadCondition, Verdict};
 use crate::convert::{etag, len_i64, timestamp, upload_id};
 use crate::customer_keys::CustomerKey;
+use crate::encryption::{self, Encryption};
 use crate::list::{blocking, page_len};
-use crate::put::{Encryption, checksum_of};
+use crate::put::checksum_of;
 use crate::state::S3Api;
 use crate::write::unexpected;
-use crate::{encryption, headers, storage_class};
+use crate::{headers, storage_class};
 
-/// What the start of an upload has fixed for its object.
+/// The settings that CreateMultipartUpload fixed for the object.
 pub(crate) struct UploadSettings {
     pub(crate) attributes: Attributes,
     pub(crate) is_encrypted: bool,
@@ -44,7 +45,7 @@ impl S3Api {
         &self,
         mut request: S3Request<CreateMultipartUploadInput>,
     ) -> S3Result<S3Response<CreateMultipartUploadOutput>> {
-        let (asked, customer_key) = encryption::take_choice(&mut request)?;
+        let (requested, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         let algorithm =
@@ -60,12 +61,12 @@ impl S3Api {
             metadata: headers::metadata(&call.headers, input.metadata)?,
             checksum,
             attributes,
-            encrypted: asked,
+            encrypted: requested,
         });
         let (outcome, mut headers) = self.write(&call, op).await?;
         headers.extend(CustomerKey::confirmation(customer_key.as_ref()));
         let Outcome::UploadCreated(upload) = outcome else { return Err(unexpected(&outcome)) };
-        let is_encrypted = customer_key.is_none() && (asked || self.demands_encryption(&input.bucket)?);
+        let is_encrypted = customer_key.is_none() && (requested || self.demands_encryption(&input.bucket)?);
         let output = CreateMultipartUploadOutput {
             bucket: Some(input.bucket),
             key: Some(input.key),
@@ -82,14 +83,14 @@ impl S3Api {
         &self,
         mut request: S3Request<UploadPartInput>,
     ) -> S3Result<S3Response<UploadPartOutput>> {
-        let (asked, customer_key) = encryption::take_choice(&mut request)?;
+        let (requested, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         headers::wait(&call.headers)?;
         let number = part_number(input.part_number)?;
         let upload = upload_id(&input.upload_id)?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
-        self.expect_repeated(&mut call, asked, &row.attributes, row.encrypted)?;
+        self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
         if attributes::locks(&row.attributes, &*reads::expect_bucket(&self.node, &input.bucket).await?) {
             attributes::expect_checksum(&call.headers, "Put Part")?;
@@ -126,7 +127,7 @@ impl S3Api {
         &self,
         mut request: S3Request<UploadPartCopyInput>,
     ) -> S3Result<S3Response<UploadPartCopyOutput>> {
-        let (asked, customer_key) = encryption::take_choice(&mut request)?;
+        let (requested, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         let number = part_number(input.part_number)?;
@@ -134,9 +135,9 @@ impl S3Api {
         let source = crate::copy::source(&input.copy_source, Condition::default())?;
         self.authorize_source(&mut call, &source).await?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
-        self.expect_repeated(&mut call, asked, &row.attributes, row.encrypted)?;
+        self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let version = source.version.map(crate::versions::selector_text);
+        let version = source.version.map(crate::convert::selector_text);
         let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
         let source_key = CustomerKey::verify(CustomerKey::of_source(&call.context)?, &object.row.attributes)?;
         let condition = ReadCondition {
@@ -146,12 +147,12 @@ impl S3Api {
             if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
         };
         let verdict = condition.evaluate(&object.row.etag(), object.row.modified_ms() / 1000);
-        if verdict != Verdict::Go {
+        if verdict != Verdict::Proceed {
             return Err(error::precondition(format!("x-amz-copy-source-{}", condition.name(verdict))));
         }
         let range = copy_range(input.copy_source_range.as_deref(), object.row.len)?;
         let algorithm = row.checksum.map(|(algorithm, _)| algorithm);
-        // As with whole copies: what is encrypted stays so, wherever it goes.
+        // As with CopyObject, the copy of an encrypted source is always encrypted.
         let was_encrypted = object.row.encrypted || source_key.is_some();
         let by_node = row.encrypted || (was_encrypted && customer_key.is_none());
         let (len, pieces) = (range.end - range.start, self.plain_body(&object, range, source_key));
@@ -182,13 +183,13 @@ impl S3Api {
         &self,
         mut request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
-        let (asked, mut customer_key) = encryption::take_choice(&mut request)?;
+        let (requested, mut customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         let upload = upload_id(&input.upload_id)?;
         let settings = self.upload_settings(&input.bucket, &input.key, upload).await?;
         if let Some(settings) = &settings {
-            self.expect_repeated(&mut call, asked, &settings.attributes, settings.is_encrypted)?;
+            self.expect_repeated(&mut call, requested, &settings.attributes, settings.is_encrypted)?;
             // A completion touches no bytes, so it needs no key. A key that is sent must be the right one.
             if customer_key.is_some() {
                 customer_key = CustomerKey::verify(customer_key, &settings.attributes)?;
@@ -340,7 +341,7 @@ impl S3Api {
         key: &str,
         upload: OrderKey,
     ) -> S3Result<Option<UploadSettings>> {
-        // They never change, so a row that is known here is current.
+        // The settings never change, so a row in the local state is current.
         let find = || self.node.upload(bucket, key, upload).map_err(|error| error::read(&error));
         let mut found = find()?;
         if found.is_none() {
@@ -359,7 +360,7 @@ impl S3Api {
         }))
     }
 
-    /// The upload must be in progress. Asked before a part's body is taken.
+    /// The upload, which must be in progress. This is checked before a part's body is received.
     async fn expect_upload(&self, bucket: &str, key: &str, upload: OrderKey) -> S3Result<UploadRow> {
         reads::catch_up(&self.node, bucket, key).await?;
         let row = self.node.upload(bucket, key, upload).map_err(|error| error::read(&error))?;
@@ -424,7 +425,7 @@ fn checksum_kind(kind: &ChecksumType) -> S3Result<ChecksumKind> {
     }
 }
 
-/// The checksum of the whole that a completion expects. If the completion names no type, it is that of the upload.
+/// The object checksum that a completion expects. Its type defaults to that of the upload.
 fn whole_checksum(input: &CompleteMultipartUploadInput, of_upload: Option<ChecksumKind>) -> S3Result<Option<Checksum>> {
     let Some((algorithm, value)) = read_checksum!(input)? else { return Ok(None) };
     let fields = [

@@ -17,6 +17,7 @@ use s3wire::reads;
 use types::attributes::{BucketChange, Document, DocumentKind, Ownership};
 
 use crate::call::{Call, Publishes};
+use crate::headers::ownership;
 use crate::limits::POLICY_LEN_MAX;
 use crate::state::S3Api;
 
@@ -43,7 +44,7 @@ impl S3Api {
         Ok(S3Response::with_headers(PutBucketPolicyOutput {}, headers))
     }
 
-    /// A policy that names an access key by mistake would restrict nobody.
+    /// Refuses a policy that names an unknown access key or role. A denial for a mistyped name would restrict nobody.
     async fn expect_keys(&self, policy: &Policy) -> S3Result<()> {
         if policy.keys().next().is_none() {
             return Ok(());
@@ -104,7 +105,7 @@ impl S3Api {
         if given == PublicAccessBlockConfiguration::default() {
             return Err(s3_error!(MalformedXML, "The configuration names none of the four settings"));
         }
-        // What is left out is off, and is shown so.
+        // Settings that are left out are stored, and later returned, as false.
         let whole = Block::of(&given).configuration();
         let document = Some(documents::write(&whole)?);
         let change = BucketChange::Document(DocumentKind::PublicAccessBlock, document);
@@ -155,13 +156,13 @@ impl S3Api {
         &self,
         request: S3Request<GetBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<GetBucketOwnershipControlsOutput>> {
-        let said = match reads::read_bucket(&self.node, &request.input.bucket).await?.ownership {
+        let name = match reads::read_bucket(&self.node, &request.input.bucket).await?.ownership {
             Ownership::Unsaid => return Err(s3_error!(OwnershipControlsNotFoundError)),
             Ownership::Enforced => ObjectOwnership::BUCKET_OWNER_ENFORCED,
             Ownership::Preferred => ObjectOwnership::BUCKET_OWNER_PREFERRED,
             Ownership::Writer => ObjectOwnership::OBJECT_WRITER,
         };
-        let rules = vec![OwnershipControlsRule { object_ownership: ObjectOwnership::from_static(said) }];
+        let rules = vec![OwnershipControlsRule { object_ownership: ObjectOwnership::from_static(name) }];
         Ok(S3Response::new(GetBucketOwnershipControlsOutput { ownership_controls: Some(OwnershipControls { rules }) }))
     }
 
@@ -173,15 +174,5 @@ impl S3Api {
         let change = BucketChange::Ownership(Ownership::Unsaid);
         let headers = self.configure(&call, request.input.bucket, change).await?;
         Ok(S3Response::with_headers(DeleteBucketOwnershipControlsOutput {}, headers))
-    }
-}
-
-/// What `OwnershipControls`, or the header `x-amz-object-ownership`, says.
-pub(crate) fn ownership(text: &str) -> Option<Ownership> {
-    match text {
-        ObjectOwnership::BUCKET_OWNER_ENFORCED => Some(Ownership::Enforced),
-        ObjectOwnership::BUCKET_OWNER_PREFERRED => Some(Ownership::Preferred),
-        ObjectOwnership::OBJECT_WRITER => Some(Ownership::Writer),
-        _ => None,
     }
 }

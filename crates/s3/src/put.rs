@@ -1,4 +1,4 @@
-//! PutObject, and what it shares with UploadPart and CopyObject: taking a body in, and writing it as an object.
+//! PutObject, and the parts that UploadPart and CopyObject share with it: receiving a body, and writing it as an object.
 
 use http::HeaderMap;
 use node::memory::Transfer;
@@ -19,21 +19,15 @@ use crate::call::Call;
 use crate::checksums::{self, set_checksum};
 use crate::convert::{etag, len_i64};
 use crate::customer_keys::CustomerKey;
+use crate::encryption::{self, Encryption};
 use crate::state::S3Api;
 use crate::write::unexpected;
-use crate::{conditions, delegate, encryption, headers};
+use crate::{conditions, delegate, headers};
 
-/// How a new body is encrypted. Both layers apply where a bucket demands encryption and the client brings a key.
-#[derive(Clone, Copy)]
-pub(crate) struct Encryption<'a> {
-    pub(crate) by_node: bool,
-    pub(crate) customer_key: Option<&'a CustomerKey>,
-}
-
-/// What the head of a PutObject asks for.
+/// A parsed PutObject request.
 struct Put {
     call: Call,
-    /// Still without its body.
+    /// The command, still without its body.
     object: Box<PutObject>,
     asks_for_encryption: bool,
     customer_key: Option<CustomerKey>,
@@ -93,7 +87,7 @@ impl S3Api {
         Ok(S3Response::with_headers(output, headers))
     }
 
-    /// Writes `stored` as the body of `put`. The outcome is as the client is to see it.
+    /// Writes `stored` as the body of `put`. With SSE-C, the returned outcome has the plain checksum.
     pub(crate) fn write_object(
         &self,
         call: &mut Call,
@@ -118,8 +112,8 @@ impl S3Api {
         }
     }
 
-    /// Takes the request's body in: checks its declared length, reads, hashes, checks and stores it, encrypted if it has
-    /// to be. Tells also whether the client sent a checksum of its own.
+    /// Receives the request body: checks its declared length, then hashes, verifies, encrypts and stores it. Also returns whether the
+    /// client sent a checksum.
     pub(crate) async fn take_body(
         &self,
         call: &Call,
@@ -139,11 +133,11 @@ impl S3Api {
             (None, len) => len.or(context.inbound.declared_len).unwrap_or(u64::MAX).min(PUT_LEN_MAX),
         };
         let is_limited = !context.summary.is_signed_by_key && len > INLINE_BODY_LEN_MAX as u64;
-        let place = is_limited.then(|| {
+        let permits = is_limited.then(|| {
             let memory = self.untrusted_upload_memory.try_acquire_many(Transfer::Upload(len).held_len())?;
-            self.untrusted_uploads.try_acquire().map(|place| (place, memory))
+            self.untrusted_uploads.try_acquire().map(|slot| (slot, memory))
         });
-        let _place = place.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
+        let _permits = permits.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
         if let Some(delegate) = delegate {
             let stored = Box::pin(self.delegate_upload((context, delegate), (bucket, len), &expected, encryption));
             return Ok((stored.await?, expected.is_claimed()));
@@ -162,7 +156,7 @@ impl S3Api {
     }
 }
 
-/// The checksum that is kept of a body.
+/// The checksum to store with a body.
 pub(crate) fn checksum_of(stored: &Stored) -> Option<Checksum> {
     stored.digests.checksum.as_ref().map(|(algorithm, value)| Checksum {
         algorithm: *algorithm,

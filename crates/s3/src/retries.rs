@@ -15,12 +15,12 @@ use types::limits::REQUEST_ID_LEN_MAX;
 use types::object::Body;
 use types::transaction::{Operation, Transact};
 
-/// What lets the state machine know a retry.
+/// The token that identifies this write among retries.
 pub(crate) fn token(id: &Invocation, op: &Op, fingerprint: Option<[u8; 32]>) -> S3Result<RequestToken> {
     let digest = call_digest(op, fingerprint);
     let id = match id {
         Invocation::Request(id) => id.clone(),
-        // A request is one of a call by what it asks for, so another one is no misuse of the id.
+        // One SDK call may send several different requests under one ID, so the digest becomes part of the ID.
         Invocation::Call(id) => format!("{id}/{}", BASE64.encode(&digest[..12])),
     };
     if id.len() > REQUEST_ID_LEN_MAX {
@@ -29,8 +29,8 @@ pub(crate) fn token(id: &Invocation, op: &Op, fingerprint: Option<[u8; 32]>) -> 
     Ok(RequestToken { id, digest })
 }
 
-/// What a call asks for, without where its body lies and what that is encrypted with: a retry places it anew, under another key.
-/// Length, MD5 and checksum are left, which are those of the plain bytes. Under a customer's key, the `fingerprint` replaces them.
+/// Hashes an operation without its body's location and encryption key, which differ on a retry. The length, MD5 and checksum of the
+/// plain bytes remain. With SSE-C, `fingerprint` replaces them.
 fn call_digest(op: &Op, fingerprint: Option<[u8; 32]>) -> [u8; 32] {
     let bodyless = match op {
         Op::PutObject(put) => Cow::Owned(Op::PutObject(bodyless_put(put))),
@@ -78,7 +78,7 @@ fn bodyless_put(put: &PutObject) -> PutObject {
     put
 }
 
-/// Without what the gateway made of the source: that may have changed since, above all by the copy itself where it goes onto its source.
+/// Drops the values that were derived from the source. The source may change before a retry, for example by a copy onto itself.
 fn bodyless_copy(copy: &CopyObject) -> CopyObject {
     CopyObject { checksum: None, expect: None, anew: None, ..copy.clone() }
 }

@@ -1,5 +1,5 @@
-//! The S3 operations, on s3s. What is not listed in `operations!` answers `NotImplemented`, by s3s's
-//! defaults. `docs/s3.md` says what each one takes and answers.
+//! Connects the operations to s3s, behind the access check. s3s returns `NotImplemented` for an operation that `operations!` does not
+//! list.
 
 use std::sync::Arc;
 
@@ -26,13 +26,13 @@ impl S3Api {
     }
 }
 
-/// Lets requests in, or refuses them by their heads.
+/// Authorizes every S3 request from its head, before s3s parses the input or a body is received.
 struct AccessCheck(S3Api);
 
 #[async_trait::async_trait]
 impl S3Access for AccessCheck {
     async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result<()> {
-        expect_whole(request.s3_op().name(), request.uri())?;
+        refuse_subresources(request.s3_op().name(), request.uri())?;
         let context = request.extensions_mut().get::<Arc<RequestContext>>().cloned();
         let context = context.ok_or_else(|| s3_error!(InternalError, "request without context"))?;
         let operation = request.s3_op().name();
@@ -51,7 +51,7 @@ impl S3Access for AccessCheck {
         if !permission.actions.is_empty() {
             self.0.authorizer.authorize(&permission).await?;
         }
-        // Before the body is received. The length of a form upload is that of the whole form, and says too little.
+        // Checks the quota before the body is received. A form upload is skipped, because its length is that of the whole form.
         if is_upload
             && !context.has_form_file()
             && let (Some(key), Some(len)) = (&permission.object, context.payload_len())
@@ -72,15 +72,15 @@ fn expect_owner(headers: &HeaderMap, owner: &str) -> S3Result<()> {
     if expected.all(|id| is_owner(id.as_bytes())) { Ok(()) } else { Err(denied()) }
 }
 
-/// Whether a change is meant for the whole resource. s3s takes `DELETE /bucket/key?legal-hold` for the deletion of the object, since nothing
-/// else is done there with this method.
-fn expect_whole(operation: &str, uri: &Uri) -> S3Result<()> {
+/// Refuses a write whose query names a subresource that the operation does not have. s3s would route `DELETE /bucket/key?legal-hold` to
+/// DeleteObject, and the whole object would be deleted.
+fn refuse_subresources(operation: &str, uri: &Uri) -> S3Result<()> {
     let own = match operation {
         "CopyObject" | "CreateBucket" | "DeleteBucket" | "PutObject" => "",
         "DeleteObject" => "versionId",
         _ => return Ok(()),
     };
-    // What names a part of a resource has no value, but for these.
+    // Subresource parameters have no value, except for these three.
     let is_part = |name: &str, value: &str| value.is_empty() || ["partNumber", "uploadId", "versionId"].contains(&name);
     let mut parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let other = parameters
@@ -88,8 +88,8 @@ fn expect_whole(operation: &str, uri: &Uri) -> S3Result<()> {
     if other { Err(s3_error!(MethodNotAllowed)) } else { Ok(()) }
 }
 
-/// Implements [`S3`] by methods of the same names on [`S3Api`]: an inherent method goes before that of the
-/// trait. [`AccessCheck`] has let the request in; what is read is judged once more when it is there.
+/// Implements [`S3`] with the inherent methods of the same names on [`S3Api`]. [`AccessCheck`] has authorized the request; a read is
+/// authorized again before its response is released.
 macro_rules! operations {
     ($($method:ident($input:ident) -> $output:ident as $name:literal;)*) => {
         #[async_trait::async_trait]
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(without_action, [&"DeleteObjects"]);
     }
 
-    /// Reads of what nobody can set have a table of their own, by what stands in their URLs.
+    /// The reads of settings that cannot be changed have a table of their own.
     #[test]
     fn the_document_names_every_operation_and_no_other() {
         let document = include_str!("../../../docs/s3.md");
@@ -213,7 +213,7 @@ mod tests {
         let names = rows.flat_map(|row| row.split('|').nth(1).unwrap_or_default().split(','));
         let named: BTreeSet<&str> = names.map(str::trim).filter(|name| !name.starts_with('`')).collect();
         let is_unset = |name: &&str| UNSET.iter().any(|method| method.replace('_', "").eq_ignore_ascii_case(name));
-        let built: BTreeSet<&str> = OPERATIONS.iter().copied().filter(|name| !is_unset(name)).collect();
-        assert_eq!(named, built);
+        let is_supported: BTreeSet<&str> = OPERATIONS.iter().copied().filter(|name| !is_unset(name)).collect();
+        assert_eq!(named, is_supported);
     }
 }

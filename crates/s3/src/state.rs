@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use access::Authorizer;
 use aws_lc_rs::digest;
-use node::{BucketCache, Node, WriteError};
+use node::{BucketCache, Kept, Node, WriteError};
 use s3s::S3Result;
 use s3s::dto::Owner;
 use s3wire::error;
 use tokio::sync::Semaphore;
-use types::attributes::Attributes;
+use types::lifecycle::{Lifecycle, LifecycleRule};
 
-use crate::call::Call;
-use crate::lifecycle::CachedLifecycle;
 use crate::limits::{LIFECYCLE_CACHE_LEN_MAX, SENT_HELD_LEN, UNTRUSTED_UPLOADS_MAX};
-use crate::storage_class;
 
 /// The settings of the S3 API.
 #[derive(Clone, Debug)]
@@ -28,24 +25,22 @@ pub struct S3Config {
     pub sending_len_max: usize,
 }
 
-/// The S3 side of a node.
+/// The S3 API of a node. Clones share their caches and budgets.
 #[derive(Clone)]
 pub struct S3Api {
     pub(crate) node: Node,
     pub(crate) authorizer: Authorizer,
     pub(crate) region: Arc<str>,
     pub(crate) body_idle: Duration,
-
     pub(crate) lifecycle_cache: Arc<BucketCache<CachedLifecycle>>,
     pub(crate) owner: Arc<str>,
-
-    /// For what is read of bodies and not sent yet: a permit for each byte.
+    /// The budget for response bodies that were read and not yet sent: a permit for each byte.
     pub(crate) sending: Arc<Semaphore>,
-    /// The part of that which *strangers* may hold: those who come with a presigned URL, or without a signature.
+    /// The share of `sending` for *untrusted* requests: those that are anonymous or presigned.
     pub(crate) untrusted_sending: Arc<Semaphore>,
-    /// For the long bodies that strangers send: a permit for each.
+    /// A permit for each large untrusted upload.
     pub(crate) untrusted_uploads: Arc<Semaphore>,
-    /// The part of the memory for uploads that those bodies may hold: a permit for each byte.
+    /// The share of the upload memory for untrusted uploads: a permit for each byte.
     pub(crate) untrusted_upload_memory: Arc<Semaphore>,
 }
 
@@ -55,7 +50,6 @@ impl S3Api {
         let owner = digest::digest(&digest::SHA256, node.cluster().to_string().as_bytes());
         let owner: String = owner.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         let plan = *node.memory().plan();
-
         let lifecycle_cache = Arc::new(BucketCache::new(LIFECYCLE_CACHE_LEN_MAX.min(plan.rules_len)));
         Self {
             authorizer,
@@ -64,7 +58,6 @@ impl S3Api {
             body_idle: config.body_idle_timeout,
             lifecycle_cache,
             owner: owner.into(),
-
             sending: Arc::new(Semaphore::new(config.sending_len_max)),
             untrusted_sending: Arc::new(Semaphore::new(
                 (config.sending_len_max.min(plan.share_len()) / 2).max(SENT_HELD_LEN as usize),
@@ -74,7 +67,7 @@ impl S3Api {
         }
     }
 
-    /// The one owner of everything: the cluster.
+    /// The cluster owns all buckets and objects.
     pub(crate) fn owner(&self) -> Owner {
         Owner { display_name: Some("entangle".to_owned()), id: Some(self.owner.to_string()) }
     }
@@ -94,10 +87,17 @@ impl S3Api {
             Err(error::write(&WriteError::Outdated { has, needed }))
         }
     }
+}
 
-    /// Adds the ACL and the storage class that a write asks for to the attributes of its object.
-    pub(crate) fn attributes(&self, call: &mut Call, given: Attributes) -> S3Result<Attributes> {
-        let storage_class = storage_class::of_headers(&call.headers)?;
-        Ok(Attributes { acl: self.object_acl(call.take_acl()), storage_class, ..given })
+/// The cached lifecycle of a bucket; `None` if it has none.
+pub(crate) struct CachedLifecycle(pub(crate) Option<Lifecycle>);
+
+impl Kept for CachedLifecycle {
+    fn held_len(&self) -> usize {
+        let rule = |rule: &LifecycleRule| {
+            let tags: usize = rule.filter.tags.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
+            size_of::<LifecycleRule>() + rule.id.len() + rule.filter.prefix.as_ref().map_or(0, String::len) + tags
+        };
+        size_of::<Self>() + self.0.iter().flat_map(|lifecycle| &lifecycle.rules).map(rule).sum::<usize>()
     }
 }

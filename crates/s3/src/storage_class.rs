@@ -16,11 +16,11 @@ const CLASSES: [StorageClass; 6] = [
 
 /// The class that a request asks for.
 pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<StorageClass> {
-    let Some(asked) = headers.get("x-amz-storage-class") else { return Ok(StorageClass::Standard) };
-    if asked == "GLACIER" || asked == "DEEP_ARCHIVE" {
+    let Some(requested) = headers.get("x-amz-storage-class") else { return Ok(StorageClass::Standard) };
+    if requested == "GLACIER" || requested == "DEEP_ARCHIVE" {
         return Err(s3_error!(NotImplemented, "Storage classes whose objects must be restored are not implemented"));
     }
-    CLASSES.into_iter().find(|class| asked == name(*class)).ok_or_else(|| {
+    CLASSES.into_iter().find(|class| requested == name(*class)).ok_or_else(|| {
         custom("InvalidStorageClass", StatusCode::BAD_REQUEST, "The storage class you specified is not valid")
     })
 }

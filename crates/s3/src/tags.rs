@@ -1,4 +1,4 @@
-//! Tags of objects and buckets: how S3 writes them, what it allows in them, and the operations on them.
+//! Tags of objects and buckets: parsing, validation and the tagging operations.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ use crate::call::Call;
 use crate::limits::BUCKET_TAGS_MAX;
 use crate::state::S3Api;
 
-/// Tags by key, which stands once, in rising order.
+/// Tags, sorted by key. Keys are unique.
 pub(crate) type Tags = Vec<(String, String)>;
 
 impl S3Api {
@@ -91,7 +91,7 @@ impl S3Api {
     }
 }
 
-/// The tags of a bucket as they are stored. No tags are what a bucket has that never got any.
+/// The document that stores a bucket's tags. An empty tag set removes the document.
 pub(crate) fn bucket_document(given: Vec<Tag>) -> S3Result<Option<Document>> {
     let tag_set: Vec<Tag> = of_document(given, BUCKET_TAGS_MAX)?.iter().map(tag).collect();
     if tag_set.is_empty() { Ok(None) } else { documents::write(&Tagging { tag_set }).map(Some) }
@@ -109,7 +109,7 @@ pub(crate) fn of_bucket_configuration(document: &[u8]) -> S3Result<Vec<Tag>> {
     list.and_then(|list| tags.expect_eof().map(|()| list)).map_err(|_| s3_error!(MalformedXML))
 }
 
-/// A tag as S3's documents have it.
+/// Converts a tag for s3s.
 pub(crate) fn tag((key, value): &(String, String)) -> Tag {
     Tag { key: Some(key.clone()), value: Some(value.clone()) }
 }
@@ -144,7 +144,7 @@ pub(crate) fn of_header(query: Option<&str>) -> S3Result<Tags> {
     checked(tags, OBJECT_TAGS_MAX, malformed)
 }
 
-/// `None` where a `%` begins no byte, or the bytes are no UTF-8.
+/// `None` if a `%` is not followed by two hex digits, or the bytes are not UTF-8.
 fn decode(text: &str) -> Option<String> {
     let is_byte =
         |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
@@ -158,7 +158,7 @@ fn invalid(message: &str) -> S3Error {
     custom("InvalidTag", StatusCode::BAD_REQUEST, message)
 }
 
-/// Tags as S3 allows them, in order of key.
+/// Validates tags by the rules of S3, and sorts them.
 fn checked(mut tags: Tags, max: usize, duplicate: impl Fn() -> S3Error) -> S3Result<Tags> {
     for (key, value) in &tags {
         if key.is_empty() || !fits(key, TAG_KEY_CHARS_MAX) {
@@ -182,7 +182,7 @@ fn checked(mut tags: Tags, max: usize, duplicate: impl Fn() -> S3Error) -> S3Res
     Ok(tags)
 }
 
-/// Letters, digits, blanks and `_.:/=+-@`; lengths count as in UTF-16, as AWS has it.
+/// Allows letters, digits, spaces and `_.:/=+-@`. As in AWS, lengths count UTF-16 code units.
 fn fits(text: &str, chars_max: usize) -> bool {
     let is_blank = |c: char| c.is_whitespace() && !c.is_control();
     let allowed = |c: char| c.is_alphanumeric() || is_blank(c) || "_.:/=+-@".contains(c);

@@ -1,4 +1,4 @@
-//! Transactions: what they need to be granted, and what becomes of their bodies on the way. Execution judges the rest.
+//! Transactions: their limits, their permissions, and the preparation of their bodies. Execution checks the rest.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ impl Transactions for S3Api {
         let mut call = Call::of(&mut request)?;
         check(&op)?;
         call.others = permissions(call.context.permission()?, &op);
-        // Nothing is read or stored for whom it will be refused.
+        // Authorize first, so that nothing is read or stored for a caller who will be refused.
         self.authorize_write(&call).await?;
         for index in 0..op.operations.len() {
             let derived = self.derive_copy(&op.operations, index).await?;
@@ -79,7 +79,7 @@ impl S3Api {
         Ok(())
     }
 
-    /// What a copy needs of its source's bytes: nothing, but where they have to be encrypted.
+    /// A copy needs its source's bytes only if they must be encrypted for the destination.
     async fn derive_copy(&self, operations: &[Operation], index: usize) -> S3Result<Derived> {
         let Operation::Copy(copy) = &operations[index] else { return Ok(Derived::default()) };
         if !self.demands_encryption(&copy.bucket)? {
@@ -87,11 +87,11 @@ impl S3Api {
         }
         let source = (copy.source.bucket.as_str(), copy.source.key.as_str());
         let is_changed_before = operations[..index].iter().any(|before| before.key() == source);
-        // Who names a version means one that there is already.
+        // A named version existed before this transaction.
         if !is_changed_before || copy.source.version.is_some() {
             return self.derive(&copy.source, &copy.bucket, None, true).await;
         }
-        // What the transaction writes there is encrypted.
+        // The transaction's own write to the source is already encrypted.
         if self.demands_encryption(source.0)? {
             return Ok(Derived::default());
         }
@@ -103,7 +103,7 @@ impl S3Api {
     }
 }
 
-/// Refuses what is beyond the limits before anything is done for it.
+/// Checks the limits before any work is done.
 fn check(op: &Transact) -> S3Result<()> {
     if op.operations.is_empty() {
         return Err(s3_error!(InvalidArgument, "A transaction has at least one operation."));
@@ -130,7 +130,7 @@ fn check(op: &Transact) -> S3Result<()> {
     Ok(())
 }
 
-/// All that a transaction reads and writes. A compare tells of an object what its head does.
+/// The permissions for all reads and writes. A compare reveals as much as HeadObject, so it needs `GetObject`.
 fn permissions(base: &Permission, op: &Transact) -> Vec<Permission> {
     let compares = op.compares.iter().map(|compare| base.to(Action::GetObject, &compare.bucket, &compare.key));
     let operations = op.operations.iter().flat_map(|operation| {

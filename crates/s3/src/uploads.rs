@@ -17,8 +17,8 @@ impl S3Api {
         &self,
         request: S3Request<ListMultipartUploadsInput>,
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
-        // Who may list a public bucket need not know the access keys of its writers.
-        let is_known = RequestContext::of(&request)?.signer.is_some();
+        // Anonymous clients that list a public bucket must not learn the access key IDs of its writers.
+        let is_signed = RequestContext::of(&request)?.signer.is_some();
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let max = page_len(input.max_uploads, "max-uploads")?;
@@ -60,7 +60,7 @@ impl S3Api {
             is_truncated: Some(next_key.is_some()),
             next_key_marker: next_key.map(|key| encoding.name(&key)),
             next_upload_id_marker: next_upload,
-            uploads: Some(page.uploads.into_iter().map(|entry| self.upload(entry, encoding, is_known)).collect()),
+            uploads: Some(page.uploads.into_iter().map(|entry| self.upload(entry, encoding, is_signed)).collect()),
             common_prefixes: encoding.prefixes(&page.prefixes),
             delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
             encoding_type: input.encoding_type,
@@ -68,9 +68,9 @@ impl S3Api {
         }))
     }
 
-    fn upload(&self, entry: UploadEntry, encoding: Encoding, is_known: bool) -> MultipartUpload {
+    fn upload(&self, entry: UploadEntry, encoding: Encoding, is_signed: bool) -> MultipartUpload {
         let owner = self.owner();
-        let initiator = if is_known { Some(entry.row.principal) } else { owner.display_name.clone() };
+        let initiator = if is_signed { Some(entry.row.principal) } else { owner.display_name.clone() };
         MultipartUpload {
             checksum_algorithm: entry.row.checksum.map(|(algorithm, _)| checksums::algorithm(algorithm)),
             checksum_type: entry.row.checksum.map(|(_, kind)| checksums::kind(kind)),

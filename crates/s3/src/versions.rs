@@ -5,10 +5,8 @@ use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOut
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
 use s3wire::reads;
-use types::OrderKey;
-use types::command::VersionSelector;
 
-use crate::convert::{etag, len_i64, timestamp};
+use crate::convert::{etag, len_i64, selector_text, timestamp};
 use crate::list::{Encoding, blocking, page_len};
 use crate::state::S3Api;
 use crate::{checksums, storage_class};
@@ -89,12 +87,5 @@ impl S3Api {
             owner: Some(self.owner()),
             version_id: Some(entry.row.version_text()),
         }
-    }
-}
-
-pub(crate) fn selector_text(selector: VersionSelector) -> String {
-    match selector {
-        VersionSelector::Null => "null".to_owned(),
-        VersionSelector::Id(order) => OrderKey::to_hex(order),
     }
 }

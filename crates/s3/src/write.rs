@@ -15,11 +15,11 @@ use crate::retries::token;
 use crate::state::S3Api;
 use crate::{conditions, headers};
 
-/// A write that was not done: the rules by which it was judged have changed since. It is to be judged again.
+/// A write that was not applied, because the rules that authorized it changed before it executed. It must be authorized again.
 pub(crate) struct RulesChanged(pub(crate) Box<Op>);
 
 impl S3Api {
-    /// Writes, and turns a refusal into its error. Both answers carry receipt and order.
+    /// Authorizes and commits `op`. A refusal becomes an error. Both results carry the receipt and the order key as headers.
     pub(crate) fn write(&self, call: &Call, op: Op) -> impl Future<Output = S3Result<(Outcome, HeaderMap)>> {
         self.write_boxed(call, Box::new(op))
     }
@@ -30,11 +30,11 @@ impl S3Api {
             return Err(s3_error!(NotImplemented, "This operation sets no ACL: x-amz-acl"));
         }
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
-            let judged = self.authorize_write(call).await?;
+            let versions = self.authorize_write(call).await?;
             self.check_quota(&op)?;
-            match self.propose(call, op, judged).await? {
+            match self.propose(call, op, versions).await? {
                 Ok((outcome, mut headers)) => {
-                    self.tell_expiration(call, &outcome, &mut headers);
+                    self.add_expiration_header(call, &outcome, &mut headers);
                     return Ok((outcome, headers));
                 }
                 Err(RulesChanged(refused)) => op = refused,
@@ -43,18 +43,18 @@ impl S3Api {
         Err(rules_keep_changing())
     }
 
-    /// Writes what was judged so.
+    /// Proposes a write that was authorized under the rules with these `versions`.
     pub(crate) async fn propose(
         &self,
         call: &Call,
         op: Box<Op>,
-        judged: Vec<Judged>,
+        versions: Vec<Judged>,
     ) -> S3Result<Result<(Outcome, HeaderMap), RulesChanged>> {
         let invocation = call.context.summary.invocation.as_ref().filter(|_| !call.is_follow_up);
         let request = invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?;
         let wait = headers::wait(&call.headers)?;
         let is_change = matches!(*op, Op::ChangeObject(_));
-        let request = WriteRequest { principal: call.principal.clone(), request, op: *op, wait, judged };
+        let request = WriteRequest { principal: call.principal.clone(), request, op: *op, wait, judged: versions };
         let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
         if let Some(refused) = written.refused {
             // Another member may have coordinated the write, and executed the change before this node.
@@ -76,12 +76,12 @@ impl S3Api {
     }
 }
 
-/// The rules changed each time that a write was judged.
+/// The error after the rules changed during every attempt.
 pub(crate) fn rules_keep_changing() -> S3Error {
     s3_error!(ServiceUnavailable, "The bucket's access settings keep changing; try again.")
 }
 
-/// An outcome that the operation cannot have: a defect, not the client's doing.
+/// The error for an outcome that the operation cannot have, which is a bug.
 pub(crate) fn unexpected(outcome: &Outcome) -> S3Error {
     tracing::error!(?outcome, "an operation had an unexpected outcome");
     s3_error!(InternalError)

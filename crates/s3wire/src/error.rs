@@ -8,7 +8,7 @@ use types::state::ReadError;
 
 use crate::body::{BodyFault, FormError, ReceiveError};
 
-/// Says that a write may have taken place, or has, although it was not acknowledged.
+/// Tells the client that a write which was not acknowledged may have been applied (`unknown`), or was (`done`).
 const OUTCOME_HEADER: HeaderName = HeaderName::from_static("x-entangle-outcome");
 
 /// An error with a code that s3s does not know, or with another status than s3s gives it.
@@ -19,13 +19,13 @@ pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>
     error
 }
 
-/// A condition that did not hold, named as S3 names it: `If-None-Match`. s3s has no place for the name but the message;
-/// `response::complete_error` puts it where clients look for it.
+/// A failed precondition with its S3 name, such as `If-None-Match`. s3s has no field for the name, so it travels as the message until
+/// `response::complete_error` moves it to `<Condition>`.
 pub fn precondition(name: impl Into<String>) -> S3Error {
     S3Error::with_message(S3ErrorCode::PreconditionFailed, name.into())
 }
 
-/// The answer to a write that the state machine refused.
+/// The error for a write that the state machine refused.
 pub fn refusal(refusal: &Refusal) -> S3Error {
     match refusal {
         Refusal::NoSuchBucket => s3_error!(NoSuchBucket),
@@ -100,18 +100,18 @@ pub fn refusal(refusal: &Refusal) -> S3Error {
     }
 }
 
-/// The answer to a write that was not acknowledged.
+/// The error for a write that was not acknowledged.
 pub fn write(error: &WriteError) -> S3Error {
     let mut response = match error {
         WriteError::SlowDown(_) => s3_error!(SlowDown, "Please reduce your request rate."),
-        // A full disk is not 507: the SDKs try 503 again, and there may be room by then.
+        // A full disk is 503 and not 507: SDKs retry a 503, and space may be free by then.
         WriteError::DiskFull { .. } | WriteError::NotReady(_) | WriteError::NoQuorum { .. } | WriteError::Vaults(_) => {
             S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string()))
         }
         WriteError::Outdated { .. } | WriteError::NoWitnesses | WriteError::NoErasure => {
             S3Error::with_message(S3ErrorCode::NotImplemented, sentence(&error.to_string()))
         }
-        // No 5xx, at which clients write again by themselves.
+        // Not a 5xx, because clients would retry a write that has already been applied.
         WriteError::Unproved => custom("NotProvedYet", StatusCode::FAILED_DEPENDENCY, sentence(&error.to_string())),
         WriteError::Stopping => s3_error!(ServiceUnavailable, "The server is stopping. Please try again."),
         WriteError::TimedOut => s3_error!(
@@ -134,20 +134,20 @@ pub fn write(error: &WriteError) -> S3Error {
     response
 }
 
-/// The words of an error as a sentence.
+/// Capitalizes an error message, and adds a full stop.
 pub fn sentence(text: &str) -> String {
     let mut chars = text.chars();
     let first = chars.next().map(|c| c.to_uppercase().to_string()).unwrap_or_default();
     format!("{first}{}.", chars.as_str())
 }
 
-/// The answer when the state cannot be read.
+/// The error when the state cannot be read.
 pub fn read(error: &ReadError) -> S3Error {
     tracing::error!(%error, "a read failed");
     s3_error!(InternalError, "We encountered an internal error. Please try again.")
 }
 
-/// The answer when a stored body cannot be given.
+/// The error when a stored body cannot be read.
 pub fn stored_body(error: &BodyError) -> S3Error {
     tracing::error!(%error, "a stored body could not be read");
     if let BodyError::Unavailable(_) = error {
@@ -156,7 +156,7 @@ pub fn stored_body(error: &BodyError) -> S3Error {
     s3_error!(InternalError, "We encountered an internal error. Please try again.")
 }
 
-/// The answer to a body that was refused.
+/// The error for an invalid request body.
 pub fn fault(fault: &BodyFault) -> S3Error {
     let message = fault.to_string();
     match fault {
@@ -172,7 +172,7 @@ pub fn fault(fault: &BodyFault) -> S3Error {
             custom("MaxPostPreDataLengthExceededError", StatusCode::BAD_REQUEST, message)
         }
         BodyFault::Form(FormError::NoFile) => S3Error::with_message(S3ErrorCode::InvalidArgument, message),
-        BodyFault::NoRoom => S3Error::with_message(S3ErrorCode::SlowDown, message),
+        BodyFault::NoMemory => S3Error::with_message(S3ErrorCode::SlowDown, message),
         BodyFault::Framing(_) | BodyFault::Trailer(_) => S3Error::with_message(S3ErrorCode::InvalidRequest, message),
         BodyFault::ChunkSignature => S3Error::with_message(S3ErrorCode::SignatureDoesNotMatch, message),
         BodyFault::PayloadHash => custom("XAmzContentSHA256Mismatch", StatusCode::BAD_REQUEST, message),
@@ -180,7 +180,7 @@ pub fn fault(fault: &BodyFault) -> S3Error {
     }
 }
 
-/// The answer to a body that was not taken in.
+/// The error for a body that could not be received.
 pub fn receive(error: &ReceiveError) -> S3Error {
     match error {
         ReceiveError::Fault(reason) => fault(reason),
@@ -188,7 +188,7 @@ pub fn receive(error: &ReceiveError) -> S3Error {
     }
 }
 
-/// The sentence for a code that came without one.
+/// The message for an error that has only a code.
 pub fn default_message(code: &str) -> &'static str {
     match code {
         "AccessDenied" => "Access Denied",
@@ -282,10 +282,10 @@ mod tests {
     #[test]
     fn faults_have_their_codes() {
         let cases = [
-            (BodyFault::Incomplete { declared: 2, came: 1 }, "IncompleteBody", 400),
+            (BodyFault::Incomplete { declared: 2, received: 1 }, "IncompleteBody", 400),
             (BodyFault::Stalled, "RequestTimeout", 400),
             (BodyFault::ChunkSignature, "SignatureDoesNotMatch", 403),
-            (BodyFault::NoRoom, "SlowDown", 503),
+            (BodyFault::NoMemory, "SlowDown", 503),
             (BodyFault::PayloadHash, "XAmzContentSHA256Mismatch", 400),
             (BodyFault::Md5, "BadDigest", 400),
             (BodyFault::Checksum(ChecksumAlgorithm::Crc32), "BadDigest", 400),

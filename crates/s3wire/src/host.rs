@@ -10,7 +10,7 @@ use s3s::host::{S3Host, VirtualHost};
 #[derive(Clone, Debug)]
 pub struct Domains(Vec<String>);
 
-/// A configured domain is none.
+/// A configured domain is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a domain name; give it without scheme, port and path, as in `s3.example.com`")]
 pub struct DomainError(pub String);

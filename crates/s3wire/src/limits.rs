@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Bytes of a refused body that are read and dropped, so that the client sees the answer.
+/// Bytes of a refused body that are read and dropped, so that the client sees the response.
 pub const REFUSED_BODY_LEN_MAX: u64 = 16 * 1024 * 1024;
 /// Time that is spent on reading and dropping a refused body.
 pub const REFUSED_BODY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Names of buckets: the rules of AWS for general purpose buckets, and the one name of our own.
+//! Bucket names: the rules of AWS for general purpose buckets, and the name that the native routes reserve.
 
 use std::net::Ipv4Addr;
 
@@ -7,7 +7,7 @@ use s3s::validation::NameValidation;
 /// First path segment of the native routes. No bucket can have it.
 pub(crate) const NATIVE_SEGMENT: &str = "_entangle";
 
-/// Whether a bucket may be made under this name.
+/// Whether a bucket may have this name.
 #[must_use]
 pub fn is_bucket_name(name: &str) -> bool {
     let bytes = name.as_bytes();
@@ -22,7 +22,7 @@ pub fn is_bucket_name(name: &str) -> bool {
         && !["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// Lets s3s parse the native routes; buckets under other wrong names are refused before any lookup.
+/// Lets s3s parse the paths of native routes. It refuses every other invalid bucket name before any lookup.
 pub struct BucketNames;
 
 impl NameValidation for BucketNames {

@@ -11,7 +11,7 @@ const RECEIPT_HEADER: HeaderName = HeaderName::from_static("x-entangle-receipt")
 /// The order key of the write, in hex.
 pub const ORDER_HEADER: HeaderName = HeaderName::from_static("x-entangle-order");
 
-/// Where the entry of a write stands in the ledger, and the receipt.
+/// The headers with a write's order key and receipt.
 pub fn receipt_headers(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
     let mut headers = order_header(order);
     if let Some(receipt) = receipt
@@ -22,9 +22,9 @@ pub fn receipt_headers(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
     headers
 }
 
-/// The order key of a write, as answers to it and to reads of what it wrote tell it.
+/// The header with a write's order key. Reads of the written object return it too.
 pub fn order_header(order: OrderKey) -> HeaderMap {
-    /// The map usually becomes that of the response, so it has room for all its headers.
+    /// The map usually becomes that of the response, so it gets capacity for all its headers.
     const RESPONSE_HEADERS: usize = 12;
     let mut headers = HeaderMap::with_capacity(RESPONSE_HEADERS);
     if let Ok(value) = HeaderValue::try_from(order.to_hex()) {
@@ -33,7 +33,7 @@ pub fn order_header(order: OrderKey) -> HeaderMap {
     headers
 }
 
-/// `versionId` as clients send it.
+/// Parses a `versionId`.
 pub fn version_selector(text: Option<&str>) -> S3Result<Option<VersionSelector>> {
     match text {
         None => Ok(None),

@@ -6,10 +6,10 @@ use s3s::{Body, S3Error};
 use crate::error::default_message;
 use crate::request::RequestId;
 
-/// The error document that s3s makes ends so.
+/// The end of every error document from s3s.
 const ERROR_END: &str = "</Error>";
 
-/// An error as an answer.
+/// Converts an error into a response.
 pub fn of_error(error: S3Error) -> Response<Body> {
     let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     match error.to_http_response() {
@@ -58,7 +58,7 @@ pub fn complete_error(response: &mut Response<Body>, method: &Method, path: &str
     }
     let mut document = text.to_owned();
     if code == "PreconditionFailed" {
-        // By the condition s3fs tells a file that exists from one that has changed.
+        // s3fs reads `<Condition>` to distinguish a file that exists from one that has changed.
         document = document.replace("Message>", "Condition>");
     }
     if !document.contains("<Message>") {

@@ -46,7 +46,7 @@ impl Signer {
     }
 }
 
-/// What chunk signatures are computed from beside the chunks.
+/// The inputs of chunk signatures, besides the chunks themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ChunkScope {
     /// `x-amz-date`.

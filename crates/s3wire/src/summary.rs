@@ -8,7 +8,7 @@ use crate::signature::{Chunking, Location, Signer};
 /// What `x-amz-content-sha256` says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum PayloadHash {
-    /// Nothing.
+    /// The signature does not cover the payload.
     #[default]
     Unsigned,
     /// The SHA-256 of the payload.
@@ -17,26 +17,26 @@ pub enum PayloadHash {
     Chunked(Chunking),
 }
 
-/// An id by which a request can be known as a retry.
+/// An ID by which a retry is recognized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invocation {
-    /// `x-entangle-request-id`: who sends it means one request by it.
+    /// `x-entangle-request-id`, which identifies exactly one request.
     Request(String),
     /// `amz-sdk-invocation-id`: one call of an SDK, which may be several requests. The AWS Common Runtime gives one id to all parts of
     /// an upload.
     Call(String),
 }
 
-/// What the head of a request says, as far as the gateway itself needs it.
+/// The values from a request head that are needed outside s3s.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeadSummary {
-    /// How the payload is vouched for.
+    /// How the payload is signed or encoded.
     pub payload: PayloadHash,
     /// `x-amz-decoded-content-length`.
     pub(crate) decoded_len: Option<u64>,
-    /// The id that marks retries of one call, if the client sent one that counts.
+    /// The ID for recognizing retries, if the client sent a usable one.
     pub invocation: Option<Invocation>,
-    /// It is signed in the `Authorization` header: by who has the access key, not by who was given a URL.
+    /// The signature is in the `Authorization` header, so the sender has the secret key and not just a presigned URL.
     pub is_signed_by_key: bool,
 }
 
@@ -86,8 +86,8 @@ fn sha256_of(text: &str) -> Option<[u8; 32]> {
     hex::decode_to_slice(text, &mut hash).ok().map(|()| hash)
 }
 
-/// Our own header counts as it is; that of the SDKs where the call is signed in its head, as theirs are. It need not be among
-/// what is signed: botocore adds it afterwards (`DESIGN.md` says why that is safe).
+/// `x-entangle-request-id` always counts. `amz-sdk-invocation-id` counts only with a signature in the `Authorization` header, as SDKs
+/// send it. The signature need not cover it: botocore adds it after signing (`DESIGN.md` explains why that is safe).
 fn invocation(headers: &HeaderMap, is_sdk_call: bool) -> Option<Invocation> {
     let id =
         |name| headers.get(name).and_then(|value| value.to_str().ok()).filter(|id| !id.is_empty()).map(str::to_owned);

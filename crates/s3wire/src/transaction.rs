@@ -8,7 +8,7 @@ use types::transaction::Transact;
 
 use crate::error;
 
-/// Names the part that stands against a transaction: `compare 0`, `operation 3`.
+/// Names the part that aborted a transaction: `compare 0`, `operation 3`.
 const FAILED_HEADER: HeaderName = HeaderName::from_static("x-entangle-failed");
 
 /// Runs transactions on the write path of S3. The crates `s3` and `admin` meet only here, so that they compile side by side.
@@ -18,13 +18,13 @@ pub trait Transactions: Send + Sync {
     async fn transact(&self, request: S3Request<Body>, op: Transact) -> S3Result<(Vec<Changed>, HeaderMap)>;
 }
 
-/// Why nothing of a transaction was done. A compare that does not hold is that, also where the key is missing.
+/// The error for an aborted transaction. A failed compare is `PreconditionFailed`, even if its key does not exist.
 pub fn abort_error(aborted: &Aborted) -> S3Error {
     match (aborted.part, &aborted.refusal) {
         (Part::Compare(_), Refusal::NoSuchKey | Refusal::PreconditionFailed) => {
             error::precondition(part_text(aborted.part))
         }
-        // Here it would be the same another time.
+        // Not `SlowDown`: a retry would fail in the same way.
         (_, Refusal::TooManyRows) => {
             s3_error!(InvalidRequest, "The transaction changes too much at once; split it into several.")
         }
@@ -32,7 +32,7 @@ pub fn abort_error(aborted: &Aborted) -> S3Error {
     }
 }
 
-/// Tells which part stood against a transaction.
+/// The header that names the part that aborted a transaction.
 pub fn failed_header(part: Part) -> Option<(HeaderName, HeaderValue)> {
     Some((FAILED_HEADER, HeaderValue::try_from(part_text(part)).ok()?))
 }

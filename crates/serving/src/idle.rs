@@ -1,7 +1,7 @@
-//! How long a connection may stay open while nothing happens on it.
+//! Closes connections that stay idle.
 //!
-//! hyper watches only the heads of HTTP/1 requests. A client that says nothing at all, stops in the middle of the
-//! HTTP/2 preface, keeps an HTTP/2 connection without a stream, or takes nothing of an answer, would hold its place for ever.
+//! hyper's timeout covers only the heads of HTTP/1 requests. Without this module a client could hold a connection slot forever: by
+//! sending nothing, stopping within the HTTP/2 preface, opening no stream, or never reading a response.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::peer::Peer;
 
-/// What happens on one connection. Clones speak of the same one.
+/// The activity of one connection. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Activity {
     inner: Arc<Inner>,
@@ -28,9 +28,9 @@ pub(crate) struct Activity {
 
 struct Inner {
     opened: Instant,
-    /// Requests that are being worked on. One whose client has to take a piece of its answer, before the next one is made, is none.
+    /// Requests that the server is working on. A request that waits for its client to read does not count.
     in_flight: AtomicUsize,
-    /// Since `opened`, when a request ended or bytes were sent.
+    /// Milliseconds from `opened` to the last end of a request or the last bytes sent.
     last_ms: AtomicU64,
 }
 
@@ -67,10 +67,10 @@ impl Activity {
     }
 }
 
-/// A request from its head to the end of its answer's body.
+/// A request, from its head to the end of its response body.
 struct InFlight {
     activity: Activity,
-    /// It is the client's turn.
+    /// The server waits for the client to read.
     waits: bool,
 }
 
@@ -96,7 +96,7 @@ impl Drop for InFlight {
     }
 }
 
-/// A service whose requests count as activity, and know where they come from.
+/// Wraps a service: counts its requests as activity, and adds the client's address to them.
 pub(crate) struct Watched<S> {
     pub(crate) service: S,
     pub(crate) peer: Peer,
@@ -118,14 +118,14 @@ where
         let response = self.service.call(request);
         Box::pin(async move {
             let response = response.await?;
-            // Over HTTP/2 nobody asks for the body before the client has room for it.
+            // HTTP/2 does not poll the body until the client's flow-control window is open.
             in_flight.wait_for_client(true);
             Ok(response.map(|body| WatchedBody { body: Box::pin(body), in_flight }))
         })
     }
 }
 
-/// The body of an answer in flight.
+/// The response body of a request in flight.
 pub(crate) struct WatchedBody<B> {
     body: Pin<Box<B>>,
     in_flight: InFlight,
@@ -140,7 +140,7 @@ impl<B: http_body::Body> http_body::Body for WatchedBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
         let polled = self.body.as_mut().poll_frame(context);
-        // Nobody asks for the next piece before the client has taken most of this one.
+        // hyper polls for the next frame only after the client has read most of this one.
         self.in_flight.wait_for_client(polled.is_ready());
         polled
     }
@@ -154,7 +154,7 @@ impl<B: http_body::Body> http_body::Body for WatchedBody<B> {
     }
 }
 
-/// A stream on which bytes sent count as activity: an answer may leave long after its body was read to the end.
+/// A stream on which sent bytes count as activity. A response may still be in the buffers long after its body has ended.
 pub(crate) struct WatchedStream<T> {
     pub(crate) stream: T,
     pub(crate) activity: Activity,
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_nobody_takes_is_idleness() {
+    fn an_unread_response_counts_as_idle() {
         let activity = Activity::new();
         let mut request = activity.begin();
         request.wait_for_client(true);

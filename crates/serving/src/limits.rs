@@ -16,7 +16,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without a byte after which a request body counts as stalled.
 pub const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time that requests in flight are given when the gateway stops.
+/// Time that requests in flight get to finish at shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time after which changed TLS files are noticed.
 pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(5);

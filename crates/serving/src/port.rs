@@ -38,7 +38,7 @@ pub struct Port {
     pub tls: Option<Tls>,
     /// Time that requests in flight get to finish at shutdown.
     pub drain: Duration,
-    /// Time that a connection may stay open while nothing happens on it, or the head of a request take.
+    /// Time that a connection may stay idle, and time that a client may take to send a request head.
     pub idle: Duration,
     /// Counts the open connections.
     pub metrics: Option<Arc<Metrics>>,
@@ -77,9 +77,9 @@ impl Port {
             tasks.spawn(async move {
                 let _held = (permit, open);
                 match tls {
-                    None => converse(stream, peer, service, watcher, idle).await,
+                    None => serve_connection(stream, peer, service, watcher, idle).await,
                     Some(tls) => match timeout(TLS_HANDSHAKE_TIMEOUT, tls.acceptor().accept(stream)).await {
-                        Ok(Ok(stream)) => converse(stream, peer, service, watcher, idle).await,
+                        Ok(Ok(stream)) => serve_connection(stream, peer, service, watcher, idle).await,
                         Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
                         Err(_) => tracing::debug!("a TLS handshake took too long"),
                     },
@@ -107,7 +107,7 @@ async fn accept(
     Ok((stream, Peer(address.ip()), permit))
 }
 
-async fn converse<T, S, B>(stream: T, peer: Peer, service: S, watcher: Watcher, idle: Duration)
+async fn serve_connection<T, S, B>(stream: T, peer: Peer, service: S, watcher: Watcher, idle: Duration)
 where
     T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Send + 'static,

@@ -26,7 +26,7 @@ pub struct TlsConfig {
 /// A file's modification time and length.
 type Stamp = (Option<SystemTime>, u64);
 
-/// The TLS side of a port. Connections keep what they began with.
+/// The TLS configuration of a port. A reload does not affect open connections.
 #[derive(Clone)]
 pub struct Tls {
     files: Arc<TlsConfig>,

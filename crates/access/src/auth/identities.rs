@@ -113,7 +113,7 @@ struct Caches {
 
 /// The rows that make a caller valid.
 #[derive(Default)]
-struct Standing {
+struct CallerRows {
     key: Option<Arc<Key>>,
     role: Option<Arc<Role>>,
 }
@@ -152,7 +152,7 @@ impl Identities {
 
     /// The current rights of a caller. Fails if its credentials have been revoked or have expired.
     pub fn principal(&self, caller: &Caller) -> S3Result<Principal> {
-        let Standing { key, role } = self.standing(caller)?;
+        let CallerRows { key, role } = self.valid_rows(caller)?;
         let identity = role.map(|role| role.identity.clone()).or_else(|| key.map(|key| key.identity.clone()));
         let session_policy = caller.0.as_ref().and_then(|credential| credential.session.as_ref()?.1.clone());
         Ok(Principal { identity, session_policy })
@@ -161,7 +161,7 @@ impl Identities {
     /// The versions of the caller's key and role. A write carries them, and is refused if they have changed when it executes. Call this
     /// before authorizing the write, so that a change in between is noticed too.
     pub fn versions(&self, caller: &Caller) -> S3Result<Vec<Judged>> {
-        let Standing { key, role } = self.standing(caller)?;
+        let CallerRows { key, role } = self.valid_rows(caller)?;
         let session = caller.session();
         let key_id =
             session.and_then(|session| session.source.as_ref()).map_or(caller.name(), |source| &source.access_key);
@@ -170,13 +170,13 @@ impl Identities {
         Ok(key.into_iter().chain(role).collect())
     }
 
-    fn standing(&self, caller: &Caller) -> S3Result<Standing> {
-        let Some(credential) = &caller.0 else { return Ok(Standing::default()) };
+    fn valid_rows(&self, caller: &Caller) -> S3Result<CallerRows> {
+        let Some(credential) = &caller.0 else { return Ok(CallerRows::default()) };
         let Some((token, _)) = &credential.session else {
             let key = self.key(&credential.name)?.ok_or_else(|| s3_error!(InvalidAccessKeyId))?;
             let secret = credential.credentials.secret_key.expose();
             let is_valid = key.valid().any(|valid| valid.credentials.secret_key.expose() == secret);
-            return if is_valid { Ok(Standing { key: Some(key), role: None }) } else { Err(key_expired()) };
+            return if is_valid { Ok(CallerRows { key: Some(key), role: None }) } else { Err(key_expired()) };
         };
         let session = &token.session;
         token.secret(&self.0.node).ok_or_else(invalid_token)?;
@@ -185,7 +185,7 @@ impl Identities {
         }
         let role = self.role(&session.role)?.filter(|role| role.created == session.role_created);
         let role = Some(role.ok_or_else(|| s3_error!(InvalidToken, "The role of the provided token was removed."))?);
-        let Some(source) = &session.source else { return Ok(Standing { key: None, role }) };
+        let Some(source) = &session.source else { return Ok(CallerRows { key: None, role }) };
         let is_source = |valid: &Arc<Credential>| source.is_of(&session.access_key, &valid.credentials);
         let key = self.key(&source.access_key)?.filter(|key| key.valid().any(is_source));
         let key =
@@ -195,7 +195,7 @@ impl Identities {
         if !own.is_administrator() && !role.iter().any(|role| role.trusted_keys.contains(&source.access_key)) {
             return Err(s3_error!(InvalidToken, "The access key that assumed the role may no longer assume it."));
         }
-        Ok(Standing { key: Some(key), role })
+        Ok(CallerRows { key: Some(key), role })
     }
 
     fn with_key<T>(&self, id: &str, verify: &impl Fn(Credentials) -> S3Result<T>) -> S3Result<(T, Caller)> {
@@ -223,7 +223,7 @@ impl Identities {
         let policy = token.session.policy.as_deref().map(|text| self.session_policy(text));
         let name = format!("{ROLE_PREFIX}{}/{}", token.session.role, token.session.subject);
         let caller = Caller(Some(Arc::new(Credential { name, credentials, session: Some((token, policy)) })));
-        self.standing(&caller)?;
+        self.valid_rows(&caller)?;
         Ok((verified, caller))
     }
 

@@ -1,7 +1,7 @@
 //! Authentication: verifies the signature of a request head and returns who signed it.
 //!
-//! The gateway verifies signatures itself, on the request exactly as it arrived. Everything after this step, including s3s, sees a
-//! normalized request without a signature.
+//! Signatures are verified here, on the request exactly as it arrived. Everything after this step, including s3s, sees a normalized
+//! request without a signature.
 
 mod identities;
 mod login;

@@ -73,7 +73,7 @@ pub(super) enum Key {
     Delimiter,
     SignatureVersion,
     AuthType,
-    /// A value in [`ConditionValues::values`](super::Circumstances::values).
+    /// A value in [`ConditionValues::values`](super::ConditionValues::values).
     Named(&'static str, Kind),
     ExistingTag(String),
     RequestTag(String),

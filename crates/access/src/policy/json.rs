@@ -1,11 +1,11 @@
-//! JSON as it was written: with its order, and without a field that stands twice. Which of the two a reader takes is its own
-//! affair, and who may do what must not be.
+//! A JSON value that keeps the order of its fields and refuses duplicates. Parsers disagree on which duplicate wins, and access must
+//! not depend on that.
 
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// A value.
+/// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Json {
     Null,

@@ -1,4 +1,4 @@
-//! What policies mean, and what is refused of them.
+//! How policies evaluate, and which documents are refused.
 #![allow(clippy::unwrap_used)]
 
 use super::text::PolicyError;
@@ -48,8 +48,8 @@ fn a_statement_is_about_who_what_and_whereto() {
         let text =
             format!(r#""Effect":"Allow","Principal":{principal},{actions},"Resource":"arn:aws:s3:::{resource}""#);
         let (key, action, object) = asked;
-        let judged = one(&text).unwrap().evaluate(&query(key, action, object, &condition_values));
-        assert_eq!(judged, effect, "{text} {key:?} {action:?} {object:?}");
+        let found = one(&text).unwrap().evaluate(&query(key, action, object, &condition_values));
+        assert_eq!(found, effect, "{text} {key:?} {action:?} {object:?}");
     }
     let elsewhere = one(
         r#""Effect":"Deny","Principal":"*","Action":"s3:GetObject","NotResource":["arn:aws:s3:::bkt/a*","arn:aws:s3:::bkt/b"]"#,
@@ -97,7 +97,7 @@ fn conditions_hold_of_what_a_request_says() {
         (r#""StringLike":{"aws:Referer":["http://x","https://example.com/*"]}"#, true),
         (r#""StringNotLike":{"aws:Referer":["http://x","https://example.com/*"]}"#, false),
         (r#""StringNotEquals":{"s3:prefix":["","home/"]}"#, true),
-        // What is not said is equal to nothing.
+        // A value that the request lacks matches nothing.
         (r#""StringLike":{"s3:delimiter":"*"}"#, false),
         (r#""StringNotLike":{"s3:delimiter":"*"}"#, true),
         (r#""StringEquals":{"s3:x-amz-acl":"public-read"}"#, false),
@@ -107,8 +107,8 @@ fn conditions_hold_of_what_a_request_says() {
         (r#""Bool":{"aws:SecureTransport":"true"},"StringLike":{"s3:prefix":"home/*"}"#, true),
     ] {
         let policy = one(&format!(r#"{READ},"Condition":{{{condition}}}"#)).unwrap();
-        let judged = policy.evaluate(&query(None, Action::GetObject, Some("a"), &condition_values));
-        assert_eq!(judged.is_some(), holds, "{condition}");
+        let found = policy.evaluate(&query(None, Action::GetObject, Some("a"), &condition_values));
+        assert_eq!(found.is_some(), holds, "{condition}");
     }
 }
 
@@ -146,9 +146,9 @@ fn operators_compare_numbers_times_tags_and_absence() {
         (r#""ForAnyValue:StringNotEquals":{"s3:prefix":"x"}"#, false),
     ] {
         let policy = one(&format!(r#"{READ},"Condition":{{{condition}}}"#)).unwrap();
-        let judged =
+        let found =
             policy.evaluate(&PolicyQuery { observed, ..query(None, Action::GetObject, Some("a"), &condition_values) });
-        assert_eq!(judged.is_some(), holds, "{condition}");
+        assert_eq!(found.is_some(), holds, "{condition}");
         assert!(policy.is_extended(), "{condition}");
     }
 }
@@ -250,7 +250,7 @@ fn a_statement_alone_needs_no_list() {
     assert_eq!(keys.keys().collect::<Vec<_>>(), ["ada", "bob"]);
 }
 
-/// Every node reads it again after every change of any bucket, on the threads that answer requests.
+/// Every node parses the policy again after any bucket changes, on the threads that serve requests.
 #[test]
 #[ignore = "bounds wall time; .ci/long runs it"]
 fn a_policy_is_read_at_once_whatever_stands_in_it() {

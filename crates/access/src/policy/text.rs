@@ -1,5 +1,5 @@
-//! Reading policies. What is not understood is refused when a policy is put, with the place and the reason: a restriction
-//! that is ignored would be none.
+//! Parses policies. Anything that is not understood is refused with its location and the reason, because ignoring a restriction would
+//! grant too much.
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 
@@ -10,10 +10,10 @@ use crate::action::{Action, Actions, Target, names_unimplemented};
 use crate::network::Network;
 use crate::pattern::Pattern;
 
-/// What every resource of S3 begins with.
+/// The prefix of every S3 resource.
 const ARN: &str = "arn:aws:s3:::";
 
-/// Why a text is no policy that can be kept.
+/// Why a policy is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {reason}")]
 pub struct PolicyError {
@@ -24,7 +24,7 @@ pub struct PolicyError {
 
 type Read<T> = Result<T, PolicyError>;
 
-/// A value and where it stands.
+/// A JSON value and its location in the document.
 #[derive(Clone, Copy)]
 struct Node<'j, 'p> {
     value: &'j Json,
@@ -79,7 +79,7 @@ impl<'j> Node<'j, '_> {
         PolicyError { place: self.place.to_owned(), reason: reason.into() }
     }
 
-    /// An error at a place below this one.
+    /// An error in a child of this value.
     fn wrong_at(place: &str, reason: impl Into<String>) -> PolicyError {
         PolicyError { place: place.to_owned(), reason: reason.into() }
     }
@@ -91,7 +91,7 @@ impl<'j> Node<'j, '_> {
         }
     }
 
-    /// The fields of a record: name, place, value.
+    /// The fields of an object, each with its name, location and value.
     fn fields(self) -> Read<Vec<(&'j str, String, &'j Json)>> {
         let Json::Record(fields) = self.value else { return Err(self.wrong("it is not a JSON object")) };
         let below = |name: &str| match self.place {
@@ -101,7 +101,7 @@ impl<'j> Node<'j, '_> {
         Ok(fields.iter().map(|(name, value)| (name.as_str(), below(name), value)).collect())
     }
 
-    /// The items of a list; one value alone is a list of it.
+    /// The items of a list. A single value counts as a list of one.
     fn items(self) -> Vec<(String, &'j Json)> {
         match self.value {
             Json::List(items) => {
@@ -111,7 +111,7 @@ impl<'j> Node<'j, '_> {
         }
     }
 
-    /// One text or more.
+    /// One or more strings.
     fn texts(self) -> Read<Vec<(String, &'j str)>> {
         let mut texts = Vec::new();
         for (place, value) in self.items() {
@@ -155,14 +155,14 @@ fn statement(node: Node<'_, '_>, bucket: Option<&str>) -> Read<Statement> {
         principal.or(bucket.is_none().then_some(Principal::Everyone)).ok_or_else(|| missing("Principal"))?;
     let (texts, inverted) = actions.ok_or_else(|| missing("Action"))?;
     let resources = resources.ok_or_else(|| missing("Resource"))?;
-    // For all actions at once: there may be many, and many patterns, too.
+    // Computed once for all actions, because a statement may have many actions and many patterns.
     let reach = bucket.map(|bucket| (Reach::of(&resources, bucket), bucket));
     let all = if bucket.is_some() { Actions::of_buckets() } else { Actions::of_identities() };
     let mut named = Actions::default();
     for (place, text) in texts {
         let found = all.matching(text);
         let is_open = effect == Effect::Allow && principal == Principal::Everyone && !inverted;
-        is_extended |= found == Actions::default() || (is_open && found.iter().all(Action::takes_key));
+        is_extended |= found == Actions::default() || (is_open && found.iter().all(Action::needs_credentials));
         let useless = if found == Actions::default() {
             (!names_unimplemented(text)).then(|| format!("{text} is not an S3 action"))
         } else if inverted {
@@ -179,7 +179,7 @@ fn statement(node: Node<'_, '_>, bucket: Option<&str>) -> Read<Statement> {
     Ok(Statement { effect, principal, actions, resources, conditions, is_extended })
 }
 
-/// What the resources of a statement can be.
+/// The kinds of resource that a statement can match.
 #[derive(Clone, Copy)]
 struct Reach {
     bucket: bool,
@@ -194,7 +194,7 @@ impl Reach {
     }
 }
 
-/// Why an action can never apply: a mistake, and one that nobody would notice.
+/// Why an action can never apply to the statement's resources. Such a mistake would otherwise go unnoticed.
 fn useless(
     text: &str,
     found: Actions,

@@ -126,26 +126,26 @@ impl Sts {
         caller: &Caller,
         is_administrator: bool,
     ) -> Result<String, StsError> {
-        let wanted = DigestChoice::of(parameters)?;
+        let request = SessionRequest::of(parameters)?;
         let is_trusted = |row: &RoleRow| is_administrator || row.role.trusted_keys.iter().any(|id| id == caller.name());
-        let role = self.role(wanted.role)?.filter(|row| is_trusted(row) && caller.session().is_none());
+        let role = self.role(request.role)?.filter(|row| is_trusted(row) && caller.session().is_none());
         let role = role.ok_or(StsError::Denied("sts:AssumeRole"))?;
-        let mut session = wanted.session(&role, format!("{}/{}", caller.name(), wanted.name))?;
+        let mut session = request.session(&role, format!("{}/{}", caller.name(), request.name))?;
         session.source = caller.credentials().map(|source| SourceKey::new(&session.access_key, source));
         Ok(self.issue(&session))
     }
 
     async fn assume_with_token(&self, parameters: &Parameters) -> Result<String, StsError> {
-        let (wanted, token) = (DigestChoice::of(parameters)?, required(parameters, "WebIdentityToken")?);
+        let (request, token) = (SessionRequest::of(parameters)?, required(parameters, "WebIdentityToken")?);
         self.catch_up().await?;
         let denied = || StsError::Denied("sts:AssumeRoleWithWebIdentity");
-        let role = self.role(wanted.role)?.ok_or_else(denied)?;
+        let role = self.role(request.role)?.ok_or_else(denied)?;
         let trust = role.role.web_identity.as_ref().ok_or_else(denied)?;
         // Token files often end with a line break.
         let subject = web_identity::verify(&self.issuers, trust, token.trim()).await?.ok_or_else(denied)?;
-        let condition_values =
+        let token_fields =
             [("SubjectFromWebIdentityToken", &*subject), ("Audience", &trust.audience), ("Provider", &trust.issuer)];
-        Ok(elements(&condition_values) + &self.issue(&wanted.session(&role, subject.clone())?))
+        Ok(elements(&token_fields) + &self.issue(&request.session(&role, subject.clone())?))
     }
 
     fn issue(&self, session: &Session) -> String {
@@ -176,14 +176,14 @@ impl Sts {
 }
 
 /// The session that a client asks for.
-struct DigestChoice<'a> {
+struct SessionRequest<'a> {
     role: &'a str,
     name: &'a str,
     duration_s: Option<u32>,
     policy: Option<&'a str>,
 }
 
-impl<'a> DigestChoice<'a> {
+impl<'a> SessionRequest<'a> {
     fn of(parameters: &'a Parameters) -> Result<Self, StsError> {
         if let Some(name) = parameters.keys().find(|name| !PARAMETERS.contains(&name.as_str())) {
             return Err(StsError::Validation(format!("The parameter {name:?} is not supported.")));

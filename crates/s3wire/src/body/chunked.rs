@@ -1,8 +1,7 @@
 //! The `aws-chunked` transfer coding: framing, chunk signatures and trailers, decoded as they stream.
 //!
-//! A chunk's bytes are passed on before its signature is known to be right; nobody may act on them before
-//! the whole body was decoded. AWS: *Signature calculations for the Authorization header: transferring
-//! payload in multiple chunks*.
+//! A chunk's bytes are passed on before its signature is verified, so the caller must not commit them until the whole body is decoded.
+//! See AWS, *Signature calculations for the Authorization header: transferring payload in multiple chunks*.
 
 use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
@@ -64,18 +63,18 @@ impl Signatures {
     }
 }
 
-/// Where the decoder stands in the body.
+/// The decoder's position in the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// In a chunk's header line. Entered at the start and after each chunk.
     Line,
-    /// In a chunk's bytes, this many to go. Left for `Close`.
+    /// In a chunk's data, with this many bytes left. `Close` follows.
     Data(u64),
-    /// At the line end behind a chunk's bytes.
+    /// At the line end after a chunk's data.
     Close,
-    /// In the trailers; entered after the empty chunk where trailers are announced, left at the end.
+    /// In the trailers, which follow the empty chunk if they were announced.
     Trailers,
-    /// After the empty chunk where none are announced: only a line end may come.
+    /// After the empty chunk of a body without trailers. Only a line end may follow.
     End,
 }
 
@@ -106,7 +105,7 @@ impl ChunkDecoder {
         }
     }
 
-    /// Takes from `input` up to the next piece of payload; `None` when all of `input` is used up.
+    /// Consumes `input` up to the next piece of payload. Returns `None` when `input` is used up.
     pub(crate) fn decode(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, BodyFault> {
         while !input.is_empty() {
             match self.state {
@@ -154,7 +153,7 @@ impl ChunkDecoder {
         Ok(None)
     }
 
-    /// Called at the end of the body: checks that it ended where it may.
+    /// Checks that the body did not end early.
     pub(crate) fn finish(&mut self) -> Result<(), BodyFault> {
         match self.state {
             State::Trailers => self.close_trailers(),

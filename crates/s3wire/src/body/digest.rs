@@ -1,4 +1,4 @@
-//! The hashes that a body needs, computed together or in two lanes.
+//! The digests of a body. They are computed together, or in two *lanes* that run in parallel.
 
 use aws_lc_rs::digest as lc;
 use md5::{Digest as _, Md5};
@@ -21,13 +21,13 @@ impl DigestChoice {
         self.payload_sha256 || self.checksum == Some(ChecksumAlgorithm::Sha256)
     }
 
-    /// Whether there is slow work beside MD5, worth a lane of its own.
+    /// Whether a slow hash is needed besides MD5, which then gets a lane of its own.
     pub(crate) fn is_heavy(self) -> bool {
         self.sha256() || self.checksum == Some(ChecksumAlgorithm::Sha1)
     }
 }
 
-/// What was computed.
+/// The computed digests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Digests {
     /// MD5.
@@ -59,7 +59,7 @@ fn crc_of(algorithm: ChecksumAlgorithm) -> Option<crc_fast::CrcAlgorithm> {
 }
 
 impl Hashes {
-    /// All of them.
+    /// MD5 and all hashes in `wanted`.
     pub fn all(wanted: DigestChoice) -> Self {
         Self { md5: Some(Md5::new()), ..Self::without_md5(wanted) }
     }
@@ -97,7 +97,7 @@ impl Hashes {
         }
     }
 
-    /// Adds what these computed to `digests`.
+    /// Stores the results in `digests`.
     pub fn finish(self, wanted: DigestChoice, digests: &mut Digests) {
         if let Some(md5) = self.md5 {
             digests.md5 = md5.finalize().into();

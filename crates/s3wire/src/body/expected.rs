@@ -1,4 +1,4 @@
-//! What a request says about its body, and whether the body keeps to it.
+//! The digests that a request declares for its body, and their verification.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -36,21 +36,21 @@ pub fn parse_checksum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8
 
 /// Where a checksum comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Claim {
-    /// The head says it.
+enum ChecksumSource {
+    /// It is in a header.
     Header(Vec<u8>),
-    /// The trailer will.
+    /// It will arrive in a trailer.
     Trailer,
-    /// Nobody says it; it is computed to be kept.
+    /// The client sends none. It is computed only to be stored.
     Absent,
 }
 
-/// What the head of a request says about the body.
+/// The digests that the head of a request declares.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
     md5: Option<[u8; 16]>,
     payload: Option<[u8; 32]>,
-    checksum: Option<(ChecksumAlgorithm, Claim)>,
+    checksum: Option<(ChecksumAlgorithm, ChecksumSource)>,
 }
 
 impl Expected {
@@ -59,7 +59,7 @@ impl Expected {
     pub fn of(headers: &HeaderMap, summary: &HeadSummary, default: Option<ChecksumAlgorithm>) -> S3Result<Self> {
         let mut checksum = claimed_checksum(headers, summary)?;
         if checksum.is_none() {
-            checksum = default.map(|algorithm| (algorithm, Claim::Absent));
+            checksum = default.map(|algorithm| (algorithm, ChecksumSource::Absent));
         }
         Ok(Self { checksum, ..Self::of_completion(headers, summary)? })
     }
@@ -90,10 +90,10 @@ impl Expected {
 
     /// Whether the client itself sent a checksum.
     pub fn is_claimed(&self) -> bool {
-        matches!(self.checksum, Some((_, Claim::Header(_) | Claim::Trailer)))
+        matches!(self.checksum, Some((_, ChecksumSource::Header(_) | ChecksumSource::Trailer)))
     }
 
-    /// Whether the body keeps to all of it.
+    /// Checks the computed digests against all declared ones.
     pub fn check(&self, digests: &Digests, trailers: &[(String, String)]) -> Result<(), BodyFault> {
         if self.payload.is_some() && digests.sha256 != self.payload {
             return Err(BodyFault::PayloadHash);
@@ -103,9 +103,9 @@ impl Expected {
         }
         let Some((algorithm, claim)) = &self.checksum else { return Ok(()) };
         let claimed = match claim {
-            Claim::Absent => return Ok(()),
-            Claim::Header(value) => value.clone(),
-            Claim::Trailer => {
+            ChecksumSource::Absent => return Ok(()),
+            ChecksumSource::Header(value) => value.clone(),
+            ChecksumSource::Trailer => {
                 let name = checksum_name(*algorithm);
                 let value = trailers.iter().find(|(found, _)| found == name);
                 value.and_then(|(_, value)| parse_checksum(*algorithm, value)).ok_or(BodyFault::Trailer(*algorithm))?
@@ -118,7 +118,10 @@ impl Expected {
     }
 }
 
-fn claimed_checksum(headers: &HeaderMap, summary: &HeadSummary) -> S3Result<Option<(ChecksumAlgorithm, Claim)>> {
+fn claimed_checksum(
+    headers: &HeaderMap,
+    summary: &HeadSummary,
+) -> S3Result<Option<(ChecksumAlgorithm, ChecksumSource)>> {
     let mut found = None;
     for algorithm in ALGORITHMS {
         let name = checksum_name(algorithm);
@@ -132,12 +135,12 @@ fn claimed_checksum(headers: &HeaderMap, summary: &HeadSummary) -> S3Result<Opti
         }
         let value = value.to_str().ok().and_then(|text| parse_checksum(algorithm, text));
         let value = value.ok_or_else(|| s3_error!(InvalidRequest, "Value for {name} header is invalid."))?;
-        found = Some((algorithm, Claim::Header(value)));
+        found = Some((algorithm, ChecksumSource::Header(value)));
     }
     let announced = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
     for name in announced.flat_map(|value| value.split(',')).map(str::trim).filter(|name| !name.is_empty()) {
         let Some(algorithm) = ALGORITHMS.into_iter().find(|&a| checksum_name(a).eq_ignore_ascii_case(name)) else {
-            // What is announced would be ignored.
+            // Otherwise the announced trailer would be silently ignored.
             return Err(s3_error!(InvalidRequest, "The value specified in the x-amz-trailer header is not supported"));
         };
         if found.is_some() {
@@ -152,7 +155,7 @@ fn claimed_checksum(headers: &HeaderMap, summary: &HeadSummary) -> S3Result<Opti
                 "x-amz-trailer needs an x-amz-content-sha256 that announces a trailer"
             ));
         }
-        found = Some((algorithm, Claim::Trailer));
+        found = Some((algorithm, ChecksumSource::Trailer));
     }
     check_named_algorithm(headers, found.as_ref().map(|(algorithm, _)| *algorithm))?;
     Ok(found)

@@ -1,4 +1,4 @@
-//! The body of a request as the connection delivers it. Whoever reads it takes it from here, and returns what is left unread.
+//! The raw body of a request. A reader takes it from here, and puts it back if it stops early.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,7 +64,7 @@ impl Inbound {
         self.body.lock().take()
     }
 
-    /// Puts back a body that was not read to its end, so that the edge can drain it.
+    /// Puts back a body that was not read to its end, so that the pipeline can drain it.
     pub(super) fn put_body_back(&self, body: Incoming) {
         *self.body.lock() = Some(body);
     }
@@ -101,7 +101,7 @@ pub fn discard(mut unread: Incoming) {
                 }
             }
         };
-        // Whatever it came to, dropping the body closes a connection that is not at its end.
+        // If the body has not ended by then, dropping it closes the connection.
         let _ = timeout(REFUSED_BODY_TIMEOUT, drained).await;
     });
 }

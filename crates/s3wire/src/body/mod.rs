@@ -1,7 +1,7 @@
-//! Request bodies: read with an idle time-out, decoded, hashed, checked, and either collected or placed.
+//! Request bodies: read with an idle timeout, decoded, hashed, verified, and then collected or stored.
 //!
-//! An object's body never passes through s3s. The edge hands s3s an empty one, and the operation takes the real body from the
-//! request context. So a chunk of any declared size streams, every failure has its own error, and hashing overlaps with placement.
+//! An object's body never passes through s3s. The pipeline gives s3s an empty body, and the operation takes the real one from the
+//! request context. So chunks of any size stream, every failure has its own error, and hashing overlaps with storing.
 
 mod chunked;
 mod cipher;
@@ -31,12 +31,12 @@ pub use sink::{Hasher, Sink, Stored};
 pub enum BodyFault {
     /// It ended before, or goes beyond, the declared length.
     Incomplete {
-        /// Declared.
+        /// The declared length.
         declared: u64,
-        /// What came.
-        came: u64,
+        /// The received length.
+        received: u64,
     },
-    /// No byte came for the idle time-out.
+    /// No byte arrived within the idle timeout.
     Stalled,
     /// The connection ended within a body of undeclared length.
     Truncated,
@@ -46,19 +46,19 @@ pub enum BodyFault {
     AboveMaximum,
     /// The object is smaller than the policy of its form allows.
     BelowMinimum,
-    /// The documents of other requests take all the room that there is for them.
-    NoRoom,
+    /// The memory budget for documents is used up.
+    NoMemory,
     /// The form around the file is wrong.
     Form(FormError),
     /// The aws-chunked framing is wrong.
     Framing(&'static str),
     /// A chunk's or the trailer's signature is wrong.
     ChunkSignature,
-    /// It is not what `x-amz-content-sha256` says.
+    /// The body does not match `x-amz-content-sha256`.
     PayloadHash,
-    /// It is not what `Content-MD5` says.
+    /// The body does not match `Content-MD5`.
     Md5,
-    /// It is not what the checksum says.
+    /// The body does not match its checksum.
     Checksum(ChecksumAlgorithm),
     /// A checksum was announced as a trailer and did not come, or is malformed.
     Trailer(ChecksumAlgorithm),
@@ -67,8 +67,8 @@ pub enum BodyFault {
 impl fmt::Display for BodyFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Incomplete { declared, came } => {
-                write!(f, "You declared a body of {declared} bytes, but sent {came}.")
+            Self::Incomplete { declared, received } => {
+                write!(f, "You declared a body of {declared} bytes, but sent {received}.")
             }
             Self::Stalled => f.write_str(
                 "Your socket connection to the server was not read from or written to within the timeout period.",
@@ -78,7 +78,7 @@ impl fmt::Display for BodyFault {
             Self::AboveMaximum => f.write_str("Your proposed upload exceeds the maximum allowed size."),
             Self::BelowMinimum => f.write_str("Your proposed upload is smaller than the minimum allowed size."),
             Self::Form(error) => error.fmt(f),
-            Self::NoRoom => f.write_str("Please reduce your request rate."),
+            Self::NoMemory => f.write_str("Please reduce your request rate."),
             Self::Framing(what) => write!(f, "The aws-chunked body is malformed: {what}."),
             Self::ChunkSignature => f.write_str("The signature of a chunk does not match the signature you provided."),
             Self::PayloadHash => {
@@ -103,12 +103,12 @@ impl From<FormError> for BodyFault {
     }
 }
 
-/// Why a body was not taken in.
+/// Why a body could not be received.
 #[derive(Debug)]
 pub enum ReceiveError {
-    /// The client's side.
+    /// The client sent an invalid body.
     Fault(BodyFault),
-    /// Our side.
+    /// The node could not store the body.
     Write(WriteError),
 }
 
@@ -140,7 +140,7 @@ pub fn algorithm_of(name: &str) -> Option<ChecksumAlgorithm> {
     ALGORITHMS.into_iter().find(|&algorithm| algorithm_name(algorithm).eq_ignore_ascii_case(name))
 }
 
-/// Takes a whole object body in: reads, decodes, hashes, checks; stores what passes.
+/// Reads, decodes, stores and verifies a whole object body.
 pub async fn receive(mut payload: Payload, mut sink: Sink, expected: &Expected) -> Result<Stored, ReceiveError> {
     while let Some(bytes) = payload.next().await? {
         sink.push(bytes).await?;

@@ -24,7 +24,7 @@ pub struct Payload {
     /// The length of the decoded payload, if the head declares it.
     declared: Option<u64>,
     allowed: RangeInclusive<u64>,
-    came: u64,
+    received: u64,
     /// Undecoded rest of the last piece.
     rest: Bytes,
     decoder: Decoder,
@@ -79,7 +79,7 @@ impl Payload {
             idle,
             declared: None,
             allowed: 0..=u64::MAX,
-            came: 0,
+            received: 0,
             rest: Bytes::new(),
             decoder: Decoder::Plain,
         }
@@ -98,7 +98,7 @@ impl Payload {
 
     /// Continues after [`Payload::read_fields`] with the file as the payload.
     pub fn into_file(mut self, parser: FormParser, allowed: RangeInclusive<u64>) -> Self {
-        (self.decoder, self.allowed, self.came) = (Decoder::Form(Box::new(parser)), allowed, 0);
+        (self.decoder, self.allowed, self.received) = (Decoder::Form(Box::new(parser)), allowed, 0);
         self
     }
 
@@ -107,7 +107,7 @@ impl Payload {
         self.declared.or(self.inbound.declared_len).unwrap_or(u64::MAX).min(*self.allowed.end())
     }
 
-    /// The next piece; `None` at the end, once the length was found right.
+    /// The next piece. Returns `None` at the end, after checking the length.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BodyFault> {
         self.advance().await.inspect_err(|fault| self.inbound.set_fault(fault.clone()))
     }
@@ -128,11 +128,15 @@ impl Payload {
                 }
             };
             if let Some(piece) = piece {
-                self.came += piece.len() as u64;
-                if self.declared.is_some_and(|declared| self.came > declared) {
+                self.received += piece.len() as u64;
+                if self.declared.is_some_and(|declared| self.received > declared) {
                     return Err(self.incomplete());
                 }
-                return if self.came > *self.allowed.end() { Err(BodyFault::AboveMaximum) } else { Ok(Some(piece)) };
+                return if self.received > *self.allowed.end() {
+                    Err(BodyFault::AboveMaximum)
+                } else {
+                    Ok(Some(piece))
+                };
             }
             let is_done = matches!(&self.decoder, Decoder::Form(parser) if parser.is_done());
             if is_done || !self.read().await? {
@@ -142,7 +146,7 @@ impl Payload {
     }
 
     fn finish(&mut self) -> Result<(), BodyFault> {
-        let is_short = self.declared.is_some_and(|declared| self.came < declared);
+        let is_short = self.declared.is_some_and(|declared| self.received < declared);
         match &mut self.decoder {
             // A chunked body that ends early is short rather than malformed.
             _ if is_short => return Err(self.incomplete()),
@@ -150,11 +154,12 @@ impl Payload {
             Decoder::Form(parser) if !parser.is_done() => return Err(FormError::Malformed.into()),
             Decoder::Plain | Decoder::Form(_) => {}
         }
-        if self.came < *self.allowed.start() { Err(BodyFault::BelowMinimum) } else { Ok(()) }
+        if self.received < *self.allowed.start() { Err(BodyFault::BelowMinimum) } else { Ok(()) }
     }
 
     fn incomplete(&self) -> BodyFault {
-        self.declared.map_or(BodyFault::Truncated, |declared| BodyFault::Incomplete { declared, came: self.came })
+        self.declared
+            .map_or(BodyFault::Truncated, |declared| BodyFault::Incomplete { declared, received: self.received })
     }
 
     /// Reads the next frame into `rest`; `false` at the end.

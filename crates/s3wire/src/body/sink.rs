@@ -1,5 +1,5 @@
-//! Where a body goes: small ones into memory, to travel in their command; larger ones to the vaults while
-//! their hashes are computed on blocking threads.
+//! Stores a body as it is received. A small body stays in memory and travels in its command. A larger one goes to the vaults, while
+//! blocking threads hash it.
 
 use bytes::Bytes;
 use node::{BodyWriter, Node, PlacedBody, WriteError};
@@ -11,7 +11,7 @@ use super::digest::Hashes;
 use super::{DigestChoice, Digests, Keystream};
 use crate::limits::HASH_BATCH_LEN;
 
-/// A body that was taken in.
+/// A body that was received and stored.
 #[derive(Debug)]
 pub struct Stored {
     /// As a command carries it.
@@ -24,7 +24,7 @@ pub struct Stored {
     pub md5: [u8; 16],
     /// The other hashes, of the plain bytes.
     pub digests: Digests,
-    /// What the bytes are encrypted with, if they are.
+    /// The sealed SSE-S3 key, if the body is encrypted.
     pub sealed_key: Option<SealedKey>,
 }
 
@@ -35,18 +35,18 @@ impl Stored {
     }
 }
 
-/// Takes one body.
+/// The destination of one body.
 pub enum Sink {
     /// At most [`INLINE_BODY_LEN_MAX`] bytes, hashed at the end without leaving the thread.
     Inline {
         /// The bytes so far.
         bytes: Vec<u8>,
-        /// The hashes to make.
+        /// The digests to compute.
         wanted: DigestChoice,
-        /// Who encrypts them, if they are to be.
+        /// The node that encrypts the bytes, with SSE-S3.
         encrypts: Option<Node>,
     },
-    /// More.
+    /// A larger body, which goes to the vaults.
     Placed(Box<Placing>),
     /// Encrypted with a customer's key before it reaches another sink.
     Customer(Box<Encrypting>),
@@ -102,7 +102,7 @@ impl Sink {
         Ok(Self::Customer(Box::new(Encrypting { hasher: Hasher::new(wanted), keystream, offset: 0, inner })))
     }
 
-    /// Stores a large body as the placement of this bucket says.
+    /// Selects the placement rule of this bucket for a large body.
     pub fn set_bucket(&mut self, bucket: &str) {
         match self {
             Self::Inline { .. } => {}
@@ -176,7 +176,7 @@ impl Hasher {
         if self.batch_len >= HASH_BATCH_LEN { self.hash_batch().await } else { Ok(()) }
     }
 
-    /// Hands the batch to the lanes; waits for the batch before, which bounds what is in memory.
+    /// Waits for the previous batch, which bounds the memory in use, and then hands this batch to the lanes.
     async fn hash_batch(&mut self) -> Result<(), WriteError> {
         self.batch_len = 0;
         let batch = core::mem::take(&mut self.batch);
@@ -206,12 +206,12 @@ enum Lane {
     Idle(Box<Hashes>),
     /// A batch is being hashed.
     Busy(JoinHandle<Box<Hashes>>),
-    /// Only while it changes from one to the other, and after a failure.
+    /// Set only during a transition, and after a failure.
     Lost,
 }
 
 impl Lane {
-    /// MD5 is the slow one: what else is slow goes beside it.
+    /// MD5 is the slowest hash, so other slow hashes run in a second lane.
     fn of(wanted: DigestChoice) -> Vec<Self> {
         if wanted.is_heavy() {
             let lanes = [Hashes::md5_only(), Hashes::without_md5(wanted)];

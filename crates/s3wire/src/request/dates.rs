@@ -70,8 +70,7 @@ pub fn format_basic(secs: i64) -> String {
     format!("{:04}{:02}{:02}T{hour:02}{minute:02}{second:02}Z", at.year(), u8::from(at.month()), at.day())
 }
 
-/// Clamps to the years that four digits can hold.
-/// The time now, in Unix milliseconds.
+/// The current time, in Unix milliseconds.
 pub fn now_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The id of a request, as `x-amz-request-id` shows it: 16 upper-case hex digits.
+/// The ID of a request, as in `x-amz-request-id`: 16 upper-case hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestId([u8; 16]);
 
@@ -13,7 +13,7 @@ impl RequestId {
     }
 }
 
-/// Draws request ids: a permutation of a counter, so that no two of a process are equal.
+/// Generates request IDs. Each is a permutation of a counter, so they are unique within a process.
 #[derive(Debug)]
 pub struct RequestIds {
     seed: u64,
