@@ -16,4 +16,4 @@ pub use metrics::node_metrics;
 pub use native::{NativeRoutes, rewrite_object_request};
 pub use port::AdminService;
 pub use status::LinksReport;
-pub use tokens::{TokenIssuer, TokenRequest, TokenRole};
+pub use tokens::TokenIssuer;

@@ -3,28 +3,28 @@
 use std::fmt;
 use std::sync::Arc;
 
+use api::mesh::Mesh;
 use node::{Node, NodeStatus};
 use serde::Serialize;
-use serde_json::Value;
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
 #[derive(Clone)]
-pub struct LinksReport(Arc<dyn Fn() -> Value + Send + Sync>);
+pub struct LinksReport(Arc<dyn Fn() -> Mesh + Send + Sync>);
 
 impl LinksReport {
     /// Calls `report` whenever the status is read.
     #[must_use]
-    pub fn from_fn(report: impl Fn() -> Value + Send + Sync + 'static) -> Self {
+    pub fn from_fn(report: impl Fn() -> Mesh + Send + Sync + 'static) -> Self {
         Self(Arc::new(report))
     }
 
     /// When the node's mesh certificate expires, in Unix seconds.
     #[must_use]
     pub fn certificate_expires_s(&self) -> Option<u64> {
-        self.read()["certificate_expires_s"].as_u64()
+        self.read().certificate_expires_s
     }
 
-    pub(crate) fn read(&self) -> Value {
+    pub(crate) fn read(&self) -> Mesh {
         (self.0)()
     }
 }
@@ -41,7 +41,7 @@ pub(crate) struct Status {
     #[serde(flatten)]
     node: NodeStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
-    mesh: Option<Value>,
+    mesh: Option<Mesh>,
 }
 
 impl Status {

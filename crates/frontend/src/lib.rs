@@ -22,7 +22,7 @@ mod ports;
 mod response;
 mod witness_port;
 
-pub use admin::{LinksReport, TokenIssuer, TokenRequest, TokenRole};
+pub use admin::{LinksReport, TokenIssuer};
 pub use config::PortsConfig;
 pub use forwarded::ForwardedRequests;
 pub use ports::Ports;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::future::{Ready, ready};
 use std::sync::Arc;
 
+use api::gateway::{DirectTraffic, GatewayStatus};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
@@ -40,12 +41,14 @@ impl hyper::service::Service<Request<Incoming>> for Admin {
             "/readyz" => text(StatusCode::SERVICE_UNAVAILABLE, "the gateway is draining or reaches no ready member\n"),
             "/metrics" => metrics_response(&state.metrics),
             "/status" => {
-                let (load, busy) = (state.load.figures(), are_busy(&members));
-                let vaults = state.worker.vaults.as_ref().map(|vaults| vaults.traffic());
-                let status = json!({
-                    "ready": is_ready, "load": load, "members_busy": busy, "members": members, "vaults": vaults,
+                let vaults = state.worker.vaults.as_ref().map(|vaults| vaults.traffic()).map(|traffic| DirectTraffic {
+                    read_bytes: traffic.read_bytes,
+                    written_bytes: traffic.written_bytes,
+                    errors: traffic.errors,
                 });
-                plain_response(StatusCode::OK, "application/json", status.to_string())
+                let (load, members_busy) = (state.load.figures(), are_busy(&members));
+                let status = GatewayStatus { ready: is_ready, load, members_busy, members, vaults };
+                plain_response(StatusCode::OK, "application/json", json!(status).to_string())
             }
             _ => text(StatusCode::NOT_FOUND, "There are /healthz, /readyz, /metrics and /status.\n"),
         }))

@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use api::gateway::Load as Figures;
 use parking_lot::Mutex;
-use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) const SAMPLE_INTERVAL_MS: u64 = 100;
@@ -32,14 +32,6 @@ struct Sample {
     demand: u64,
     dequeued: u64,
     waited_us: u64,
-}
-
-/// Averages over the last five seconds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Figures {
-    /// Requests that are being forwarded or wait for admission. Open watches do not count.
-    pub(crate) requests_in_flight: f64,
-    pub(crate) queue_delay_seconds: f64,
 }
 
 /// Counts a request as queued until it is dropped, also when its client disconnects.

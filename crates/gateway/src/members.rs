@@ -1,7 +1,7 @@
 //! A gateway's view of the members. `server` implements it over the mesh.
 
+pub use api::gateway::ConnectedMember as MemberStatus;
 use s3wire::delegation::Duplex;
-use serde::Serialize;
 
 /// The members that a gateway is connected to.
 #[async_trait::async_trait]
@@ -14,21 +14,4 @@ pub trait Members: Send + Sync + 'static {
 
     /// The state of each connected member.
     fn status(&self) -> Vec<MemberStatus>;
-}
-
-/// A member as a gateway sees it.
-#[derive(Clone, Debug, Serialize)]
-pub struct MemberStatus {
-    /// Its replica number.
-    pub replica: u32,
-    /// Its mesh address.
-    pub address: String,
-    /// Whether it accepts requests.
-    pub ready: bool,
-    /// Whether the gateway sends requests to it now.
-    pub used: bool,
-    /// Whether it reports that it cannot keep up.
-    pub busy: bool,
-    /// The round-trip time in microseconds.
-    pub round_trip_us: u64,
 }

@@ -197,7 +197,7 @@ impl Console {
             "principal": caller.name(),
             "monitor": principal.cluster_right() >= ClusterRight::Monitor,
             "admin": principal.is_administrator(),
-            "rights": principal.identity.map(|identity| crate::native::RightsDocument::from(identity.rights_without_policy())),
+            "rights": principal.identity.map(|identity| crate::native::describe_rights(identity.rights_without_policy())),
             "s3_port": self.s3.port,
             "s3_tls": self.s3.has_tls,
         }))

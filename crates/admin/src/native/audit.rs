@@ -1,12 +1,12 @@
 //! The audit log: ledger entries by bucket, principal and time.
 
+use api::audit::{LogEntry, LogOutcome, LogPage};
 use http::{StatusCode, Uri};
 use ledger::Entry;
 use ledger::side::Readable;
 use node::LogQuery;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::request::Query;
-use serde_json::{Value, json};
 use types::fact::{FactKind, FactOutcome};
 use types::limits::LIST_PAGE_MAX;
 
@@ -33,31 +33,30 @@ impl NativeRoutes {
         let page =
             tokio::task::spawn_blocking(move || node.search_log(&query)).await.map_err(S3Error::internal_error)?;
         let page = page.map_err(|error| proof(&error))?;
-        let entries: Vec<Value> = page.entries.iter().map(describe).collect();
-        json(StatusCode::OK, &json!({ "entries": entries, "next": page.next }))
+        json(StatusCode::OK, &LogPage { entries: page.entries.into_iter().map(describe).collect(), next: page.next })
     }
 }
 
-fn describe((index, entry, Readable { bucket, key, detail, .. }): &(u64, Entry, Readable)) -> Value {
+fn describe((index, entry, Readable { bucket, key, detail, .. }): (u64, Entry, Readable)) -> LogEntry {
     let outcome = match entry.outcome {
-        FactOutcome::Applied => "applied",
-        FactOutcome::PreconditionFailed => "precondition-failed",
-        FactOutcome::Refused => "refused",
-        FactOutcome::Replayed => "replayed",
+        FactOutcome::Applied => LogOutcome::Applied,
+        FactOutcome::PreconditionFailed => LogOutcome::PreconditionFailed,
+        FactOutcome::Refused => LogOutcome::Refused,
+        FactOutcome::Replayed => LogOutcome::Replayed,
     };
-    json!({
-        "index": index,
-        "order": entry.order.to_hex(),
-        "time_ms": entry.order.timestamp.unix_ms(),
-        "kind": kind_name(entry.kind),
-        "outcome": outcome,
-        "principal": detail.principal,
-        "bucket": bucket,
-        "key": key,
-        "length": detail.len,
-        "etag": detail.etag,
-        "refusal": detail.refusal,
-    })
+    LogEntry {
+        index,
+        order: entry.order.to_hex(),
+        time_ms: entry.order.timestamp.unix_ms(),
+        kind: kind_name(entry.kind).to_owned(),
+        outcome,
+        principal: detail.principal,
+        bucket,
+        key,
+        length: detail.len,
+        etag: detail.etag,
+        refusal: detail.refusal,
+    }
 }
 
 pub(crate) fn kind_name(kind: FactKind) -> &'static str {

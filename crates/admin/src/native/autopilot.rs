@@ -3,23 +3,17 @@
 use std::collections::BTreeMap;
 
 use access::RequestContext;
+use api::autopilot::SetMode;
 use http::{Method, StatusCode};
 use node::AutopilotError;
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use types::command::AutopilotMode;
 
 use super::keys::principal;
 use super::{NativeRoutes, document, no_such_route};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Setting {
-    mode: String,
-}
 
 impl NativeRoutes {
     /// Serves `autopilot` and the routes below it; `part` is the rest of the path.
@@ -43,8 +37,8 @@ impl NativeRoutes {
                 json!({ "local": node.autopilot(), "pilot": pilot["status"], "ranges": ranges })
             }
             (Method::POST, "") => {
-                let Setting { mode } = document(context, ("setting of the autopilot", SMALL_DOCUMENT_LEN_MAX))?;
-                let mode = AutopilotMode::from_name(&mode)
+                let SetMode { mode } = document(context, ("setting of the autopilot", SMALL_DOCUMENT_LEN_MAX))?;
+                let mode = AutopilotMode::from_name(mode.as_str())
                     .ok_or_else(|| s3_error!(InvalidArgument, "The mode must be off, optimizer, shadow or learned."))?;
                 node.set_autopilot_mode(principal(&request), mode).await.map_err(|error| refused(&error))?;
                 json!({ "mode": mode.name() })

@@ -2,45 +2,16 @@
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext};
+use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
 use http::StatusCode;
-use node::{Erasure, Wait, WriteRequest};
+use node::{Wait, WriteRequest};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::{Deserialize, Serialize};
 use types::command::Erase;
 use types::{Op, OrderKey, Outcome, Refusal};
 
 use super::{NativeRoutes, document, json, keys};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-/// The object to erase: all its versions, and its details in the ledger.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EraseRequest {
-    bucket: String,
-    key: String,
-}
-
-/// The progress of an erasure.
-#[derive(Serialize)]
-struct Progress {
-    /// The order key that identifies the erasure.
-    erasure: String,
-    /// Nothing readable is left at any member.
-    r#final: bool,
-    /// The number of ledger entries about the object, once they have been found.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    entries: Option<u64>,
-    members: Vec<Member>,
-}
-
-#[derive(Serialize)]
-struct Member {
-    replica: u32,
-    done: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waits_for: Option<String>,
-}
 
 impl NativeRoutes {
     pub(super) async fn erase(&self, context: &RequestContext, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
@@ -78,15 +49,15 @@ impl NativeRoutes {
     async fn progress(&self, status: StatusCode, order: OrderKey) -> S3Result<S3Response<Body>> {
         let erasure = self.node.erasure(order).await.map_err(|error| error::read(&error))?;
         let no_such = || error::custom("NoSuchErasure", StatusCode::NOT_FOUND, "No erasure has this order key.");
-        let erasure: Erasure = erasure.ok_or_else(no_such)?;
+        let erasure = erasure.ok_or_else(no_such)?;
         let r#final = erasure.is_final();
-        let members = erasure.members.into_iter().map(|member| Member {
+        let members = erasure.members.into_iter().map(|member| ErasureProgress {
             replica: member.replica.0,
             done: member.done.is_ok(),
             waits_for: member.done.err(),
         });
         let members = members.collect();
-        json(status, &Progress { erasure: order.to_hex(), r#final, entries: erasure.entries, members })
+        json(status, &Erasure { erasure: order.to_hex(), r#final, entries: erasure.entries, members })
     }
 }
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext};
+use api::cluster::Rotation;
+use api::identity::{Key, KeySummary, KeyUpdate, KeyWithSecret, Keys, NewKey, NewSecret};
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use catalog::rows::AccessKeyRow;
 use http::StatusCode;
@@ -11,14 +13,12 @@ use node::{RotationError, Secret, Wait, WriteRequest};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use s3wire::request::dates;
 use s3wire::{error, reads};
-use serde::{Deserialize, Deserializer};
-use serde_json::{Value, json};
 use types::command::{DeleteAccessKey, Judged};
 use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
 
-use super::rights::RightsDocument;
+use super::rights::{describe_rights, parse_rights};
 use super::{NativeRoutes, document, json};
 use crate::limits::{IDENTITY_REQUEST_LEN_MAX, SMALL_DOCUMENT_LEN_MAX};
 
@@ -28,45 +28,10 @@ const SECRET_LEN: usize = 40;
 /// The end of the year 9999, in Unix milliseconds.
 const EXPIRES_MS_MAX: u64 = 253_402_300_799_999;
 
-/// A key to add. An ID or a secret that is left out is generated. If the ID exists, the other attributes that are left out stay.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewKey {
-    access_key: Option<String>,
-    secret_key: Option<String>,
-    #[serde(default)]
-    description: String,
-    rights: Option<RightsDocument>,
-    expires_ms: Option<u64>,
-}
-
-/// The attributes to change.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Update {
-    description: Option<String>,
-    rights: Option<RightsDocument>,
-    /// `null` removes the expiry.
-    #[serde(default, deserialize_with = "present")]
-    expires_ms: Option<Option<u64>>,
-}
-
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<u64>>, D::Error> {
-    Option::deserialize(deserializer).map(Some)
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewSecret {
-    secret_key: Option<String>,
-    /// How long the old secret stays valid.
-    grace_s: u32,
-}
-
 impl NativeRoutes {
     pub(super) fn list_keys(&self) -> S3Result<S3Response<Body>> {
         let rows = self.node.access_keys().map_err(|error| error::read(&error))?;
-        json(StatusCode::OK, &json!({ "keys": rows.iter().map(|(id, row)| summary(id, row)).collect::<Vec<_>>() }))
+        json(StatusCode::OK, &Keys { keys: rows.iter().map(|(id, row)| summary(id, row)).collect() })
     }
 
     pub(super) async fn show_key(&self, id: &str) -> S3Result<S3Response<Body>> {
@@ -81,7 +46,7 @@ impl NativeRoutes {
             Some(access_key) => checked_access_key(access_key)?,
             None => random_text(ACCESS_KEY_LEN, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?,
         };
-        let (secret, rights) = (secret(new.secret_key)?, new.rights.map(RightsDocument::parse).transpose()?);
+        let (secret, rights) = (secret(new.secret_key)?, new.rights.map(parse_rights).transpose()?);
         check_attributes(&new.description, new.expires_ms)?;
         let sealed = self.node.seal_secret(&id, &secret);
         let change = |before: Option<PutKey>| {
@@ -102,14 +67,12 @@ impl NativeRoutes {
             Some(key)
         };
         let replaced = self.change_key(context, &id, change).await?;
-        let mut added = self.describe_key(&id)?;
-        (added["secret_key"], added["replaced"]) = (secret.expose().into(), replaced.into());
-        json(StatusCode::CREATED, &added)
+        json(StatusCode::CREATED, &self.describe_with_secret(&id, &secret, Some(replaced))?)
     }
 
     pub(super) async fn update_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
-        let update: Update = document(context, ("change of an access key", IDENTITY_REQUEST_LEN_MAX))?;
-        let rights = update.rights.map(RightsDocument::parse).transpose()?;
+        let update: KeyUpdate = document(context, ("change of an access key", IDENTITY_REQUEST_LEN_MAX))?;
+        let rights = update.rights.map(parse_rights).transpose()?;
         check_attributes(update.description.as_deref().unwrap_or_default(), update.expires_ms.flatten())?;
         let change = |key: PutKey| PutKey {
             description: update.description.clone().unwrap_or(key.description),
@@ -131,9 +94,7 @@ impl NativeRoutes {
             ..key
         };
         self.change_key(context, id, |before| before.map(change)).await?;
-        let mut rotated = self.describe_key(id)?;
-        rotated["secret_key"] = secret.expose().into();
-        json(StatusCode::OK, &rotated)
+        json(StatusCode::OK, &self.describe_with_secret(id, &secret, None)?)
     }
 
     pub(super) async fn remove_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
@@ -157,8 +118,7 @@ impl NativeRoutes {
         })?;
         let members: Vec<u32> = members.iter().map(|member| member.0).collect();
         let rows = node.access_keys().map_err(|error| error::read(&error))?;
-        let exposed: Vec<&String> = rows.iter().map(|(id, _)| id).collect();
-        json(StatusCode::OK, &json!({ "members": members, "exposed_access_keys": exposed }))
+        json(StatusCode::OK, &Rotation { members, exposed_access_keys: rows.into_iter().map(|(id, _)| id).collect() })
     }
 
     /// The versions of the caller's key and role, as long as they make it an administrator.
@@ -208,14 +168,19 @@ impl NativeRoutes {
         Err(error::refusal(&Refusal::AccessChanged))
     }
 
-    fn describe_key(&self, id: &str) -> S3Result<Value> {
+    fn describe_key(&self, id: &str) -> S3Result<Key> {
         let row = self.node.access_key(id).map_err(|error| error::read(&error))?;
         let row = row.ok_or_else(|| error::refusal(&Refusal::NoSuchAccessKey))?;
-        let mut described = summary(id, &row);
         let until_ms = row.previous.as_ref().map(|previous| previous.until_ms).filter(|until| *until > dates::now_ms());
-        described["previous_secret_until_ms"] = json!(until_ms);
-        described["rights"] = json!(RightsDocument::from(row.rights()));
-        Ok(described)
+        Ok(Key {
+            summary: summary(id, &row),
+            previous_secret_until_ms: until_ms,
+            rights: Some(describe_rights(row.rights())),
+        })
+    }
+
+    fn describe_with_secret(&self, id: &str, secret: &Secret, replaced: Option<bool>) -> S3Result<KeyWithSecret> {
+        Ok(KeyWithSecret { key: self.describe_key(id)?, secret_key: api::Secret(secret.expose().to_owned()), replaced })
     }
 }
 
@@ -231,14 +196,14 @@ pub(super) fn accept(outcome: &Outcome) -> S3Result<()> {
     }
 }
 
-fn summary(id: &str, row: &AccessKeyRow) -> Value {
-    json!({
-        "access_key": id,
-        "description": row.description,
-        "created_ms": row.created().timestamp.unix_ms(),
-        "kind": RightsDocument::from(row.rights()).kind(),
-        "expires_ms": row.expires_ms,
-    })
+fn summary(id: &str, row: &AccessKeyRow) -> KeySummary {
+    KeySummary {
+        access_key: id.to_owned(),
+        description: row.description.clone(),
+        created_ms: Some(row.created().timestamp.unix_ms()),
+        kind: Some(describe_rights(row.rights()).kind()),
+        expires_ms: row.expires_ms,
+    }
 }
 
 fn check_attributes(description: &str, expires_ms: Option<u64>) -> S3Result<()> {
@@ -251,9 +216,9 @@ fn check_attributes(description: &str, expires_ms: Option<u64>) -> S3Result<()> 
     Ok(())
 }
 
-fn secret(chosen: Option<String>) -> S3Result<Secret> {
+fn secret(chosen: Option<api::Secret>) -> S3Result<Secret> {
     let generate = || random_text(SECRET_LEN, b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_");
-    chosen.map_or_else(generate, checked_secret).map(Secret::new)
+    chosen.map_or_else(generate, |chosen| checked_secret(chosen.0)).map(Secret::new)
 }
 
 fn checked_access_key(text: String) -> S3Result<String> {

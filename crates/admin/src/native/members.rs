@@ -1,26 +1,16 @@
 //! Lists and changes the members of the cluster.
 
 use access::RequestContext;
+use api::cluster::{ChangeMembers, MemberChange};
 use http::StatusCode;
 use node::{Change, ChangeError};
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use types::ReplicaId;
 
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-/// A membership change. A node is given by its replica number or its name.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum ChangeRequest {
-    Add(String),
-    Remove(String),
-    Replace([String; 2]),
-    Faults(u32),
-    Upgrade(bool),
-}
 
 #[derive(Serialize)]
 struct Members {
@@ -84,18 +74,14 @@ impl NativeRoutes {
     }
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let mut fields: serde_json::Map<String, serde_json::Value> =
-            document(context, ("membership change", SMALL_DOCUMENT_LEN_MAX))?;
-        let force = fields.remove("force").is_some_and(|force| force == true);
-        let request: ChangeRequest = serde_json::from_value(fields.into())
-            .map_err(|error| s3_error!(InvalidArgument, "The body is not a valid membership change: {error}"))?;
-        let change = match request {
-            ChangeRequest::Add(node) => Change::Add(self.node_named(&node)?),
-            ChangeRequest::Remove(node) => Change::Remove(self.node_named(&node)?),
-            ChangeRequest::Replace([old, new]) => Change::Replace(self.node_named(&old)?, self.node_named(&new)?),
-            ChangeRequest::Faults(faults) => Change::Faults(faults),
-            ChangeRequest::Upgrade(true) => Change::Upgrade,
-            ChangeRequest::Upgrade(false) => return self.list_members(),
+        let ChangeMembers { change, force } = document(context, ("membership change", SMALL_DOCUMENT_LEN_MAX))?;
+        let change = match change {
+            MemberChange::Add(node) => Change::Add(self.node_named(&node)?),
+            MemberChange::Remove(node) => Change::Remove(self.node_named(&node)?),
+            MemberChange::Replace(old, new) => Change::Replace(self.node_named(&old)?, self.node_named(&new)?),
+            MemberChange::Faults(faults) => Change::Faults(faults),
+            MemberChange::Upgrade(true) => Change::Upgrade,
+            MemberChange::Upgrade(false) => return self.list_members(),
         };
         let node = &self.node;
         let changed = if force { node.force_change(change).await } else { node.change(change).await };

@@ -40,7 +40,7 @@ use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
 pub use objects::rewrite_object_request;
 use rights::Right;
-pub(crate) use rights::RightsDocument;
+pub(crate) use rights::describe_rights;
 
 /// The prefix of every native path.
 pub(crate) const ROOT: &str = "/_entangle";

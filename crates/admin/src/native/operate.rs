@@ -1,24 +1,14 @@
 //! Routes for operators and their automation: tokens, and the maintenance permit.
 
 use access::RequestContext;
+use api::cluster::{Maintenance, RevokedToken, TokenRequest};
 use http::StatusCode;
 use node::OperateError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-use crate::tokens::TokenRequest;
-
-/// The body of `POST /_entangle/v1/maintenance`, with a member's name or number.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum Maintenance {
-    Begin(String),
-    End(String),
-}
 
 impl NativeRoutes {
     pub(super) async fn issue_token(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
@@ -36,7 +26,7 @@ impl NativeRoutes {
         let number = u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16 && !id.starts_with('+'));
         let number = number.ok_or_else(|| s3_error!(InvalidArgument, "A token ID has 16 hexadecimal digits."))?;
         self.node.revoke_gateway_token(context.caller.name(), number).await.map_err(|error| refused(&error))?;
-        json(StatusCode::OK, &json!({ "revoked": format!("{number:016x}") }))
+        json(StatusCode::OK, &RevokedToken { revoked: format!("{number:016x}") })
     }
 
     pub(super) async fn maintain(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {

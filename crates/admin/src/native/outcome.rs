@@ -1,6 +1,8 @@
 //! Looks up the outcome of a write by its request ID, for a client that lost the response.
 
 use access::{Action, RequestContext};
+use api::objects::{RequestOutcome, RequestState};
+use api::transaction::OperationResult;
 use catalog::query::Recollection;
 use http::{HeaderMap, StatusCode};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
@@ -8,35 +10,12 @@ use s3wire::error::{self, default_message};
 use s3wire::outcome::receipt_headers;
 use s3wire::reads;
 use s3wire::transaction::{abort_error, failed_header};
-use serde::Serialize;
 use types::limits::REQUEST_ID_LEN_MAX;
 use types::outcome::{Changed, DeleteResult};
 use types::{OrderKey, Outcome};
 
-use super::transaction::Change;
+use super::transaction::operation_result;
 use super::{NativeRoutes, json, keys};
-
-/// What the retry window holds for a request ID.
-#[derive(Default, Serialize)]
-struct RequestOutcome {
-    /// `done`, or `unknown` if no write with this ID was executed since `since_ms`. Older writes are forgotten.
-    state: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since_ms: Option<u64>,
-    /// The status of the lost response. `code` and `message` are set if it was an error.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u16>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    order: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    etag: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version_id: Option<String>,
-}
 
 impl NativeRoutes {
     pub(super) async fn outcome(
@@ -77,11 +56,11 @@ impl NativeRoutes {
                 if let Outcome::Aborted(aborted) = &outcome {
                     headers.extend(failed_header(aborted.part));
                 }
-                (RequestOutcome::done(order, outcome), headers)
+                (executed(order, outcome), headers)
             }
             Recollection::NotSince(since) => {
                 let since_ms = Some(since.unix_ms());
-                (RequestOutcome { state: "unknown", since_ms, ..RequestOutcome::default() }, HeaderMap::new())
+                (RequestOutcome { since_ms, ..without_details(RequestState::Unknown) }, HeaderMap::new())
             }
         };
         let mut response = json(StatusCode::OK, &found_outcome)?;
@@ -90,32 +69,41 @@ impl NativeRoutes {
     }
 }
 
-impl RequestOutcome {
-    fn done(order: OrderKey, outcome: Outcome) -> Self {
-        let order = Some(order.to_hex());
-        let done = |status: StatusCode| Self { state: "done", status: Some(status.as_u16()), order, ..Self::default() };
-        let change = match outcome {
-            Outcome::Refused(refusal) => return done(StatusCode::OK).refused(&error::refusal(&refusal)),
-            Outcome::Aborted(aborted) => return done(StatusCode::OK).refused(&abort_error(&aborted)),
-            Outcome::Written(written) => Changed::Written(written),
-            Outcome::Deleted(mut results) if results.len() == 1 => match results.remove(0) {
-                DeleteResult { refused: Some(refusal), .. } => {
-                    return done(StatusCode::OK).refused(&error::refusal(&refusal));
-                }
-                result => Changed::Deleted(result),
-            },
-            // The caller was authorized for one key only, so a write to several keys shows no details. Retrying the write returns them.
-            _ => return done(StatusCode::OK),
-        };
-        let is_deletion = matches!(change, Changed::Deleted(_));
-        let Change { etag, version_id, .. } = change.into();
-        Self { etag, version_id, ..done(if is_deletion { StatusCode::NO_CONTENT } else { StatusCode::OK }) }
+fn without_details(state: RequestState) -> RequestOutcome {
+    RequestOutcome {
+        state,
+        since_ms: None,
+        status: None,
+        code: None,
+        message: None,
+        order: None,
+        etag: None,
+        version_id: None,
     }
+}
 
-    fn refused(self, error: &S3Error) -> Self {
+fn executed(order: OrderKey, outcome: Outcome) -> RequestOutcome {
+    let done = |status: Option<StatusCode>| RequestOutcome {
+        status: status.map(|status| status.as_u16()),
+        order: Some(order.to_hex()),
+        ..without_details(RequestState::Done)
+    };
+    let refused = |error: S3Error| {
         let code = error.code().as_str().to_owned();
         let message = error.message().unwrap_or_else(|| default_message(&code)).to_owned();
-        let status = error.status_code().map(|status| status.as_u16());
-        Self { status, code: Some(code), message: Some(message), ..self }
-    }
+        RequestOutcome { code: Some(code), message: Some(message), ..done(error.status_code()) }
+    };
+    let (change, status) = match outcome {
+        Outcome::Refused(refusal) => return refused(error::refusal(&refusal)),
+        Outcome::Aborted(aborted) => return refused(abort_error(&aborted)),
+        Outcome::Written(written) => (Changed::Written(written), StatusCode::OK),
+        Outcome::Deleted(mut results) if results.len() == 1 => match results.remove(0) {
+            DeleteResult { refused: Some(refusal), .. } => return refused(error::refusal(&refusal)),
+            result => (Changed::Deleted(result), StatusCode::NO_CONTENT),
+        },
+        // The caller was authorized for one key only, so a write to several keys shows no details. Retrying the write returns them.
+        _ => return done(Some(StatusCode::OK)),
+    };
+    let OperationResult { etag, version_id, .. } = operation_result(change);
+    RequestOutcome { etag, version_id, ..done(Some(status)) }
 }

@@ -1,10 +1,10 @@
 //! The right that a native route needs, and the JSON form of the rights of keys and roles.
 
 use access::{Action, Policy};
+use api::identity::NewRights;
 use http::Method;
 use s3s::{S3Result, s3_error};
 use s3wire::names::is_bucket_name;
-use serde::{Deserialize, Serialize};
 use types::identity::{ClusterRight, Grant, Level, Rights};
 
 /// What a route needs. Every route declares one in `Route::right`.
@@ -33,53 +33,29 @@ impl Right {
 
 const LEVELS: [(Level, &str); 3] = [(Level::Read, "read"), (Level::Write, "write"), (Level::Owner, "owner")];
 
-/// [`Rights`] in requests and responses.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct RightsDocument {
-    admin: bool,
-    monitor: bool,
-    /// Grants, as `LEVEL:s3://BUCKET[/PREFIX]`.
-    allow: Vec<String>,
-    policy: Option<String>,
+pub(super) fn parse_rights(request: NewRights) -> S3Result<Rights> {
+    if let Some(text) = &request.policy {
+        Policy::read_identity(text).map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
+    }
+    let cluster = match (request.admin, request.monitor) {
+        (true, _) => ClusterRight::Administer,
+        (false, true) => ClusterRight::Monitor,
+        (false, false) => ClusterRight::None,
+    };
+    let grants = request.allow.iter().map(|text| parse_grant(text)).collect::<S3Result<_>>()?;
+    Ok(Rights { cluster, grants, policy: request.policy })
 }
 
-impl RightsDocument {
-    /// The rights in one word, for lists.
-    pub(super) fn kind(&self) -> &'static str {
-        match (self.admin, self.monitor) {
-            (true, _) => "administrator",
-            (false, true) => "monitor",
-            (false, false) => "limited",
-        }
-    }
-
-    pub(super) fn parse(self) -> S3Result<Rights> {
-        if let Some(text) = &self.policy {
-            Policy::read_identity(text).map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
-        }
-        let cluster = match (self.admin, self.monitor) {
-            (true, _) => ClusterRight::Administer,
-            (false, true) => ClusterRight::Monitor,
-            (false, false) => ClusterRight::None,
-        };
-        let grants = self.allow.iter().map(|text| parse_grant(text)).collect::<S3Result<_>>()?;
-        Ok(Rights { cluster, grants, policy: self.policy })
-    }
-}
-
-impl From<Rights> for RightsDocument {
-    fn from(rights: Rights) -> Self {
-        let text = |Grant { level, bucket, prefix }| {
-            let slash = if String::is_empty(&prefix) { "" } else { "/" };
-            format!("{}:s3://{bucket}{slash}{prefix}", LEVELS[level as usize].1)
-        };
-        Self {
-            admin: rights.cluster == ClusterRight::Administer,
-            monitor: rights.cluster == ClusterRight::Monitor,
-            allow: rights.grants.into_iter().map(text).collect(),
-            policy: rights.policy,
-        }
+pub(crate) fn describe_rights(rights: Rights) -> api::identity::Rights {
+    let text = |Grant { level, bucket, prefix }| {
+        let slash = if String::is_empty(&prefix) { "" } else { "/" };
+        format!("{}:s3://{bucket}{slash}{prefix}", LEVELS[level as usize].1)
+    };
+    api::identity::Rights {
+        admin: rights.cluster == ClusterRight::Administer,
+        monitor: rights.cluster == ClusterRight::Monitor,
+        allow: rights.grants.into_iter().map(text).collect(),
+        policy: rights.policy,
     }
 }
 

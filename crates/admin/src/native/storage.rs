@@ -1,55 +1,20 @@
 //! Scrubs, external vaults and placement rules.
 
 use access::RequestContext;
+use api::storage::{NewVault, PlacementChange, ScrubScope, StorageChange, VaultChange};
 use http::StatusCode;
 use node::StorageError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use types::storage::{Rule, VaultSpec};
 
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Scope {
-    bucket: String,
-    #[serde(default)]
-    prefix: String,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum StorageChange {
-    Add {
-        name: String,
-        url: String,
-        region: String,
-        endpoint: Option<String>,
-    },
-    Drain {
-        name: String,
-        force: Option<bool>,
-    },
-    Remove {
-        name: String,
-        force: Option<bool>,
-    },
-    /// Without `vaults` the rule is reset; an empty list means the disks of the members.
-    Placement {
-        bucket: Option<String>,
-        vaults: Option<Vec<String>>,
-        data: Option<u8>,
-        parity: Option<u8>,
-        force: Option<bool>,
-    },
-}
-
 impl NativeRoutes {
     pub(super) async fn start_scrub(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let scope: Option<Scope> = document(context, ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX))?;
+        let scope: Option<ScrubScope> = document(context, ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX))?;
         self.node
             .start_scrub(scope.map(|scope| (scope.bucket, scope.prefix)))
             .await
@@ -75,14 +40,16 @@ impl NativeRoutes {
     pub(super) async fn change_storage(&self, context: &RequestContext, principal: &str) -> S3Result<S3Response<Body>> {
         let node = &self.node;
         let changed = match document(context, ("change of storage", SMALL_DOCUMENT_LEN_MAX))? {
-            StorageChange::Add { name, url, region, endpoint } => {
+            StorageChange::Add(NewVault { name, url, region, endpoint }) => {
                 Box::pin(node.add_vault(principal, VaultSpec { name, url, region, endpoint })).await
             }
-            StorageChange::Drain { name, force } => node.drain_vault(principal, &name, force == Some(true)).await,
-            StorageChange::Remove { name, force } => {
+            StorageChange::Drain(VaultChange { name, force }) => {
+                node.drain_vault(principal, &name, force == Some(true)).await
+            }
+            StorageChange::Remove(VaultChange { name, force }) => {
                 Box::pin(node.remove_vault(principal, &name, force == Some(true))).await
             }
-            StorageChange::Placement { bucket, vaults, data, parity, force } => {
+            StorageChange::Placement(PlacementChange { bucket, vaults, data, parity, force }) => {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);
                     let others = u8::try_from(vaults.len()).unwrap_or(u8::MAX).saturating_sub(data);

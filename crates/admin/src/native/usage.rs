@@ -1,14 +1,13 @@
 //! The usage of buckets, and their quotas.
 
 use access::{Action, RequestContext};
+use api::buckets::{Bucket, SetQuota, Usage};
 use catalog::query;
 use catalog::rows::BucketRow;
 use http::StatusCode;
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Response, S3Result};
 use s3wire::{error, reads};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket, Quota};
 use types::identity::ClusterRight;
@@ -16,14 +15,6 @@ use types::identity::ClusterRight;
 use super::keys::accept;
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-/// A limit that is left out is removed.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct QuotaRequest {
-    bytes: Option<u64>,
-    objects: Option<u64>,
-}
 
 impl NativeRoutes {
     /// Principals with the monitor right see all buckets. Others see the buckets that they may list without a prefix.
@@ -35,12 +26,11 @@ impl NativeRoutes {
         let visible = rows
             .iter()
             .filter(|(name, _)| sees_all || self.authorizer.still_grants(&base.to_bucket(Action::ListBucket, name)));
-        let buckets: Vec<Value> = visible.map(|(name, row)| self.describe_bucket(name, row)).collect();
-        json(StatusCode::OK, &json!({ "buckets": buckets }))
+        json(StatusCode::OK, &Usage { buckets: visible.map(|(name, row)| self.describe_bucket(name, row)).collect() })
     }
 
     pub(super) async fn put_quota(&self, context: &RequestContext, bucket: &str) -> S3Result<S3Response<Body>> {
-        let QuotaRequest { bytes, objects } = document(context, ("quota", SMALL_DOCUMENT_LEN_MAX))?;
+        let SetQuota { bytes, objects } = document(context, ("quota", SMALL_DOCUMENT_LEN_MAX))?;
         let change = BucketChange::Quota(Quota { bytes, objects });
         let request = WriteRequest {
             principal: context.caller.name().to_owned(),
@@ -54,14 +44,14 @@ impl NativeRoutes {
         json(StatusCode::OK, &self.describe_bucket(bucket, &row))
     }
 
-    fn describe_bucket(&self, name: &str, row: &BucketRow) -> Value {
+    fn describe_bucket(&self, name: &str, row: &BucketRow) -> Bucket {
         let usage = self.node.usage(name);
-        json!({
-            "name": name,
-            "created_ms": row.created_ms(),
-            "objects": usage.map(|usage| usage.objects),
-            "bytes": usage.map(|usage| usage.bytes),
-            "quota": { "bytes": row.quota.bytes, "objects": row.quota.objects },
-        })
+        Bucket {
+            name: name.to_owned(),
+            created_ms: row.created_ms(),
+            objects: usage.map(|usage| usage.objects),
+            bytes: usage.map(|usage| usage.bytes),
+            quota: api::buckets::Quota { bytes: row.quota.bytes, objects: row.quota.objects },
+        }
     }
 }

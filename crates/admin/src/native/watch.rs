@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use access::{Action, Authorizer, Permission, RequestContext};
+use api::objects::{Change as Event, ChangeKind as EventKind};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
 use http::{HeaderValue, StatusCode, header};
@@ -12,72 +13,12 @@ use http_body_util::StreamBody;
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, StdError, s3_error};
 use s3wire::{error, reads};
-use serde::Serialize;
 use tokio::sync::watch::Receiver;
 use types::OrderKey;
 use types::command::VersionSelector;
 
 use super::NativeRoutes;
 use crate::limits::{WATCH_HEARTBEAT, WATCH_RETRY};
-
-/// A change as clients see it. `docs/native.md` describes the fields.
-#[derive(Serialize)]
-struct Event<'a> {
-    kind: &'static str,
-    bucket: &'a str,
-    key: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version_id: Option<String>,
-    order: String,
-    time_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    etag: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    length: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    attribute: Option<&'static str>,
-    /// The version that is current after the change; `null` if the key has none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    left: Option<Option<String>>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    marker: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    predecessor: Option<String>,
-    /// Empty if a node made the change itself.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    principal: &'a str,
-}
-
-impl<'a> Event<'a> {
-    fn of(change: &'a Change) -> Self {
-        let name = |version: VersionSelector| match version {
-            VersionSelector::Null => "null".to_owned(),
-            VersionSelector::Id(order) => order.to_hex(),
-        };
-        Self {
-            kind: match change.kind {
-                ChangeKind::Create => "create",
-                ChangeKind::Overwrite => "overwrite",
-                ChangeKind::Delete => "delete",
-                ChangeKind::DeleteMarker => "delete-marker",
-                ChangeKind::Remove => "remove",
-                ChangeKind::Attributes => "attributes",
-            },
-            bucket: &change.bucket,
-            key: &change.key,
-            version_id: change.version.map(name),
-            order: change.order.to_hex(),
-            time_ms: change.order.timestamp.unix_ms(),
-            etag: change.etag.as_deref(),
-            length: change.len,
-            attribute: change.attribute,
-            left: change.left.map(|left| left.map(name)),
-            marker: change.was_marker,
-            predecessor: change.predecessor.map(OrderKey::to_hex),
-            principal: &change.principal,
-        }
-    }
-}
 
 impl NativeRoutes {
     /// Responds at once, with a body that stays open.
@@ -165,8 +106,37 @@ fn events(watcher: AuthorizedWatch, stopped: Receiver<bool>) -> impl Stream<Item
 }
 
 fn event(watch: &Watch, change: &Change) -> String {
-    let data = serde_json::to_string(&Event::of(change)).expect("texts and numbers are always JSON");
+    let data = serde_json::to_string(&describe(change)).expect("texts and numbers are always JSON");
     format!("id: {}\ndata: {data}\n\n", watch.position_behind(change))
+}
+
+fn describe(change: &Change) -> Event {
+    let name = |version: VersionSelector| match version {
+        VersionSelector::Null => "null".to_owned(),
+        VersionSelector::Id(order) => order.to_hex(),
+    };
+    Event {
+        kind: match change.kind {
+            ChangeKind::Create => EventKind::Create,
+            ChangeKind::Overwrite => EventKind::Overwrite,
+            ChangeKind::Delete => EventKind::Delete,
+            ChangeKind::DeleteMarker => EventKind::DeleteMarker,
+            ChangeKind::Remove => EventKind::Remove,
+            ChangeKind::Attributes => EventKind::Attributes,
+        },
+        bucket: change.bucket.clone(),
+        key: change.key.clone(),
+        version_id: change.version.map(name),
+        order: change.order.to_hex(),
+        time_ms: change.order.timestamp.unix_ms(),
+        etag: change.etag.clone(),
+        length: change.len,
+        attribute: change.attribute.map(str::to_owned),
+        left: change.left.map(|left| left.map(name)),
+        marker: change.was_marker,
+        predecessor: change.predecessor.map(OrderKey::to_hex),
+        principal: (!change.principal.is_empty()).then(|| change.principal.clone()),
+    }
 }
 
 /// A comment and an ID without data. Clients store the ID but raise no event, so an idle watcher resumes from a recent position.

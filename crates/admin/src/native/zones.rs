@@ -1,10 +1,10 @@
 //! Key ranges (zones): the members that hold their read leases, and the home that coordinates their writes.
 
 use access::RequestContext;
+use api::cluster::{Leases, SetZone, Zone, Zones};
 use http::StatusCode;
-use s3s::{Body, S3Request, S3Response, S3Result};
+use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::{Deserialize, Serialize};
 use types::command::{Holders, PutZone};
 use types::{Outcome, ReplicaId};
 
@@ -12,42 +12,6 @@ use super::keys::principal;
 use super::members::refused;
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-/// The policy to set for a key range. A node is given by its replica number or its name.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ZoneRequest {
-    zone: String,
-    #[serde(default)]
-    leases: Leases,
-    #[serde(default)]
-    home: Option<String>,
-}
-
-/// The members that hold the lease of a key range.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Leases {
-    #[default]
-    Nobody,
-    Everyone,
-    #[serde(untagged)]
-    These(Vec<String>),
-}
-
-#[derive(Serialize)]
-struct ListedZone {
-    zone: String,
-    leases: Leases,
-    home: Option<String>,
-    /// Whether the responding node holds the lease now.
-    held: bool,
-}
-
-#[derive(Serialize)]
-struct Zones {
-    zones: Vec<ListedZone>,
-}
 
 impl NativeRoutes {
     pub(super) fn list_zones(&self) -> S3Result<S3Response<Body>> {
@@ -58,7 +22,7 @@ impl NativeRoutes {
             row.map_or_else(|| replica.0.to_string(), |row| row.node.label.clone())
         };
         let zones = node.zones().map_err(|error| error::read(&error))?;
-        let zones = zones.into_iter().map(|state| ListedZone {
+        let zones = zones.into_iter().map(|state| Zone {
             leases: match state.zone.holders {
                 Holders::Nobody => Leases::Nobody,
                 Holders::Everyone => Leases::Everyone,
@@ -76,7 +40,7 @@ impl NativeRoutes {
         context: &RequestContext,
         request: S3Request<Body>,
     ) -> S3Result<S3Response<Body>> {
-        let policy: ZoneRequest = document(context, ("key range policy", SMALL_DOCUMENT_LEN_MAX))?;
+        let policy: SetZone = document(context, ("key range policy", SMALL_DOCUMENT_LEN_MAX))?;
         let holders = match policy.leases {
             Leases::Nobody => Holders::Nobody,
             Leases::Everyone => Holders::Everyone,
@@ -85,6 +49,9 @@ impl NativeRoutes {
                 these.sort_unstable();
                 these.dedup();
                 Holders::These(these)
+            }
+            Leases::Other(_) => {
+                return Err(s3_error!(InvalidArgument, "`leases` must be \"everyone\", \"nobody\" or a list of nodes."));
             }
         };
         let home = policy.home.map(|home| self.node_named(&home)).transpose()?;

@@ -73,7 +73,7 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
         _ => Role::Node,
     };
     let token = issue_token_for(&keys, role, address.as_deref(), args.days)?;
-    let (text, json) = (token.to_string(), token_document(&token));
+    let (text, json) = (token.to_string(), json!(token_document(&token)));
     // Alone where a program or a file takes it.
     if !console.terminal {
         return Ok(Report::done(json, text));

@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use api::mesh::{Mesh, PeerLink, RoundTrip};
 use mesh::links::identity::{Authority, Identity};
 use mesh::links::{Config, Endpoint, Events, PeerStatus};
 use node::{GroupConfig, Node};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -142,13 +142,13 @@ impl Links {
     }
 
     /// What `status` shows of the links, whenever it is asked.
-    pub(crate) fn report(&self) -> impl Fn() -> Value + Send + Sync + use<> {
+    pub(crate) fn report(&self) -> impl Fn() -> Mesh + Send + Sync + use<> {
         let (endpoint, record, node) = (self.endpoint.clone(), self.record.clone(), self.node.clone());
         let gateways = self.gateways.clone();
         move || {
             let departed = node.get().and_then(|node| node.departed().ok()).unwrap_or_default();
             let mut report = report(&endpoint, &record.lock(), &departed);
-            report["gateways"] = gateways.report();
+            report.gateways = Some(gateways.report());
             report
         }
     }
@@ -229,21 +229,23 @@ pub(super) fn peers(record: &Record) -> BTreeMap<ReplicaId, Vec<String>> {
 }
 
 /// Nodes that have left are shown only while they are linked.
-fn report(endpoint: &Endpoint, record: &Record, departed: &BTreeSet<ReplicaId>) -> Value {
+fn report(endpoint: &Endpoint, record: &Record, departed: &BTreeSet<ReplicaId>) -> Mesh {
     let own = endpoint.identity();
     let peers = endpoint.peers();
     let is_shown = |peer: &&PeerStatus| peer.link.is_some() || !departed.contains(&peer.peer);
     let days_left = (i64::try_from(own.expires_s()).unwrap_or(i64::MAX) - i64::try_from(now_s()).unwrap_or(0)) / 86_400;
-    json!({
-        "name": own.name(),
-        "listen": endpoint.local_address().to_string(),
-        "advertise": record.node(own.replica()).and_then(|own| own.mesh.clone()),
-        "certificate_days_left": days_left,
-        "certificate_expires_s": own.expires_s(),
-        "peers": peers.iter().filter(is_shown).map(|peer| link(peer, record)).collect::<Vec<_>>(),
-        "topology": topology::topology(endpoint, record, |node| !departed.contains(&node) || node == own.replica() || endpoint.link(node).is_some()),
-        "relay": topology::relay(endpoint),
-    })
+    let is_listed = |node| !departed.contains(&node) || node == own.replica() || endpoint.link(node).is_some();
+    Mesh {
+        name: own.name().to_owned(),
+        listen: endpoint.local_address().to_string(),
+        advertise: record.node(own.replica()).and_then(|own| own.mesh.clone()),
+        certificate_days_left: days_left,
+        certificate_expires_s: Some(own.expires_s()),
+        peers: peers.iter().filter(is_shown).map(|peer| link(peer, record)).collect(),
+        topology: Some(topology::topology(endpoint, record, is_listed)),
+        relay: Some(topology::relay(endpoint)),
+        gateways: None,
+    }
 }
 
 /// What congestion control lets be on its way at once, in each round trip: the bandwidth in reach. As long as little is
@@ -254,33 +256,36 @@ fn bandwidth(window_len: u64, round_trip: std::time::Duration) -> u64 {
 }
 
 /// One link, or why there is none.
-fn link(status: &PeerStatus, record: &Record) -> Value {
+fn link(status: &PeerStatus, record: &Record) -> PeerLink {
     let known = record.node(status.peer);
-    let mut document = json!({
-        "replica": status.peer.0,
-        "name": known.map(|node| node.name.clone()),
-        "region": known.map(|node| node.region.clone()),
-        "up": status.link.is_some(),
-        "trouble": status.trouble,
-    });
+    let mut document = PeerLink {
+        replica: status.peer.0,
+        name: known.map(|node| node.name.clone()),
+        region: known.map(|node| node.region.clone()),
+        up: status.link.is_some(),
+        trouble: status.trouble.clone(),
+        ..PeerLink::default()
+    };
     topology::add_route(&mut document, status);
     let Some(link) = &status.link else { return document };
     let seen = link.observation();
     let us = |delay: std::time::Duration| u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
-    document["up_ms"] = json!(u64::try_from(seen.up_for.as_millis()).unwrap_or(u64::MAX));
     if let Some(trip) = seen.round_trip {
-        document["round_trip_us"] =
-            json!({ "min": us(trip.min), "p50": us(trip.p50), "p90": us(trip.p90), "p99": us(trip.p99) });
-        document["bandwidth_bytes_per_s"] = json!(bandwidth(seen.congestion_window, trip.p50));
+        document.round_trip_us =
+            Some(RoundTrip { min: us(trip.min), p50: us(trip.p50), p90: us(trip.p90), p99: us(trip.p99) });
+        document.bandwidth_bytes_per_s = Some(bandwidth(seen.congestion_window, trip.p50));
     }
-    document["loss"] = json!(seen.probe_loss);
-    document["suspicion"] = json!(seen.suspicion);
-    document["key_exchange"] = json!(seen.key_exchange);
-    document["certificate_days_left"] = json!(seen.certificate_days_left);
-    document["bytes_sent"] = json!(seen.bytes_sent);
-    document["bytes_received"] = json!(seen.bytes_received);
-    document["packets_sent"] = json!(seen.packets_sent);
-    document["packets_retransmitted"] = json!(seen.packets_lost);
-    document["bytes_retransmitted"] = json!(seen.bytes_lost);
-    document
+    PeerLink {
+        up_ms: Some(u64::try_from(seen.up_for.as_millis()).unwrap_or(u64::MAX)),
+        loss: Some(seen.probe_loss),
+        suspicion: Some(seen.suspicion),
+        key_exchange: Some(seen.key_exchange.to_owned()),
+        certificate_days_left: Some(seen.certificate_days_left),
+        bytes_sent: Some(seen.bytes_sent),
+        bytes_received: Some(seen.bytes_received),
+        packets_sent: Some(seen.packets_sent),
+        packets_retransmitted: Some(seen.packets_lost),
+        bytes_retransmitted: Some(seen.bytes_lost),
+        ..document
+    }
 }

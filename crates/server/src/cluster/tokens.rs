@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use frontend::{TokenIssuer, TokenRole};
+use api::cluster::TokenRole;
+use frontend::TokenIssuer;
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Grant, Identity, Role, Token};
-use serde_json::{Value, json};
 use types::ReplicaId;
 
 use super::ClusterError;
@@ -36,14 +36,14 @@ pub fn issue_token_for(
 
 /// The JSON form of a token, for the command and the route that issue it.
 #[must_use]
-pub fn token_document(token: &Token) -> Value {
-    json!({
-        "token": token.to_string(),
-        "id": format!("{:016x}", token.id()),
-        "cluster": token.cluster().to_string(),
-        "addresses": token.addresses(),
-        "expires_s": Some(token.expires_s()).filter(|expires_s| *expires_s != u64::MAX),
-    })
+pub fn token_document(token: &Token) -> api::cluster::Token {
+    api::cluster::Token {
+        token: api::Secret(token.to_string()),
+        id: format!("{:016x}", token.id()),
+        cluster: token.cluster().to_string(),
+        addresses: token.addresses().to_vec(),
+        expires_s: Some(token.expires_s()).filter(|expires_s| *expires_s != u64::MAX),
+    }
 }
 
 /// Serves the route that issues tokens.

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::mesh::ConnectedGateway;
 use frontend::ForwardedRequests;
 use mesh::links::RefusalKind;
 use mesh::links::gateway::{Accepted, Pass};
 use node::Node;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -29,9 +29,11 @@ const BUSY_DELAY: Duration = Duration::from_millis(50);
 pub(crate) struct Connected(Arc<Mutex<BTreeMap<SocketAddr, u64>>>);
 
 impl Connected {
-    pub(crate) fn report(&self) -> Value {
-        let entry =
-            |(address, token): (&SocketAddr, &u64)| json!({ "address": address, "token": format!("{token:016x}") });
+    pub(crate) fn report(&self) -> Vec<ConnectedGateway> {
+        let entry = |(address, token): (&SocketAddr, &u64)| ConnectedGateway {
+            address: address.to_string(),
+            token: format!("{token:016x}"),
+        };
         self.0.lock().iter().map(entry).collect()
     }
 }
