@@ -18,6 +18,8 @@ pub enum Error {
     Foreign { kind: String, name: String },
     #[error("the store has a vault {0} with another URL, region or endpoint; give the new vault a new name")]
     OtherVault(String),
+    #[error("the store does not report the field `{0}`; run release 0.2.0 or later")]
+    MissingField(&'static str),
     #[error("unexpected JSON: {0}")]
     Json(#[from] serde_json::Error),
     #[error("{0}")]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cluster::{TokenRequest, TokenRole};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -73,9 +74,9 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let token = match namespace.get::<Secret>(&name).await? {
         Some(token) => token,
         None => {
-            let request = json!({ "role": "gateway", "address": site.mesh_service() });
-            let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
-            let data = json!({ "token": token["token"], "id": token["id"] });
+            let request = TokenRequest { role: TokenRole::Gateway, days: None, address: Some(site.mesh_service()) };
+            let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
+            let data = json!({ "token": token.token, "id": token.id });
             // The Secret lasts as long as the store, so that the cluster's controller can revoke the token.
             let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), data_owners(&cluster));
             let metadata = json!({ "name": name, "labels": labels, "ownerReferences": owners });
@@ -99,7 +100,7 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let id = secret_text(&token, "id")?;
     let deployed = namespace.get::<Deployment>(&name).await?;
     if let Some(old) = deployed.and_then(token_id).filter(|old| *old != id) {
-        site.connect_any(None, SHORT).await?.revoke_token(&old).await?;
+        site.connect_any(None, SHORT).await?.api().revoke_token(&old).await?;
     }
     let pod = json!({ "labels": labels, "annotations": { TOKEN_ID: id } });
     let deployment = json!({
@@ -150,7 +151,7 @@ pub async fn revoke_unused_tokens(site: &Site<'_>) -> Result<(), Error> {
             None => site.namespace.list::<Pod>(&pods::selector("gateway", pool)).await?.is_empty(),
         };
         if is_unused {
-            site.connect_any(None, SHORT).await?.revoke_token(&secret_text(&secret, "id")?).await?;
+            site.connect_any(None, SHORT).await?.api().revoke_token(&secret_text(&secret, "id")?).await?;
             site.namespace.delete(&secret).await?;
         }
     }

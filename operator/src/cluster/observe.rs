@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use api::cluster::{Members, Node as ListedNode};
 use k8s_openapi::api::core::v1::{self as core, Node, PersistentVolumeClaim, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, ResourceExt as _};
-use serde::Deserialize;
 
 use super::manifests;
 use super::site::{SHORT, Site};
@@ -23,25 +23,6 @@ pub struct Observation {
     pub claims: Vec<PersistentVolumeClaim>,
     pub tickets: Vec<Secret>,
     pub members: Result<Members, Error>,
-}
-
-/// The store's list of members.
-#[derive(Deserialize)]
-pub struct Members {
-    pub faults: u32,
-    pub logic: u32,
-    pub members: Vec<u32>,
-    logic_max: u32,
-    maintenance: Option<u32>,
-    nodes: Vec<ListedNode>,
-}
-
-#[derive(Deserialize)]
-struct ListedNode {
-    replica: u32,
-    name: String,
-    member: bool,
-    departed: bool,
 }
 
 pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
@@ -90,9 +71,9 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
 async fn ask_members(site: &Site<'_>, pods: &[core::Pod]) -> Result<Members, Error> {
     let mut failure = Error::NoMember;
     for pod in pods.iter().filter(|pod| pods::is_ready(pod)) {
-        match site.connect(&pod.name_any(), SHORT).await?.current_members().await {
+        match site.connect(&pod.name_any(), SHORT).await?.api().current_members().await {
             Ok(document) => {
-                let members: Members = serde_json::from_value(document)?;
+                let members = complete(document.into_inner())?;
                 // A new store lists its first node a moment after it starts.
                 if members.members.iter().all(|member| members.nodes.iter().any(|node| node.replica == *member)) {
                     return Ok(members);
@@ -104,6 +85,17 @@ async fn ask_members(site: &Site<'_>, pods: &[core::Pod]) -> Result<Members, Err
     Err(failure)
 }
 
+/// Refuses a list without the fields that the planner needs: a former member would look like a node that may be added.
+fn complete(members: Members) -> Result<Members, Error> {
+    if members.logic_max.is_none() {
+        Err(Error::MissingField("logic_max"))
+    } else if members.nodes.iter().any(|node| node.departed.is_none()) {
+        Err(Error::MissingField("departed"))
+    } else {
+        Ok(members)
+    }
+}
+
 fn store(site: &Site<'_>, members: &Members) -> Store {
     let local = |is_meant: &dyn Fn(&ListedNode) -> bool| -> BTreeSet<Serial> {
         members.nodes.iter().filter(|node| is_meant(node)).filter_map(|node| site.serial(&node.name)).collect()
@@ -111,10 +103,10 @@ fn store(site: &Site<'_>, members: &Members) -> Store {
     Store {
         size: members.members.len(),
         members: local(&|node| node.member),
-        joined: local(&|node| !node.member && !node.departed),
-        departed: local(&|node| node.departed),
+        joined: local(&|node| !node.member && node.departed == Some(false)),
+        departed: local(&|node| node.departed == Some(true)),
         permit: local(&|node| Some(node.replica) == members.maintenance).pop_first(),
-        can_upgrade: members.logic < members.logic_max,
+        can_upgrade: members.logic_max.is_some_and(|newest| members.logic < newest),
     }
 }
 
@@ -164,6 +156,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_list_that_does_not_say_which_nodes_have_departed_is_refused() {
+        let members = |departed: Option<bool>| {
+            let node =
+                json!({ "replica": 1, "name": "a", "region": "r", "mesh": "", "member": true, "departed": departed });
+            let members =
+                json!({ "epoch": 1, "faults": 0, "logic": 5, "logic_max": 5, "members": [1], "nodes": [node] });
+            complete(serde_json::from_value(members).unwrap())
+        };
+        assert!(members(Some(false)).is_ok());
+        assert!(matches!(members(None), Err(Error::MissingField("departed"))));
+    }
 
     #[test]
     fn a_terminating_pod_fails_once_it_has_been_down_for_the_limit() {

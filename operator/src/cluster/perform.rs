@@ -1,8 +1,10 @@
 //! Carries out the planner's steps, and keeps the objects that need no planning.
 
+use std::num::NonZeroU16;
 use std::time::Duration;
 
-use client::AccessKeyRequest;
+use api::cluster::{Maintenance, MemberChange, TokenRequest, TokenRole};
+use api::identity::NewKey;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
@@ -19,7 +21,7 @@ use crate::pods::S3_PORT;
 /// Time that one attempt at a membership change may take. The next attempt resumes the snapshot transfer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Long enough for a pod to wait for a Kubernetes node or a volume.
-const TICKET_DAYS: u32 = 30;
+const TICKET_DAYS: Option<NonZeroU16> = NonZeroU16::new(30);
 
 /// Keeps the Services and performs a step. Returns the step to report.
 pub async fn run(site: &Site<'_>, found: &Observation, step: Step) -> Result<Step, Error> {
@@ -39,33 +41,33 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
         }
         Step::CreateFirstTicket(serial) => create_secret(site, &name(serial), first_ticket(site).await?).await,
         Step::CreateTicket(serial) => {
-            let request = json!({ "days": TICKET_DAYS, "address": site.mesh_service() });
-            let token = site.connect_any(None, SHORT).await?.issue_token(&request).await?;
-            create_secret(site, &name(serial), json!({ "ENTANGLE_JOIN": token["token"] })).await
+            let request = TokenRequest { role: TokenRole::Node, days: TICKET_DAYS, address: Some(site.mesh_service()) };
+            let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
+            create_secret(site, &name(serial), json!({ "ENTANGLE_JOIN": token.token })).await
         }
         Step::CreatePod(serial) => site.namespace.create::<Pod>(manifests::pod(site, &name(serial))).await.map(drop),
         Step::MarkInitialised => site.mark_initialised().await,
-        Step::Add(new) => change(site, None, json!({ "add": name(new) })).await,
-        Step::Replace { old, new } => change(site, Some(old), json!({ "replace": [name(old), name(new)] })).await,
+        Step::Add(new) => change(site, None, MemberChange::Add(name(new))).await,
+        Step::Replace { old, new } => change(site, Some(old), MemberChange::Replace(name(old), name(new))).await,
         // The permit may be old. Asking for it again makes the store check the other members, in all regions.
         Step::Remove(old) => {
-            maintain(site, json!({ "begin": name(old) })).await?;
-            change(site, Some(old), json!({ "remove": name(old) })).await
+            maintain(site, Maintenance::Begin(name(old))).await?;
+            change(site, Some(old), MemberChange::Remove(name(old))).await
         }
         Step::Restart(serial) => {
-            let confirmed = maintain(site, json!({ "begin": name(serial) })).await;
+            let confirmed = maintain(site, Maintenance::Begin(name(serial))).await;
             if confirmed.as_ref().is_err_and(|error| error.is_refusal("OperationRefused")) {
                 // The operator of the failed member may need the permit to repair it.
-                maintain(site, json!({ "end": name(serial) })).await?;
+                maintain(site, Maintenance::End(name(serial))).await?;
             }
             confirmed?;
             delete(site, &found.pods, serial).await
         }
         Step::Mark(serial) => set_mark(site, serial, Some("true")).await,
         Step::Unmark(serial) => set_mark(site, serial, None).await,
-        Step::Upgrade => change(site, None, json!({ "upgrade": true })).await,
-        Step::TakePermit(serial) => maintain(site, json!({ "begin": name(serial) })).await,
-        Step::ReturnPermit(serial) => maintain(site, json!({ "end": name(serial) })).await,
+        Step::Upgrade => change(site, None, MemberChange::Upgrade(true)).await,
+        Step::TakePermit(serial) => maintain(site, Maintenance::Begin(name(serial))).await,
+        Step::ReturnPermit(serial) => maintain(site, Maintenance::End(name(serial))).await,
         Step::DeleteTicket(serial) => delete(site, &found.tickets, serial).await,
         Step::DeletePod(serial) => delete(site, &found.pods, serial).await,
         Step::DeleteClaim(serial) => {
@@ -142,9 +144,10 @@ pub async fn create_access(site: &Site<'_>) -> Result<(), Error> {
     }
     for name in site.cluster.spec.invitations.iter().map(|guest| format!("{cluster}-invite-{guest}")) {
         if namespace.get::<Secret>(&name).await?.is_none() {
-            let token = site.connect_any(None, SHORT).await?.issue_token(&json!({ "role": "member" })).await?;
+            let request = TokenRequest { role: TokenRole::Member, ..TokenRequest::default() };
+            let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
             let mut data = new_key(site, &name).await?;
-            data["token"] = token["token"].clone();
+            data["token"] = json!(token.token);
             create_secret(site, &name, data).await?;
         }
     }
@@ -153,9 +156,9 @@ pub async fn create_access(site: &Site<'_>) -> Result<(), Error> {
 
 async fn new_key(site: &Site<'_>, secret: &str) -> Result<Value, Error> {
     let description = format!("Secret {}/{secret} in {}", site.namespace.name, site.cluster.spec.region);
-    let request = AccessKeyRequest { description, ..AccessKeyRequest::default() };
-    let key = site.connect_any(None, SHORT).await?.add_access_key(request).await?;
-    Ok(json!({ ACCESS_KEY: key.access_key(), SECRET_KEY: key.secret_key() }))
+    let request = NewKey { description, ..NewKey::default() };
+    let added = site.connect_any(None, SHORT).await?.api().add_key(&request).await?;
+    Ok(json!({ ACCESS_KEY: added.key.summary.access_key, SECRET_KEY: added.secret_key }))
 }
 
 async fn first_ticket(site: &Site<'_>) -> Result<Value, Error> {
@@ -176,13 +179,13 @@ async fn create_secret(site: &Site<'_>, name: &str, data: Value) -> Result<(), E
         .map(drop)
 }
 
-async fn change(site: &Site<'_>, leaving: Option<Serial>, change: Value) -> Result<(), Error> {
-    site.connect_any(leaving, CHANGE_TIMEOUT).await?.change_members(&change).await?;
+async fn change(site: &Site<'_>, leaving: Option<Serial>, change: MemberChange) -> Result<(), Error> {
+    site.connect_any(leaving, CHANGE_TIMEOUT).await?.api().change_members(&change.into()).await?;
     Ok(())
 }
 
-async fn maintain(site: &Site<'_>, request: Value) -> Result<(), Error> {
-    site.connect_any(None, SHORT).await?.maintain(&request).await?;
+async fn maintain(site: &Site<'_>, request: Maintenance) -> Result<(), Error> {
+    site.connect_any(None, SHORT).await?.api().maintain(&request).await?;
     Ok(())
 }
 

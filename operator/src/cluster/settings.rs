@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use api::autopilot::SetMode;
+use api::storage::{NewVault, Placement, PlacementChange, StorageChange};
 use client::Client;
 use kube::runtime::events::EventType;
-use serde_json::{Value, json};
 
 use super::site::Site;
 use crate::crd::{ClusterSpec, Vault};
@@ -21,9 +22,9 @@ pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
     }
     let client = site.connect_any(None, TIMEOUT).await?;
     if let Some(mode) = &spec.autopilot
-        && client.autopilot().await?["local"]["mode"] != *mode
+        && client.api().autopilot().await?.local.mode.as_str() != mode
     {
-        client.set_autopilot_mode(mode).await?;
+        client.api().set_autopilot_mode(&SetMode { mode: mode.as_str().into() }).await?;
         note(site, &format!("Set the autopilot's mode to {mode}")).await;
     }
     if spec.vaults.is_some() {
@@ -33,37 +34,49 @@ pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
 }
 
 async fn apply_storage(site: &Site<'_>, client: &Client) -> Result<(), Error> {
-    for (change, description) in storage_changes(&site.cluster.spec, &client.storage().await?)? {
-        client.change_storage(&change).await?;
+    let storage = client.api().storage().await?.into_inner();
+    let known = storage.health.vaults.into_iter();
+    let known: Vec<NewVault> = known
+        .map(|vault| NewVault { name: vault.name, url: vault.url, region: vault.region, endpoint: vault.endpoint })
+        .collect();
+    for (change, description) in storage_changes(&site.cluster.spec, &known, &storage.default)? {
+        client.api().change_storage(&change).await?;
         note(site, &description).await;
     }
     Ok(())
 }
 
-/// The requests that lead from the store's `storage` document to the specification, each with a description.
-fn storage_changes(spec: &ClusterSpec, storage: &Value) -> Result<Vec<(Value, String)>, Error> {
+/// The requests that lead from the store's vaults and default placement to the specification, each with a description.
+fn storage_changes(
+    spec: &ClusterSpec,
+    known: &[NewVault],
+    default: &Placement,
+) -> Result<Vec<(StorageChange, String)>, Error> {
     let vaults = spec.vaults.as_deref().unwrap_or_default();
-    let known = storage["health"]["vaults"].as_array().map_or(&[][..], Vec::as_slice);
     let mut changes = Vec::new();
-    for vault in vaults {
-        match known.iter().find(|known| known["name"] == vault.name) {
-            None => changes.push((json!({ "add": vault }), format!("Add the vault {}", vault.name))),
-            Some(known) if is_same(vault, known) => {}
-            Some(_) => return Err(Error::OtherVault(vault.name.clone())),
+    for Vault { name, url, region, endpoint } in vaults.iter().cloned() {
+        let vault = NewVault { name: name.clone(), url, region, endpoint };
+        match known.iter().find(|known| known.name == name) {
+            None => changes.push((StorageChange::Add(vault), format!("Add the vault {name}"))),
+            Some(known) if *known == vault => {}
+            Some(_) => return Err(Error::OtherVault(name)),
         }
     }
     if let Some(placement) = spec.placement {
-        let names: Vec<&str> = vaults.iter().map(|vault| vault.name.as_str()).collect();
-        let rule = json!({ "vaults": names, "data": placement.data, "parity": placement.parity });
-        if storage["default"] != rule {
-            changes.push((json!({ "placement": rule }), "Set the default placement".to_owned()));
+        // The resource's schema limits both to 16.
+        let [data, parity] = [placement.data, placement.parity].map(|shards| u8::try_from(shards).unwrap_or(u8::MAX));
+        let wanted = Placement { vaults: vaults.iter().map(|vault| vault.name.clone()).collect(), data, parity };
+        if wanted != *default {
+            let change = PlacementChange {
+                vaults: Some(wanted.vaults),
+                data: Some(data),
+                parity: Some(parity),
+                ..PlacementChange::default()
+            };
+            changes.push((StorageChange::Placement(change), "Set the default placement".to_owned()));
         }
     }
     Ok(changes)
-}
-
-fn is_same(vault: &Vault, known: &Value) -> bool {
-    known["url"] == vault.url && known["region"] == vault.region && known["endpoint"] == json!(vault.endpoint)
 }
 
 async fn note(site: &Site<'_>, note: &str) {
@@ -73,6 +86,8 @@ async fn note(site: &Site<'_>, note: &str) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use serde_json::{Value, from_value, json};
+
     use super::*;
 
     #[test]
@@ -80,14 +95,16 @@ mod tests {
         let vault = |name, url| json!({ "name": name, "url": url, "region": name, "endpoint": null });
         let vaults = [vault("a", "/mnt/a"), vault("b", "/mnt/b")];
         let spec = json!({ "vaults": vaults, "placement": { "data": 1, "parity": 1 } });
-        let spec: ClusterSpec = serde_json::from_value(spec).unwrap();
+        let spec: ClusterSpec = from_value(spec).unwrap();
         let rule = json!({ "vaults": ["a", "b"], "data": 1, "parity": 1 });
         let requests = |known: &[Value], default: &Value| {
-            let changes = storage_changes(&spec, &json!({ "default": default, "health": { "vaults": known } }));
+            let known: Vec<NewVault> = from_value(json!(known)).unwrap();
+            let changes = storage_changes(&spec, &known, &from_value(default.clone()).unwrap());
             changes.map(|changes| changes.into_iter().map(|(request, _)| request).collect::<Vec<_>>())
         };
-        let missing = [json!({ "add": vaults[1] }), json!({ "placement": rule })];
-        assert_eq!(requests(&vaults[..1], &Value::Null).unwrap(), missing);
+        let missing: Vec<StorageChange> = from_value(json!([{ "add": vaults[1] }, { "placement": rule }])).unwrap();
+        let members = json!({ "vaults": [], "data": 1, "parity": 0 });
+        assert_eq!(requests(&vaults[..1], &members).unwrap(), missing);
         assert!(requests(&vaults, &rule).unwrap().is_empty());
         assert!(matches!(requests(&[vault("a", "/mnt/other")], &rule), Err(Error::OtherVault(_))));
     }

@@ -5,12 +5,12 @@ pub mod server;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use http::{Method, StatusCode, Uri};
+use api::gateway::GatewayStatus;
+use http::{StatusCode, Uri};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::pods::{self, ADMIN_PORT};
@@ -21,20 +21,6 @@ pub const QUEUE_DELAY: &str = "entangle_gateway_queue_delay_seconds";
 pub const POOL_LABEL: &str = "pool";
 const GROUP_VERSION: &str = "external.metrics.k8s.io/v1beta1";
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
-const STATUS_LEN_MAX: usize = 64 * 1024;
-
-/// A gateway's status document.
-#[derive(Deserialize)]
-struct Status {
-    load: Load,
-    members_busy: bool,
-}
-
-#[derive(Deserialize)]
-struct Load {
-    requests_in_flight: f64,
-    queue_delay_seconds: f64,
-}
 
 /// The response to a request that the API server has authenticated and authorised.
 async fn respond(client: kube::Client, uri: &Uri) -> (StatusCode, Value) {
@@ -78,7 +64,7 @@ async fn respond(client: kube::Client, uri: &Uri) -> (StatusCode, Value) {
 }
 
 /// The pool's total of requests, or its mean delay. Without a value, an autoscaler does not act on the metric.
-fn value(metric: &str, gateways: &[Status]) -> Result<f64, &'static str> {
+fn value(metric: &str, gateways: &[GatewayStatus]) -> Result<f64, &'static str> {
     if gateways.is_empty() {
         Err("no gateway of the pool responds")
     } else if 2 * gateways.iter().filter(|gateway| gateway.members_busy).count() > gateways.len() {
@@ -90,13 +76,11 @@ fn value(metric: &str, gateways: &[Status]) -> Result<f64, &'static str> {
     }
 }
 
-async fn scrape(pod: &Pod) -> Option<Status> {
+async fn scrape(pod: &Pod) -> Option<GatewayStatus> {
     let address: IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     let mut options = client::Options::new(format!("http://{}", SocketAddr::new(address, ADMIN_PORT)).parse().ok()?);
     options.timeout = SCRAPE_TIMEOUT;
-    let response =
-        client::Client::new(options).ok()?.send_ok(client::Request::new(Method::GET, "/status")).await.ok()?;
-    serde_json::from_slice(&response.bytes(STATUS_LEN_MAX).await.ok()?).ok()
+    Some(client::Client::new(options).ok()?.api().gateway_status().await.ok()?.into_inner())
 }
 
 fn failure(code: StatusCode, message: &str) -> (StatusCode, Value) {
@@ -108,12 +92,19 @@ fn failure(code: StatusCode, message: &str) -> (StatusCode, Value) {
 
 #[cfg(test)]
 mod tests {
+    use api::gateway::Load;
+
     use super::*;
 
     #[test]
     fn there_is_no_value_while_the_members_are_the_bottleneck() {
-        let gateway =
-            |members_busy| Status { load: Load { requests_in_flight: 4.0, queue_delay_seconds: 0.5 }, members_busy };
+        let gateway = |members_busy| GatewayStatus {
+            ready: true,
+            load: Load { requests_in_flight: 4.0, queue_delay_seconds: 0.5 },
+            members_busy,
+            members: Vec::new(),
+            vaults: None,
+        };
         assert_eq!(value(IN_FLIGHT, &[gateway(false), gateway(true)]), Ok(8.0));
         assert_eq!(value(QUEUE_DELAY, &[gateway(false), gateway(true)]), Ok(0.5));
         assert!(value(IN_FLIGHT, &[gateway(true)]).is_err() && value(IN_FLIGHT, &[]).is_err());

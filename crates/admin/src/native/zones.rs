@@ -51,7 +51,10 @@ impl NativeRoutes {
                 Holders::These(these)
             }
             Leases::Other(_) => {
-                return Err(s3_error!(InvalidArgument, "`leases` must be \"everyone\", \"nobody\" or a list of nodes."));
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "`leases` must be \"everyone\", \"nobody\" or a list of nodes."
+                ));
             }
         };
         let home = policy.home.map(|home| self.node_named(&home)).transpose()?;
