@@ -1,10 +1,12 @@
 //! Connections: dialling with or without TLS, and a pool of idle ones.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
+use hyper::body::Body;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -61,7 +63,10 @@ impl Pool {
     }
 
     /// A new connection.
-    pub(crate) async fn dial(&self) -> Result<Connection, Error> {
+    pub(crate) async fn dial<B>(&self) -> Result<SendRequest<B>, Error>
+    where
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
         let connect = |source| Error::Connect { endpoint: self.endpoint.clone(), source };
         let timed_out = || std::io::Error::from(std::io::ErrorKind::TimedOut);
         let dialled = TcpStream::connect((self.endpoint.host(), self.endpoint.port()));
@@ -80,8 +85,9 @@ impl Pool {
         self.handshake(TokioIo::new(stream)).await
     }
 
-    async fn handshake<T>(&self, io: T) -> Result<Connection, Error>
+    async fn handshake<T, B>(&self, io: T) -> Result<SendRequest<B>, Error>
     where
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
         T: hyper::rt::Read + hyper::rt::Write + Send + Unpin + 'static,
     {
         let (sender, driver) =

@@ -1,8 +1,8 @@
 //! A small HTTP/1.1 client of Entangle: requests signed with AWS Signature Version 4, the few S3 calls that
 //! the command line needs, and the native routes under `/_entangle/v1/`.
 //!
-//! It is not an S3 SDK: no multipart, no retries beyond a connection that went stale, bodies of requests in
-//! memory. It holds a pool of idle connections and may be cloned freely.
+//! It is not an S3 SDK: no multipart, and no retries beyond a connection that went stale. Request bodies are in memory,
+//! except with [`Client::upload`]. It holds a pool of idle connections and may be cloned freely.
 //!
 //! [`Client::api`] offers the JSON routes with the types of the [`api`] crate. The methods of [`Client`] that take or
 //! return `serde_json::Value` call the same routes without checking the response.
@@ -26,7 +26,7 @@ pub use credentials::Credentials;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{Error, Refused};
 pub use native::{AccessKey, AccessKeyRequest};
-pub use request::{Client, Options, Payload, Request, Response};
+pub use request::{Client, Options, Payload, Request, Response, Upload};
 pub use s3::Put;
 pub use sign::{EncodedRequest, PRESIGN_EXPIRY_SECONDS_MAX, SignTime, Signer};
 pub use tls::client_config;

@@ -1,5 +1,7 @@
 //! One request, one answer.
 
+mod upload;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,8 @@ use crate::connection::{Connection, Pool};
 use crate::encoding::{encode_path, encode_query};
 use crate::sign::{Target, UNSIGNED_PAYLOAD, sha256_hex};
 use crate::{Credentials, Endpoint, Error, Refused, SignTime, Signer, tls};
+
+pub use upload::Upload;
 
 /// Bytes of an error answer that are read.
 const REFUSAL_LEN_MAX: usize = 64 * 1024;
@@ -159,17 +163,7 @@ impl Client {
 
     /// Sends a request; an answer of 300 and above becomes [`Error::Refused`].
     pub async fn send_ok(&self, request: Request) -> Result<Response, Error> {
-        let response = self.send(request).await?;
-        if response.status.is_success() {
-            return Ok(response);
-        }
-        let (status, request_id) = (response.status, response.header("x-amz-request-id").to_owned());
-        let body = match response.bytes(REFUSAL_LEN_MAX).await {
-            Ok(body) => body,
-            Err(Error::TooLong { .. }) => Bytes::new(),
-            Err(error) => return Err(error),
-        };
-        Err(Refused::from_answer(status, &request_id, &body).into())
+        self.send(request).await?.into_success().await
     }
 
     /// A URL that anyone may use for `expiry_seconds` (at most 7 days); `None` without credentials.
@@ -293,5 +287,19 @@ impl Response {
             all.extend_from_slice(&piece);
         }
         Ok(all.freeze())
+    }
+
+    /// Turns a status of 300 and above into [`Error::Refused`].
+    async fn into_success(self) -> Result<Self, Error> {
+        if self.status.is_success() {
+            return Ok(self);
+        }
+        let (status, request_id) = (self.status, self.header("x-amz-request-id").to_owned());
+        let body = match self.bytes(REFUSAL_LEN_MAX).await {
+            Ok(body) => body,
+            Err(Error::TooLong { .. }) => Bytes::new(),
+            Err(error) => return Err(error),
+        };
+        Err(Refused::from_answer(status, &request_id, &body).into())
     }
 }
