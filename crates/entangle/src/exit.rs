@@ -98,8 +98,8 @@ impl From<&RepositoryError> for Failure {
                 cause.downcast_ref::<Self>().map_or(Exit::Failed, |cause| cause.exit)
             }
             E::KeyFile(..) | E::Location(_) | E::Name(..) => Exit::Usage,
-            E::Damaged(_) | E::Bodies(..) | E::Unverified(_) => Exit::Unverified,
-            E::Empty | E::NoSuchBackup(_) => Exit::NotFound,
+            E::Damaged(_) | E::Bodies(..) | E::Unverified(_) | E::UnreadableManifest(_) => Exit::Unverified,
+            E::Empty | E::NoSuchBackup(_) | E::NoSuchBucket(..) => Exit::NotFound,
             E::Locked | E::LockLost => Exit::Unavailable,
             _ => Exit::Failed,
         };

@@ -154,6 +154,21 @@ async fn refusals_say_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_is_repeated_with_the_same_command() {
+    let Backed { folder, data, file, .. } = backed().await;
+    let (restored, crashed) = (folder.path().join("restored"), folder.path().join("crashed"));
+    let mut crash = |step: node::progress::Progress| {
+        if step.phase == "restoring" && !crashed.exists() {
+            copy_folder(&restored, &crashed);
+        }
+    };
+    let expected = restore(&file, &restored, &keys(&data), &mut crash).unwrap();
+    let refused = Node::start(config(&crashed)).err().unwrap();
+    assert!(matches!(refused, StartError::Restoring { .. }), "{refused}");
+    assert_eq!(restore(&file, &crashed, &keys(&data), &mut |_| {}).unwrap(), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_half_restored_folder_starts_no_node() {
     let Backed { folder, data, file, .. } = backed().await;
     let restored = folder.path().join("restored");

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use node::backup::BackupError;
 use node::repository::TakeOptions;
 use node::repository::{self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken};
-use node::{GroupConfig, Node, NodeConfig, StorageConfig};
+use node::{GroupConfig, Node, NodeConfig, StartError, StorageConfig};
 use types::ReplicaId;
 
 use crate::common::{self, bytes, create_bucket, delete, put, put_encrypted, read};
@@ -64,7 +65,7 @@ async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Take
     repository::take(
         repository,
         &Balancer::of(&[node], async {}),
-        TakeOptions { verify, without_bodies: false },
+        TakeOptions { verify, ..TakeOptions::default() },
         &mut |_| {},
     )
     .await
@@ -188,7 +189,11 @@ async fn damage_and_other_keys_are_refused() {
     let (repository, other) = (open(root, "k"), Node::start(common::config(&other_folder)).unwrap());
     let fails = async |repository: &Repository, wanted: Restore| {
         let error = restore(repository, wanted).await.unwrap_err();
-        assert!(!root.join("new").exists(), "{error}");
+        // Only downloads are worth keeping, and no node starts on them.
+        let has_downloads = matches!(error, RepositoryError::Bodies(..));
+        assert_eq!(root.join("new").exists(), has_downloads, "{error}");
+        assert!(!root.join("new/format").exists() && !root.join("new-keys").exists(), "{error}");
+        let _ = fs::remove_dir_all(root.join("new"));
         error
     };
     assert!(matches!(fails(&repository, wanted(root, "new")).await, RepositoryError::Empty));
@@ -222,7 +227,7 @@ async fn damage_and_other_keys_are_refused() {
     let lost = take(&repository, &node, false).await.unwrap_err();
     assert!(matches!(&lost, RepositoryError::Body(name, _) if name.contains("photos/large")), "{lost}");
     assert_eq!(repository.list().await.unwrap().0.len(), 2);
-    let lenient = TakeOptions { verify: false, without_bodies: true };
+    let lenient = TakeOptions { without_bodies: true, ..TakeOptions::default() };
     let partial = repository::take(&repository, &Balancer::of(&[&node], async {}), lenient, &mut |_| {}).await.unwrap();
     assert!(partial.missing.first().unwrap().contains("photos/large"), "{partial:?}");
     assert!(matches!(fails(&repository, wanted(root, "new")).await, RepositoryError::Bodies(1, _)));
@@ -232,4 +237,99 @@ async fn damage_and_other_keys_are_refused() {
     assert!(replaced.to_string().contains("cluster.key"), "{replaced}");
     node.shutdown().await;
     other.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_resumes_only_from_its_backup_and_starts_no_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let repository = open(root, "k");
+    create_bucket(&node, "photos").await;
+    for (key, len) in [("small", 100), ("large", LEN), ("larger", 2 * LEN)] {
+        put(&node, "photos", key, &bytes(0, len)).await;
+    }
+    let first = take(&repository, &node, false).await.unwrap().backup;
+    let (hidden, blob) = (root.join("hidden"), blob_of_len(root, LEN));
+    fs::rename(&blob, &hidden).unwrap();
+    assert!(matches!(restore(&repository, wanted(root, "new")).await, Err(RepositoryError::Bodies(1, _))));
+    fs::rename(&hidden, &blob).unwrap();
+    put(&node, "photos", "later", b"").await;
+    let second = take(&repository, &node, false).await.unwrap().backup;
+    node.shutdown().await;
+    let other = restore(&repository, Restore { backup: Some(second.id), ..wanted(root, "new") }).await;
+    assert!(
+        matches!(other, Err(RepositoryError::Target(BackupError::OtherRestore { backup, .. })) if backup == first.id)
+    );
+
+    // A crash just before the end, when the keys are written and the state names the new node.
+    let (source, asked, runtime) = (repository.clone(), wanted(root, "new"), tokio::runtime::Handle::current());
+    let prepare = move || repository::prepare_restore(&source, &asked, &runtime, &mut |_| {}).unwrap().restored;
+    let prepared = tokio::task::spawn_blocking(prepare).await.unwrap();
+    assert_eq!((&prepared.backup, prepared.resumed, prepared.downloaded_bytes), (&first, true, LEN as u64));
+    let refused = Node::start(NodeConfig::new(root.join("new"))).err().unwrap();
+    assert!(matches!(refused, StartError::Restoring { .. }), "{refused}");
+    // The keys of another node are never replaced.
+    let foreign = restore(&repository, Restore { keys: root.join("data-keys"), ..wanted(root, "new") }).await;
+    assert!(matches!(foreign, Err(RepositoryError::NotEmpty(_))) && root.join("data-keys/node.key").exists());
+
+    let torn = [files(&root.join("new/downloads")).remove(0), stored(&root.join("new/vault")).remove(0)];
+    let torn_len: u64 = torn.iter().map(|path| path.metadata().unwrap().len()).sum();
+    torn.iter().for_each(|path| fs::write(path, b"").unwrap());
+    let restored = restore(&repository, wanted(root, "new")).await.unwrap();
+    assert_eq!((restored.objects, restored.downloaded_bytes), (3, torn_len));
+    assert!(["new/downloads", "new/restoring", "new-keys/restoring"].iter().all(|name| !root.join(name).exists()));
+    assert!(matches!(restore(&repository, wanted(root, "new")).await, Err(RepositoryError::NotEmpty(_))));
+    let node = serve(&root.join("new"), &restored);
+    assert!(read(&node, "photos", "larger").await == Some(bytes(0, 2 * LEN)));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared_data_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let (repository, mut ids) = (open(root, "k"), Vec::new());
+    create_bucket(&node, "photos").await;
+    put(&node, "photos", "always", &bytes(0, 1 << 20)).await;
+    put(&node, "photos", "old", &bytes(1, 2 << 20)).await;
+    for _ in 0..2 {
+        ids.push(take(&repository, &node, false).await.unwrap().backup.id);
+    }
+    let older = files(&root.join("repository/blobs"));
+    delete(&node, "photos", "old").await;
+    let before = repository.downloaded_bytes();
+    let third = take(&repository, &node, true).await.unwrap();
+    let stored_len: u64 = older.iter().map(|path| path.metadata().unwrap().len()).sum();
+    assert_eq!(repository.downloaded_bytes() - before, stored_len);
+    ids.push(third.backup.id);
+    assert_eq!(third.verified.unwrap(), repository::Verified { intact: ids.clone(), damaged: Vec::new() });
+
+    let damaged = async |keep: usize| {
+        let options = TakeOptions { verify: true, keep: NonZeroUsize::new(keep), ..TakeOptions::default() };
+        let taken = repository::take(&repository, &Balancer::of(&[&node], async {}), options, &mut |_| {}).await;
+        let damaged = taken.unwrap().verified.unwrap().damaged;
+        damaged.into_iter().map(|backup| (backup.id, backup.only_bodies)).collect::<Vec<_>>()
+    };
+    rot(&blob_of_len(root, 2 << 20));
+    assert_eq!(damaged(0).await, [(ids[0].clone(), true), (ids[1].clone(), true)]);
+    assert_eq!(damaged(3).await, [], "backups that are about to be deleted are not read");
+    // The new backup replaces what it needs, and the rest is lost.
+    older.iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert_eq!(damaged(0).await, [(ids[0].clone(), false), (ids[1].clone(), false)]);
+
+    // Garbage is not taken for a newer format, and does not stop backups.
+    let manifests = files(&root.join("repository/backups"));
+    manifests.iter().for_each(|path| fs::write(path, [0xff; 100]).unwrap());
+    assert_eq!(damaged(1).await.len(), manifests.len());
+    let before = files(&root.join("repository")).len();
+    let pruned = repository::prune(&repository, NonZeroUsize::MIN).await;
+    assert!(matches!(pruned, Err(RepositoryError::UnreadableManifest(_))), "{pruned:?}");
+    assert_eq!(files(&root.join("repository")).len(), before);
+    node.shutdown().await;
+}
+
+/// The file of the blob with this plain length.
+fn blob_of_len(root: &Path, len: usize) -> std::path::PathBuf {
+    let has_len = |path: &std::path::PathBuf| path.metadata().unwrap().len() == len as u64 + 29;
+    files(&root.join("repository/blobs")).into_iter().find(has_len).unwrap()
 }

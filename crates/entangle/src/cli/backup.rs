@@ -1,7 +1,8 @@
-//! `entangle backup` and `entangle restore`
+//! `entangle backup`, `entangle restore` and `entangle bucket restore`
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 
@@ -19,6 +20,14 @@ pub(crate) struct RepositoryArgs {
     /// File of NAME=value lines with the repository's credentials [default: the provider's environment variables]
     #[arg(long, value_name = "FILE", requires = "key_file")]
     pub(crate) store_credentials: Option<PathBuf>,
+    /// Retry a request to the repository's service once it has made no progress for this long [default: 15s]
+    #[arg(long, value_name = "DURATION", requires = "key_file", value_parser = stall_timeout)]
+    pub(crate) store_timeout: Option<Duration>,
+}
+
+fn stall_timeout(text: &str) -> Result<Duration, &'static str> {
+    let timeout = humantime::parse_duration(text).ok().filter(|timeout| (1..=3600).contains(&timeout.as_secs()));
+    timeout.ok_or("give a duration from 1s to 1h, such as 30s")
 }
 
 /// `entangle backup`
@@ -32,7 +41,7 @@ pub(crate) struct BackupArgs {
     /// Afterwards, delete all but the newest N backups
     #[arg(long, value_name = "N")]
     pub(crate) keep: Option<NonZeroUsize>,
-    /// Also read back what earlier backups stored, and replace what is damaged
+    /// Also check that every kept backup can be restored, and replace damaged files that the new backup needs
     #[arg(long)]
     pub(crate) verify: bool,
     /// Continue even if the bodies of some large objects cannot be read; they are listed, and the exit code is 3
@@ -53,7 +62,7 @@ pub(crate) struct RestoreArgs {
     pub(crate) from: PathBuf,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
-    /// Data directory to create; must be missing or empty
+    /// Data directory to create: missing, empty, or that of an interrupted restore
     #[arg(long, value_name = "DIR", required_unless_present = "list")]
     pub(crate) data: Option<PathBuf>,
     /// Keys directory to create; for a backup file, that of the node that was backed up [default: DATA-keys]
@@ -62,7 +71,7 @@ pub(crate) struct RestoreArgs {
     /// List the backups in the repository, and restore nothing
     #[arg(long, requires = "key_file", conflicts_with_all = ["data", "backup"])]
     pub(crate) list: bool,
-    /// Backup to restore [default: the newest]
+    /// Backup to restore [default: that of the interrupted restore, or the newest]
     #[arg(long, value_name = "ID", requires = "key_file")]
     pub(crate) backup: Option<String>,
     /// Policy that the backup's checkpoint must satisfy [default: the one in the backup]
@@ -81,3 +90,4 @@ pub(crate) struct RestoreArgs {
     #[arg(long, requires = "key_file")]
     pub(crate) without_bodies: bool,
 }
+

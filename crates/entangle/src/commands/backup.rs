@@ -2,13 +2,16 @@
 
 use std::path::Path;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::Request;
+use node::backup::BackupError;
 use node::repository::{self, BackupKey, RESPONSE_LEN_MAX, Repository, RepositoryError, Restore, Restored};
-use node::repository::{Source, SourceError, Summary};
+use node::repository::{Source, SourceError, Summary, Taken};
 use serde_json::json;
+use server::cluster::ClusterError;
 
 use super::folder::{self, blocking, show};
 use super::receipt::read_policy;
@@ -22,7 +25,7 @@ use crate::settings::{Environment, Origin, Sourced, reached, region};
 use crate::when;
 
 /// Longer than a member waits for the sources of a chunk.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(150);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(150);
 /// The pauses before each repetition of a request that may succeed later.
 const RETRY_PAUSES_MS: [u64; 6] = [100, 400, 1_000, 2_000, 4_000, 8_000];
 /// Missing objects that are named in the text; the JSON document has all.
@@ -37,11 +40,11 @@ pub(super) async fn run_backup(
         return folder::run_backup(data, args.remote.keys, args.to, console).await;
     }
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
-    let repository = open(&args.to, &args.repository, true)?;
+    let repository = open(&args.to, &args.repository, true, console)?;
     // A wrong endpoint or access key fails here, at once and before anything is written.
     remote.client.status().await.map_err(|error| remote.failure(&error))?;
     let mut progress = Progress::new(&console);
-    let options = repository::TakeOptions { verify: args.verify, without_bodies: args.without_bodies };
+    let options = repository::TakeOptions { verify: args.verify, keep: args.keep, without_bodies: args.without_bodies };
     let taken = repository::take(&repository, &remote, options, &mut |step| show(&mut progress, &step)).await?;
     drop(progress);
 
@@ -51,10 +54,15 @@ pub(super) async fn run_backup(
         rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
     }
     let mut json = json!({ "backup": args.to.display().to_string(), "report": taken });
-    if !taken.missing.is_empty() {
-        // Older backups may hold these bodies, so none is deleted.
-        rows.extend(taken.missing.iter().take(NAMED_MAX).map(|name| ("missing", name.clone())));
-        let head = format!("The backup lacks {}.", counted(taken.missing.len() as u64, "body", "bodies"));
+    if let Some(verified) = &taken.verified {
+        rows.push((
+            "verified",
+            format!("{} can be restored", counted(verified.intact.len() as u64, "backup", "backups")),
+        ));
+    }
+    // Older backups may hold what is missing or damaged, so none is deleted.
+    if let Some(head) = defects(&taken, &mut rows) {
+        rows.extend(args.keep.map(|_| ("deleted", "nothing".to_owned())));
         let text = format!("{}\n\n{}", console.style.bad(&head), columns(console.style, &rows));
         return Ok(Report { exit: Exit::Unverified, json, text });
     }
@@ -77,6 +85,21 @@ pub(super) async fn run_backup(
     Ok(Report::done(json, format!("{head}\n\n{}", columns(console.style, &rows))))
 }
 
+/// Adds rows for missing bodies and damaged backups, and returns a headline if there are any.
+fn defects(taken: &Taken, rows: &mut Vec<(&'static str, String)>) -> Option<String> {
+    rows.extend(taken.missing.iter().take(NAMED_MAX).map(|name| ("missing", name.clone())));
+    let damaged = taken.verified.as_ref().map_or(&[][..], |verified| &verified.damaged);
+    for backup in damaged {
+        let advice = if backup.only_bodies { "; it can be restored with --without-bodies" } else { "" };
+        rows.push(("damaged", format!("{}: {}{advice}", backup.id, backup.reason)));
+    }
+    if !taken.missing.is_empty() {
+        return Some(format!("The backup lacks {}.", counted(taken.missing.len() as u64, "body", "bodies")));
+    }
+    let others = counted(damaged.len() as u64, "backup is", "backups are");
+    (!damaged.is_empty()).then(|| format!("The new backup is written, but {others} damaged."))
+}
+
 pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
     let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
     let data = match args.data {
@@ -84,9 +107,9 @@ pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::
             return folder::run_restore(args.from, data, args.keys, console).await;
         }
         Some(data) => data,
-        None => return list(&open(&args.from, &args.repository, false)?).await,
+        None => return list(&open(&args.from, &args.repository, false, console)?).await,
     };
-    let repository = open(&args.from, &args.repository, false)?;
+    let repository = open(&args.from, &args.repository, false, console)?;
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
     let region = region(&flag(&args.region, "region"))?;
     let wanted = Restore {
@@ -102,7 +125,16 @@ pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::
     let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
     let restore =
         move || server::cluster::restore(&repository, &asked, &runtime, &mut |step| show(&mut progress, &step));
-    let restored = blocking(restore).await??;
+    let restored = blocking(restore).await?.map_err(|error| {
+        let Failure { exit, mut sentence } = Failure::from(&error);
+        let is_refusal =
+            matches!(error, ClusterError::Restore(RepositoryError::Target(BackupError::OtherRestore { .. })));
+        if !is_refusal && node::backup::refuse_unfinished(&wanted.data).is_err() {
+            sentence +=
+                &format!(". {} keeps what was downloaded, and the next run continues there", wanted.data.display());
+        }
+        Failure { exit, sentence }
+    })?;
     let json = json!({
         "backup": args.from.display().to_string(),
         "data": wanted.data.display().to_string(),
@@ -115,6 +147,9 @@ pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::
 
 fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> String {
     let (style, mut rows) = (console.style, describe(&restored.backup));
+    if restored.resumed {
+        rows.push(("resumed", format!("this run downloaded {}", bytes(restored.downloaded_bytes))));
+    }
     rows.push(("objects", counted(restored.objects, "version", "versions")));
     let Restored { replica, epoch, missing, vaults, .. } = restored;
     rows.push(("node", format!("{}, replica {replica}, the only member of epoch {epoch}", wanted.name)));
@@ -148,12 +183,14 @@ async fn list(repository: &Repository) -> anyhow::Result<Report> {
         let (time, entries) = (when::format(backup.created_ms), counted(backup.tree_size, "entry", "entries"));
         format!("{:<24}  {time}  {:>10}  {entries}\n", backup.id, bytes(backup.bytes))
     };
-    let closed = unreadable.iter().map(|id| format!("{id:<24}  does not open with this key\n"));
+    let closed = unreadable
+        .iter()
+        .map(|id| format!("{id:<24}  does not open: it is damaged, or was made with another key or a newer release\n"));
     let text: String = backups.iter().map(line).chain(closed).collect();
     Ok(Report::done(json!({ "backups": backups, "unreadable": unreadable }), text))
 }
 
-fn open(url: &Path, args: &RepositoryArgs, create: bool) -> anyhow::Result<Repository> {
+pub(super) fn open(url: &Path, args: &RepositoryArgs, create: bool, console: Console) -> anyhow::Result<Repository> {
     let advice = if create {
         "; create one with `openssl rand -hex 32 > backup.key`, and store a copy away from the cluster"
     } else {
@@ -163,7 +200,12 @@ fn open(url: &Path, args: &RepositoryArgs, create: bool) -> anyhow::Result<Repos
         args.key_file.as_ref().ok_or_else(|| Failure::usage(format!("a repository needs --key-file{advice}")))?;
     let key = BackupKey::read(key_file).map_err(|error| Failure::usage(format!("{error}{advice}")))?;
     let url = url.to_str().ok_or_else(|| Failure::usage("the repository's URL is not valid UTF-8"))?;
-    Ok(Repository::open(url, (args.store_endpoint.as_deref(), args.store_credentials.as_deref()), key, create)?)
+    let repository =
+        Repository::open(url, (args.store_endpoint.as_deref(), args.store_credentials.as_deref()), key, create)?;
+    let repository = args.store_timeout.into_iter().fold(repository, Repository::with_stall_timeout);
+    Ok(repository.with_retry_notice(Arc::new(move |error| {
+        console.remark(&format!("retrying a request to the repository: {error}"));
+    })))
 }
 
 fn describe(backup: &Summary) -> Vec<(&'static str, String)> {

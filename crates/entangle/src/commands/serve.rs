@@ -23,6 +23,8 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     warn_of_measurements(&settings);
     #[cfg(feature = "faults")]
     faults(environment)?;
+    // Before a bootstrap or a join writes to the keys directory of that restore.
+    node::backup::refuse_unfinished(&settings.data)?;
     let mut shutdown = Shutdown::listen()?;
     let requests_membership = tokio::select! {
         prepared = Box::pin(prepare_cluster(&mut settings)) => prepared?,

@@ -1,10 +1,12 @@
 //! The built binary, as its users meet it: one test program, so that it links once.
 #![allow(clippy::unwrap_used)]
 
+mod relay;
 mod support;
 
 mod autopilot;
 mod backup;
+mod backup_faults;
 mod bench;
 mod cluster;
 mod compatibility;

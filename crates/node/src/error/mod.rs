@@ -54,6 +54,12 @@ pub enum StartError {
         /// The file that it has locked: in the data folder `lock`, in the keys folder `node.key`.
         path: PathBuf,
     },
+    /// A restore into the data directory has not finished.
+    #[error("{path} holds an unfinished restore; run the same `entangle restore` command again to finish it")]
+    Restoring {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The folder holds something else.
     #[error("{path} is not empty and is not an Entangle data directory; give --data an empty or a new directory")]
     NotOurs {

@@ -14,6 +14,11 @@ use crate::error::StartError;
 /// Marks a restored or rescued data directory until it has left the vault folders of its source, which may still be in use.
 pub(crate) const RESTORED: &str = "restored";
 
+/// Marks a directory that a restore is filling.
+pub(crate) const RESTORING: &str = "restoring";
+/// What a crash leaves while that marker is written.
+pub(crate) const RESTORING_NEW: &str = "restoring.new";
+
 /// What the `format` file of this version holds.
 pub(crate) const FORMAT: &str = "entangle-data-v1\n";
 
@@ -46,6 +51,7 @@ impl DataFolder {
 
     /// The same, whichever engine has filled it.
     pub(crate) fn open_of_any(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
+        Self::refuse_unfinished(root)?;
         let fresh = files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))?;
         let format = root.join("format");
         if fresh && !create {
@@ -84,6 +90,40 @@ impl DataFolder {
         folder.make_folders()?;
         write_durably(&root.join(RESTORED), b"").map_err(|source| io(root, source))?;
         Ok(Some(folder))
+    }
+
+    /// Fails if a restore into this directory has begun and not finished.
+    pub(crate) fn refuse_unfinished(root: &Path) -> Result<(), StartError> {
+        let is_unfinished = root.join(RESTORING).exists() && !root.join("format").exists();
+        if is_unfinished { Err(StartError::Restoring { path: root.to_owned() }) } else { Ok(()) }
+    }
+
+    /// Locks a directory that is empty or holds an unfinished restore. `None` if it holds anything else.
+    pub(crate) fn lock_for_restore(root: &Path) -> Result<Option<Self>, StartError> {
+        let is_usable = || {
+            let is_empty = files::is_empty(root, &[KEYS_INSIDE, "lock", RESTORING_NEW]);
+            Ok::<_, StartError>(is_empty.map_err(|source| io(root, source))? || Self::refuse_unfinished(root).is_err())
+        };
+        if !is_usable()? {
+            return Ok(None);
+        }
+        fs::create_dir_all(root).map_err(|source| io(root, source))?;
+        let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
+        // Another restore may have finished before the lock was taken.
+        Ok(is_usable()?.then_some(folder))
+    }
+
+    /// Empties every part but the vault, whose chunks are named by their content.
+    pub(crate) fn reset_for_restore(&self) -> Result<(), StartError> {
+        let (epochs, handovers) = (self.root.join("epochs"), self.root.join(HANDOVERS));
+        for part in [self.journal(), self.state(), self.ledger(), self.shadow(), epochs, handovers] {
+            match fs::remove_dir_all(&part) {
+                Err(source) if source.kind() != ErrorKind::NotFound => return Err(io(&part, source)),
+                _ => {}
+            }
+        }
+        self.make_folders()?;
+        write_durably(&self.root.join(RESTORED), b"").map_err(|source| io(&self.root, source))
     }
 
     /// Writes the `format` file: from now on a node may start here.

@@ -2,25 +2,33 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
-use store::external::{External, ExternalError, Location, Settings};
+use store::external::{ExternalError, Listed, Location, Settings};
 use zeroize::Zeroizing;
 
 use super::key::{self, BackupKey, OVERHEAD_LEN};
 use super::manifest::{Manifest, Reference, Summary};
 use super::protocol::RESPONSE_LEN_MAX;
+use super::retries::{RetryNotice, Store};
 use super::{RepositoryError, unverified};
 use crate::host::lifetime::blocking;
 
 const MANIFEST_LEN_MAX: u64 = 64 << 20;
+/// A manifest that begins with a higher byte is damaged, and not of a later release.
+const VERSION_MAX: u8 = 15;
+/// Blobs that are tried to recognize the key when no manifest opens.
+const KEY_PROBES: usize = 3;
 
 /// The backups of one cluster, in a directory or a bucket.
 #[derive(Clone)]
 pub struct Repository {
-    pub(super) store: External,
-    key: BackupKey,
+    pub(super) store: Store,
+    pub(super) key: BackupKey,
+    downloaded_bytes: Arc<AtomicU64>,
 }
 
 impl Repository {
@@ -48,7 +56,31 @@ impl Repository {
             None => Settings::from_environment(),
         };
         let store = Location::parse(&url, endpoint).and_then(|location| location.connect("", &settings));
-        Ok(Self { store: store.map_err(RepositoryError::Location)?, key })
+        Ok(Self {
+            store: Store::new(store.map_err(RepositoryError::Location)?, url.starts_with('/')),
+            key,
+            downloaded_bytes: Arc::default(),
+        })
+    }
+
+    /// Reports requests that keep failing while they are retried.
+    #[must_use]
+    pub fn with_retry_notice(mut self, notice: RetryNotice) -> Self {
+        self.store.retries.notice = Some(notice);
+        self
+    }
+
+    /// Sets how long a request may make no progress before it is retried.
+    #[must_use]
+    pub fn with_stall_timeout(mut self, timeout: Duration) -> Self {
+        self.store.retries.stall_timeout = timeout;
+        self
+    }
+
+    /// Bytes of the blobs that were read through this client and its clones.
+    #[must_use]
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.downloaded_bytes.load(Ordering::Relaxed)
     }
 
     /// All backups that open with the key, oldest first, and the IDs of those that do not.
@@ -57,7 +89,11 @@ impl Repository {
         for (id, len) in self.backups().await? {
             match self.manifest(&id, len).await {
                 Ok(manifest) => backups.push(manifest.summary()),
-                Err(RepositoryError::WrongKey(_) | RepositoryError::TooNew) => unreadable.push(id),
+                Err(RepositoryError::WrongKey(_) | RepositoryError::TooNew | RepositoryError::Unverified(_)) => {
+                    unreadable.push(id);
+                }
+                // It was pruned since the listing.
+                Err(RepositoryError::NoSuchBackup(_)) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -66,9 +102,9 @@ impl Repository {
 
     /// The IDs of the backups, with the lengths of their manifests.
     pub(super) async fn backups(&self) -> Result<BTreeMap<String, u64>, RepositoryError> {
-        let (mut listing, mut backups) = (self.store.list_objects("backups").await, BTreeMap::new());
+        let mut backups = BTreeMap::new();
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        while let Some(object) = listing.try_next().await? {
+        for object in self.store.list("backups").await? {
             let id = object.name.strip_prefix("backups/").unwrap_or_default();
             if id.split_once('-').is_some_and(|(time, size)| time.len() == 13 && is_number(time) && is_number(size)) {
                 backups.insert(id.to_owned(), object.len);
@@ -77,13 +113,27 @@ impl Repository {
         Ok(backups)
     }
 
+    /// The manifest of a backup; `None` stands for the newest.
+    pub(super) async fn choose(&self, id: Option<&str>) -> Result<Manifest, RepositoryError> {
+        let backups = self.backups().await?;
+        let (id, len) = match id {
+            Some(id) => backups.get_key_value(id).ok_or_else(|| RepositoryError::NoSuchBackup(id.to_owned()))?,
+            None => backups.last_key_value().ok_or(RepositoryError::Empty)?,
+        };
+        self.manifest(id, *len).await
+    }
+
     pub(super) async fn manifest(&self, id: &str, len: u64) -> Result<Manifest, RepositoryError> {
         let (name, closed) = (manifest_path(id), || RepositoryError::WrongKey(id.to_owned()));
         if len > MANIFEST_LEN_MAX {
             return Err(closed());
         }
-        let sealed = self.store.get_object(&name, len as usize).await?;
-        if sealed.first().is_some_and(|version| *version > key::VERSION) {
+        let sealed = match self.store.get(&name, len as usize).await {
+            Err(ExternalError::Missing) => return Err(RepositoryError::NoSuchBackup(id.to_owned())),
+            Err(ExternalError::Damaged) => return Err(closed()),
+            sealed => sealed?,
+        };
+        if sealed.first().is_some_and(|version| (key::VERSION + 1..=VERSION_MAX).contains(version)) {
             return Err(RepositoryError::TooNew);
         }
         minicbor::decode(&Zeroizing::new(self.key.open(&name, &sealed).ok_or_else(closed)?)).map_err(unverified)
@@ -92,19 +142,33 @@ impl Repository {
     pub(super) async fn put_manifest(&self, manifest: &Manifest) -> Result<(), RepositoryError> {
         let name = manifest_path(&manifest.summary().id);
         let plain = Zeroizing::new(minicbor::to_vec(manifest).expect("writing to a vector cannot fail"));
-        Ok(self.store.put_object(&name, self.key.seal(&name, &plain).into()).await?)
+        Ok(self.store.put(&name, self.key.seal(&name, &plain).into()).await?)
     }
 
     /// The names of all blobs, with their plain lengths.
     pub(super) async fn blobs(&self) -> Result<HashMap<u128, u32>, RepositoryError> {
-        let (mut listing, mut blobs) = (self.store.list_objects("blobs").await, HashMap::new());
-        while let Some(object) = listing.try_next().await? {
+        let mut blobs = HashMap::new();
+        let visit = |object: Listed| {
             let name = object.name.rsplit('/').next().and_then(|digits| u128::from_str_radix(digits, 16).ok());
             if let Some(name) = name.filter(|name| path_of(*name) == object.name) {
                 blobs.insert(name, u32::try_from(object.len.saturating_sub(OVERHEAD_LEN as u64)).unwrap_or(0));
             }
-        }
+        };
+        self.store.list_sharded("blobs", visit).await?;
         Ok(blobs)
+    }
+
+    /// Whether some of these blobs were written with the key, which tells damaged manifests from a wrong key.
+    pub(super) async fn has_own_blob(&self, blobs: &HashMap<u128, u32>) -> Result<bool, RepositoryError> {
+        for (name, len) in blobs.iter().filter(|(_, len)| **len as usize <= RESPONSE_LEN_MAX).take(KEY_PROBES) {
+            let name = path_of(*name);
+            match self.store.get(&name, *len as usize + OVERHEAD_LEN).await {
+                Ok(sealed) if self.key.open(&name, &sealed).is_some() => return Ok(true),
+                Ok(_) | Err(ExternalError::Missing | ExternalError::Damaged) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn name_of(&self, blob: Reference) -> u128 {
@@ -117,17 +181,18 @@ impl Repository {
         let seal = move || (Reference::of(blob.kind, &plain) == blob).then(|| (key.seal(&name, &plain), name));
         let changed = || unverified("the node returned other bytes than it announced; run the backup again");
         let (sealed, name) = blocking(seal).await?.ok_or_else(changed)?;
-        Ok(self.store.put_object(&name, sealed.into()).await?)
+        Ok(self.store.put(&name, sealed.into()).await?)
     }
 
     /// Reads and verifies a blob.
     pub(super) async fn get(&self, blob: Reference) -> Result<Vec<u8>, RepositoryError> {
         let (name, key) = (path_of(self.name_of(blob)), self.key.clone());
         let len = (blob.len as usize).min(RESPONSE_LEN_MAX) + OVERHEAD_LEN;
-        let sealed = match self.store.get_object(&name, len).await {
+        let sealed = match self.store.get(&name, len).await {
             Err(ExternalError::Missing | ExternalError::Damaged) => return Err(RepositoryError::Damaged(name)),
             sealed => sealed?,
         };
+        self.downloaded_bytes.fetch_add(sealed.len() as u64, Ordering::Relaxed);
         let open = move || {
             let plain = key.open(&name, &sealed).filter(|plain| Reference::of(blob.kind, plain) == blob);
             plain.ok_or(RepositoryError::Damaged(name))

@@ -6,16 +6,18 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
 use parking_lot::Mutex;
-use store::external::{External, Listed};
+use store::external::Listed;
 
 use super::RepositoryError;
+use super::retries::Store;
 use crate::host::keys::random;
 
 const RENEW_EVERY: Duration = Duration::from_secs(60);
 /// A holder stops after this time without a renewal.
 const VALID_FOR: Duration = Duration::from_secs(300);
+/// How long the removal of a lock is tried. The work may have failed because the service is down.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(45);
 /// Others ignore a lock after this time.
 const STALE_AFTER_MS: i64 = 600_000;
 
@@ -26,7 +28,7 @@ pub(super) enum Purpose {
 }
 
 pub(super) struct Lock<'a> {
-    store: &'a External,
+    store: &'a Store,
     name: String,
     purpose: Purpose,
     /// Wall time, because the monotonic clock stands still while a machine sleeps.
@@ -34,7 +36,7 @@ pub(super) struct Lock<'a> {
 }
 
 impl<'a> Lock<'a> {
-    pub(super) fn new(store: &'a External, purpose: Purpose) -> Self {
+    pub(super) fn new(store: &'a Store, purpose: Purpose) -> Self {
         let word = if purpose == Purpose::Backup { "backup" } else { "prune" };
         let name = format!("locks/{word}-{}", hex::encode(random::<8>()));
         Self { store, name, purpose, renewed: Mutex::new(SystemTime::now()) }
@@ -55,7 +57,7 @@ impl<'a> Lock<'a> {
             lost = self.keep() => Err(lost),
         };
         // A lock that stays behind expires.
-        let _ = self.store.delete_objects(std::slice::from_ref(&self.name)).await;
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, self.store.delete(std::slice::from_ref(&self.name))).await;
         result
     }
 
@@ -67,7 +69,7 @@ impl<'a> Lock<'a> {
 
     async fn renew(&self) -> Result<(), RepositoryError> {
         let began = SystemTime::now();
-        self.store.put_object(&self.name, Bytes::from_static(b"\n")).await?;
+        self.store.put(&self.name, Bytes::from_static(b"\n")).await?;
         self.check()?;
         *self.renewed.lock() = began;
         Ok(())
@@ -76,14 +78,16 @@ impl<'a> Lock<'a> {
     async fn keep(&self) -> RepositoryError {
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
-            if let (Err(_), Err(lost)) = (self.renew().await, self.check()) {
+            // Retries must not delay the check: the work has to stop before others take the lock for abandoned.
+            let _ = tokio::time::timeout(RENEW_EVERY, self.renew()).await;
+            if let Err(lost) = self.check() {
                 return lost;
             }
         }
     }
 
     async fn give_way(&self) -> Result<(), RepositoryError> {
-        let locks: Vec<Listed> = self.store.list_objects("locks").await.try_collect().await?;
+        let locks = self.store.list("locks").await?;
         let now_ms = locks.iter().find(|lock| lock.name == self.name).ok_or(RepositoryError::LockLost)?.modified_ms;
         let is_other = |lock: &Listed| {
             lock.name != self.name && ["locks/backup-", "locks/prune-"].iter().any(|start| lock.name.starts_with(start))
@@ -94,7 +98,7 @@ impl<'a> Lock<'a> {
             return Err(RepositoryError::Locked);
         }
         if self.purpose == Purpose::Prune {
-            self.store.delete_objects(&stale.into_iter().map(|lock| lock.name).collect::<Vec<_>>()).await?;
+            self.store.delete(&stale.into_iter().map(|lock| lock.name).collect::<Vec<_>>()).await?;
         }
         Ok(())
     }

@@ -2,10 +2,11 @@
 //!
 //! A member holds a snapshot and serves its parts (`export`). The command `entangle backup` reads them and writes what is new to an
 //! encrypted [`Repository`] ([`take()`]), so the cluster sees neither the backup key nor the repository's credentials. [`restore()`]
-//! builds the first node of a new cluster from one backup.
+//! builds the first node of a new cluster from one backup, and [`BackupBucket`] reads a single bucket out of it.
 
 mod blobs;
 mod bodies;
+mod download;
 mod export;
 mod key;
 mod lock;
@@ -13,9 +14,11 @@ mod manifest;
 mod protocol;
 mod prune;
 mod restore;
+mod retries;
 mod segments;
 mod successor;
 mod take;
+mod verify;
 
 use std::io;
 use std::path::PathBuf;
@@ -35,8 +38,10 @@ pub use key::BackupKey;
 pub use manifest::Summary;
 pub use protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune};
-pub use restore::{Restore, Restored, restore};
+pub use restore::{Prepared, Restore, Restored, prepare_restore, restore};
+pub use retries::RetryNotice;
 pub use take::{Source, SourceError, TakeOptions, Taken, take};
+pub use verify::{DamagedBackup, Verified};
 
 /// Why a backup was not taken, listed, deleted or restored.
 #[derive(Debug, thiserror::Error)]
@@ -65,9 +70,21 @@ pub enum RepositoryError {
     /// The repository has no backup with this ID.
     #[error("the repository holds no backup {0}; `entangle restore --list` shows those that it has")]
     NoSuchBackup(String),
+    /// The backup has no bucket of this name.
+    #[error("the backup {0} has no bucket {1}; check the name, or choose an older backup with --backup")]
+    NoSuchBucket(String, String),
     /// A manifest cannot be decrypted.
     #[error("the backup {0} does not open: it was made with another key, or it is damaged")]
     WrongKey(String),
+    /// Pruning met a manifest that cannot be read.
+    #[error(
+        "nothing was deleted, because the manifest of backup {0} is damaged or was made with another key; put back a \
+         copy of backups/{0}, or delete that file from the repository to give the backup up"
+    )]
+    UnreadableManifest(String),
+    /// The backup was taken, and the check of the others could not finish.
+    #[error("the backup {0} is complete, but --verify failed: {1}")]
+    Verify(String, Box<Self>),
     /// The repository holds the backups of a different cluster.
     #[error("the repository holds the backups of cluster {0}; give each cluster its own URL")]
     OtherCluster(ClusterId),
@@ -121,6 +138,7 @@ impl From<BackupError> for RepositoryError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Unverified(reason) => Self::Unverified(reason),
+            BackupError::NotEmpty(path) => Self::NotEmpty(path),
             other => Self::Target(other),
         }
     }

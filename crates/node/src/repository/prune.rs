@@ -32,7 +32,13 @@ async fn delete(repository: &Repository, lock: &Lock<'_>, keep: usize) -> Result
     // Backups share most of their indexes.
     let mut visited = std::collections::HashSet::new();
     for (age, (id, len)) in repository.backups().await?.into_iter().rev().enumerate() {
-        let manifest = repository.manifest(&id, len).await?;
+        let manifest = match repository.manifest(&id, len).await {
+            // Nothing tells which blobs it needs, and another copy of the manifest may exist.
+            Err(RepositoryError::WrongKey(_) | RepositoryError::Unverified(_)) => {
+                return Err(RepositoryError::UnreadableManifest(id));
+            }
+            manifest => manifest?,
+        };
         if age >= keep {
             pruned.backups.push(id);
             continue;
@@ -46,11 +52,11 @@ async fn delete(repository: &Repository, lock: &Lock<'_>, keep: usize) -> Result
         }
     }
     lock.check()?;
-    repository.store.delete_objects(&pruned.backups.iter().map(|id| manifest_path(id)).collect::<Vec<_>>()).await?;
+    repository.store.delete(&pruned.backups.iter().map(|id| manifest_path(id)).collect::<Vec<_>>()).await?;
     pruned.bytes = unused.values().copied().map(u64::from).sum();
     for batch in unused.into_keys().collect::<Vec<_>>().chunks(BATCH_BLOBS) {
         lock.check()?;
-        repository.store.delete_objects(&batch.iter().copied().map(path_of).collect::<Vec<_>>()).await?;
+        repository.store.delete(&batch.iter().copied().map(path_of).collect::<Vec<_>>()).await?;
     }
     Ok(pruned)
 }

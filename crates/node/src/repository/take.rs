@@ -1,6 +1,7 @@
 //! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use super::bodies::{Body, BodyFinder, Rows};
 use super::lock::{Lock, Purpose};
 use super::manifest::{Kind, Manifest, Reference, Summary};
 use super::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
+use super::verify::{Verified, Verifier};
 use super::{RepositoryError, unverified};
 use crate::offline::progress::{Phase, Report, Unit};
 
@@ -40,8 +42,10 @@ pub trait Source {
 /// How to take a backup.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TakeOptions {
-    /// Read back the blobs that the repository already has, and replace damaged ones.
+    /// Read back the blobs that the repository already has, replace damaged ones, and check the other backups.
     pub verify: bool,
+    /// With `verify`: check only so many of the newest backups, because the others are about to be deleted.
+    pub keep: Option<NonZeroUsize>,
     /// Continue when a large body cannot be read.
     pub without_bodies: bool,
 }
@@ -58,6 +62,9 @@ pub struct Taken {
     pub repaired: u64,
     /// Objects whose bodies could not be read.
     pub missing: BTreeSet<String>,
+    /// With `verify`: which backups can be restored, including this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified: Option<Verified>,
 }
 
 /// Takes a backup.
@@ -78,8 +85,9 @@ async fn take_locked(
     options: TakeOptions,
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
-    let (owner, previous_ms) = newest(repository).await?.unzip();
-    let stored = Mutex::new(Stored { lens: repository.blobs().await?, ..Stored::default() });
+    let lens = repository.blobs().await?;
+    let (owner, previous_ms) = newest(repository, &lens).await?;
+    let stored = Mutex::new(Stored { lens, ..Stored::default() });
     let (recipient, public) = Recipient::generate().ok_or(RepositoryError::Interrupted)?;
     let begun = source.call(encode(&Request::Begin(public))).await.map_err(RepositoryError::Source)?;
     let begun: Begun = decode(&begun).ok_or_else(malformed)?;
@@ -99,25 +107,40 @@ async fn take_locked(
     // A session that stays behind expires.
     let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
     let (keys, Index { indexes, bytes, .. }) = copied?;
-    let sequence_ms = begun.snapshot.created_ms.max(previous_ms.unwrap_or(0) + 1);
+    let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
     let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes, sequence_ms };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
-    let Stored { written_bytes, repaired, missing, .. } = copier.stored.into_inner();
-    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing })
+    let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
+    let mut taken = Taken { backup: manifest.summary(), written_bytes, repaired, missing, verified: None };
+    if options.verify {
+        let complete = if taken.missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
+        let keep = options.keep.map_or(usize::MAX, NonZeroUsize::get);
+        let checked = Verifier::new(repository, verified, &complete).run(keep, report).await;
+        taken.verified = Some(checked.map_err(|error| RepositoryError::Verify(taken.backup.id.clone(), error.into()))?);
+    }
+    Ok(taken)
 }
 
-/// The cluster and the time in the ID of the newest backup. Fails if no backup opens, so that one repository has one key.
-async fn newest(repository: &Repository) -> Result<Option<(ClusterId, u64)>, RepositoryError> {
-    let mut closed = None;
-    for (id, len) in repository.backups().await?.into_iter().rev() {
+/// The cluster of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one repository
+/// has one key.
+async fn newest(
+    repository: &Repository,
+    blobs: &HashMap<u128, u32>,
+) -> Result<(Option<ClusterId>, u64), RepositoryError> {
+    let (backups, mut closed) = (repository.backups().await?, None);
+    let latest_ms = backups.keys().next_back().and_then(|id| id.split_once('-')?.0.parse().ok()).unwrap_or(0);
+    for (id, len) in backups.into_iter().rev() {
         match repository.manifest(&id, len).await {
-            Ok(manifest) => return Ok(Some((manifest.snapshot.cluster, manifest.sequence_ms))),
+            Ok(manifest) => return Ok((Some(manifest.snapshot.cluster), latest_ms)),
             Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
             Err(error) => return Err(error),
         }
     }
-    closed.map_or(Ok(None), Err)
+    match closed {
+        Some(error) if !repository.has_own_blob(blobs).await? => Err(error),
+        _ => Ok((None, latest_ms)),
+    }
 }
 
 /// What the repository holds.

@@ -141,6 +141,19 @@ pub(super) fn sign_authority(
     Ok(params.self_signed(key).map_err(unusable)?.der().clone())
 }
 
+/// Checks that a certificate can carry this node name.
+///
+/// # Errors
+/// When it cannot.
+pub fn check_name(name: &str) -> Result<(), IdentityError> {
+    if !names::is_name(name) {
+        return Err(IdentityError::Unusable(format!(
+            "`{name}` cannot be a node's name: it has 1 to 63 lower-case letters, digits and hyphens"
+        )));
+    }
+    Ok(())
+}
+
 /// The certificate of a node.
 pub(super) fn sign_node(
     authority: &Key,
@@ -149,11 +162,7 @@ pub(super) fn sign_node(
     now_s: u64,
     lifetime_s: u64,
 ) -> Result<CertificateDer<'static>, IdentityError> {
-    if !names::is_name(name) {
-        return Err(IdentityError::Unusable(format!(
-            "`{name}` cannot be a node's name: it has 1 to 63 lower-case letters, digits and hyphens"
-        )));
-    }
+    check_name(name)?;
     let alternative = vec![names::replica_name(cluster, replica), names::node_name(cluster, name)];
     let mut params = CertificateParams::new(alternative).map_err(unusable)?;
     params.distinguished_name = common_name(name);

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use super::refusal::Refusal;
 
 pub use authority::Authority;
+pub use certificate::check_name;
 pub use join::join;
 pub use node::Identity;
 pub use rotate::{Trust, rotate};

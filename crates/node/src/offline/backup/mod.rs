@@ -9,6 +9,7 @@ pub(crate) mod items;
 mod make;
 mod open;
 pub(crate) mod restore;
+pub(crate) mod unfinished;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use crate::error::StartError;
 use items::{Counts, Manifest};
 
 pub use format::FormatError;
+pub use unfinished::refuse_unfinished;
 
 /// What was backed up, or restored and verified.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -117,8 +119,19 @@ pub enum BackupError {
         known: u32,
     },
     /// There is something where the data folder is to be made.
-    #[error("{0} is not empty; name a new directory, or remove what an interrupted restore has left there")]
+    #[error("{0} is not empty; name a new directory")]
     NotEmpty(PathBuf),
+    /// The directory holds an interrupted restore of a different backup.
+    #[error(
+        "{path} holds an unfinished restore of another backup ({backup}); finish that restore, remove the directory, \
+         or name a new one"
+    )]
+    OtherRestore {
+        /// The data directory.
+        path: PathBuf,
+        /// The ID of that backup, or `file`.
+        backup: String,
+    },
     /// What came out is not what went in.
     #[error("the restored data does not verify ({0}) and was removed; use another copy of the backup")]
     Unverified(String),

@@ -18,6 +18,7 @@ use types::state::{Table, Write};
 use super::format::{Block, Kind};
 use super::items::{self, ChunkItem, Manifest};
 use super::open::Backup;
+use super::unfinished::Unfinished;
 use super::{BackupError, BackupReport, io_at};
 use crate::group::identity::{EPOCH, GROUP, REPLICA};
 use crate::host::folder::{DataFolder, write_durably};
@@ -32,14 +33,13 @@ const INCARNATIONS_SKIPPED: u32 = 1 << 16;
 pub(super) fn restore(from: &Path, data: &Path, keys: &Path, report: Report<'_>) -> Result<BackupReport, BackupError> {
     let keys = Keys::open(keys, false)?;
     let backup = Backup::open(from, &keys, report)?;
-    let existed = data.symlink_metadata().is_ok();
-    let folder = DataFolder::begin(data)?.ok_or_else(|| BackupError::NotEmpty(data.to_owned()))?;
-    let restored = fill(&folder, &backup, from, &keys, report).and_then(|report| {
-        folder.finish()?;
+    let target = Unfinished::open(data, "file", &backup.manifest.root)?;
+    let restored = fill(&target.folder, &backup, from, &keys, report).and_then(|report| {
+        target.finish(None)?;
         Ok(report)
     });
     if restored.is_err() {
-        folder.clear(existed);
+        target.clear();
     }
     restored
 }
