@@ -9,7 +9,7 @@ mod versions;
 mod walk;
 
 pub use crate::retry::Recollection;
-pub use body::{Segment, SegmentAt, inline_body, layout, parts};
+pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};
 pub use list::{ListObjects, ListUploads, ObjectsPage, UploadEntry, UploadsPage, list_objects, list_uploads};
 pub use storage::{BodyOwner, each_body, newest_reference, rule, rules, storage};
 pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_versions};

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
-pub(crate) use backup::{BackupArgs, RepositoryArgs, RestoreArgs};
+pub(crate) use backup::{BackupArgs, BucketRestoreArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,

@@ -32,6 +32,17 @@ impl Progress {
         self.bar.set_position(done);
     }
 
+    /// Removes the bar until the next phase.
+    pub(crate) fn hide(&mut self) {
+        self.phase = "";
+        self.bar.finish_and_clear();
+    }
+
+    /// Prints something without tearing the bar.
+    pub(crate) fn above(&self, print: impl FnOnce()) {
+        self.bar.suspend(print);
+    }
+
     /// Shows a line in the place of the one before.
     pub(crate) fn say(&mut self, line: String) {
         self.phase = "";

@@ -312,7 +312,7 @@ async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared
     };
     rot(&blob_of_len(root, 2 << 20));
     assert_eq!(damaged(0).await, [(ids[0].clone(), true), (ids[1].clone(), true)]);
-    assert_eq!(damaged(3).await, [], "backups that are about to be deleted are not read");
+    assert!(damaged(3).await.is_empty(), "backups that are about to be deleted are not read");
     // The new backup replaces what it needs, and the rest is lost.
     older.iter().for_each(|path| fs::remove_file(path).unwrap());
     assert_eq!(damaged(0).await, [(ids[0].clone(), false), (ids[1].clone(), false)]);

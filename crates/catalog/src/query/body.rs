@@ -3,9 +3,11 @@
 use core::ops::Range;
 
 use bytes::Bytes;
+use types::OrderKey;
 use types::object::{Placement, SealedKey};
 use types::state::{ReadError, StateRead};
 
+use crate::draft::Draft;
 use crate::rows::{BODY_KEY_LEN, BodyAt, ObjectRow, PartIndexRow, PartRow, body_key, key};
 
 /// A run of an object's bytes that lies in one place.
@@ -36,6 +38,11 @@ pub enum SegmentAt {
 pub fn parts(state: &dyn StateRead, object: &ObjectRow) -> Result<Option<PartIndexRow>, ReadError> {
     let BodyAt::Parts(holder) = object.body else { return Ok(None) };
     super::row(state, &key::part_index(holder))?.map(Some).ok_or_else(|| missing("part index"))
+}
+
+/// The rows of the parts under a holder ([`BodyAt::Parts`]) with their numbers, in order.
+pub fn part_rows(state: &dyn StateRead, holder: OrderKey) -> Result<Vec<(u16, PartRow)>, ReadError> {
+    crate::versions::parts(&Draft::new(state), holder)
 }
 
 /// The segments that a range of an object's bytes touches, in order. Each is whole: the first and the last may

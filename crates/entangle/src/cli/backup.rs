@@ -91,3 +91,31 @@ pub(crate) struct RestoreArgs {
     pub(crate) without_bodies: bool,
 }
 
+/// `entangle bucket restore`
+#[derive(Args, Debug)]
+pub(crate) struct BucketRestoreArgs {
+    /// What to restore, as s3://BUCKET or s3://BUCKET/PREFIX
+    pub(crate) source: String,
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) from: PathBuf,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    /// Backup to restore from [default: that of the interrupted restore, or the newest]
+    #[arg(long, value_name = "ID")]
+    pub(crate) backup: Option<String>,
+    /// Bucket to create and restore into [default: BUCKET-restored]
+    #[arg(long, value_name = "BUCKET")]
+    pub(crate) into: Option<String>,
+    /// Allow a bucket that exists. Keys with other contents there are left alone, and listed
+    #[arg(long, requires = "into")]
+    pub(crate) merge: bool,
+    /// Also restore retention and legal holds. Nobody can delete a version in compliance mode before its date
+    #[arg(long)]
+    pub(crate) with_locks: bool,
+    /// Continue even if some bodies are damaged; they are listed, and the exit code is 3
+    #[arg(long)]
+    pub(crate) without_bodies: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}

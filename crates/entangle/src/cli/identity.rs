@@ -46,6 +46,8 @@ pub(crate) enum BucketCommand {
     Quota(BucketQuotaArgs),
     /// Show or set where a bucket's bodies over 128 KiB are stored
     Placement(super::PlacementArgs),
+    /// Restore one bucket or prefix from a backup into the running cluster
+    Restore(Box<super::BucketRestoreArgs>),
 }
 
 /// The rights of a key or a role.

@@ -21,6 +21,7 @@ pub(super) async fn run(
             Ok(Report::done(usage.into_json(), text))
         }
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
+        BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
     }
 }

@@ -24,6 +24,7 @@ mod qkd;
 mod race;
 mod receipt;
 mod rescue;
+mod restore_bucket;
 mod rights;
 mod roles;
 mod serve;

@@ -24,6 +24,7 @@ mod refusals;
 mod replace;
 mod rescue;
 mod responses;
+mod restore_bucket;
 mod rotation;
 mod serving;
 mod watch;

@@ -41,8 +41,8 @@ impl Relay {
     pub(crate) fn to(endpoint: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let service = endpoint.strip_prefix("http://").unwrap().to_owned();
-        let shared =
-            Arc::new(Shared { service, plan: Mutex::new(Box::new(|_, _| Fault::None)), response_bytes: 0.into() });
+        let plan: Plan = Box::new(|_, _| Fault::None);
+        let shared = Arc::new(Shared { service, plan: Mutex::new(plan), response_bytes: AtomicU64::new(0) });
         let relay = Self { endpoint: format!("http://{}", listener.local_addr().unwrap()), shared: shared.clone() };
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -80,7 +80,7 @@ fn relay_requests(mut client: &TcpStream, shared: &Arc<Shared>) -> io::Result<()
         let bytes = &buffer[..len];
         if ["GET /", "PUT /", "POST /", "DELETE /", "HEAD /"].iter().any(|start| bytes.starts_with(start.as_bytes())) {
             let line = String::from_utf8_lossy(bytes.split(|byte| *byte == b'\r').next().unwrap());
-            let chosen = shared.plan.lock().unwrap()(&line, shared.response_bytes.load(Ordering::SeqCst));
+            let chosen = (*shared.plan.lock().unwrap())(&line, shared.response_bytes.load(Ordering::SeqCst));
             if let Fault::Status(status) = chosen {
                 let response = format!("HTTP/1.1 {status} Fault\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
                 client.write_all(response.as_bytes())?;
@@ -104,12 +104,9 @@ fn relay_responses(
     let mut buffer = vec![0; 16 << 10];
     while let Ok(len @ 1..) = from.read(&mut buffer) {
         let (before, mut passed) = (*fault.lock().unwrap(), len);
-        match &mut *fault.lock().unwrap() {
-            Fault::Cut(left) | Fault::Stall(left) => {
-                passed = len.min(*left);
-                *left -= passed;
-            }
-            _ => {}
+        if let Fault::Cut(left) | Fault::Stall(left) = &mut *fault.lock().unwrap() {
+            passed = len.min(*left);
+            *left -= passed;
         }
         if let Fault::Slow(pause) = before {
             std::thread::sleep(pause);

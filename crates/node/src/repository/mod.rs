@@ -6,6 +6,7 @@
 
 mod blobs;
 mod bodies;
+mod bucket;
 mod download;
 mod export;
 mod key;
@@ -17,6 +18,7 @@ mod restore;
 mod retries;
 mod segments;
 mod successor;
+mod table;
 mod take;
 mod verify;
 
@@ -32,6 +34,7 @@ use crate::host::lifetime::Stopping;
 use crate::offline::backup::BackupError;
 
 pub use blobs::Repository;
+pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
 pub use export::ExportError;
 pub(crate) use export::Exports;
 pub use key::BackupKey;

@@ -97,6 +97,13 @@ impl ClusterKey {
         Self(RwLock::new(Generations { keys: vec![Generation::new(key)], current: 0, sessions_from: 0 }))
     }
 
+    /// The keys of a backup.
+    pub(crate) fn with_rotated(first: &[u8; 32], rotated: &RotatedKeys) -> Self {
+        let key = Self::new(first);
+        key.set_rotated(rotated);
+        key
+    }
+
     /// Replaces the keys that rotations have added.
     pub(super) fn set_rotated(&self, rotated: &RotatedKeys) {
         let mut next = Generations { keys: vec![self.0.read().keys[0].clone()], current: 0, sessions_from: 0 };

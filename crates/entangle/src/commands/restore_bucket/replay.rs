@@ -1,0 +1,205 @@
+//! Writes the versions of one key in their order, after those that the target already has.
+
+use std::cell::RefCell;
+use std::fmt;
+
+use catalog::rows::ObjectRow;
+use node::repository::{History, RepositoryError};
+use serde::Serialize;
+
+use super::destination::Destination;
+use super::listing::Present;
+use super::transfer::{Transfer, TransferError};
+use crate::console::Console;
+use crate::exit::{Exit, Failure};
+
+/// Skipped versions that the JSON document names. The text names all.
+const NAMED_MAX: usize = 100_000;
+
+/// What a run has done.
+#[derive(Default, Serialize)]
+pub(super) struct Outcome {
+    /// Versions that this run wrote, and their bytes.
+    pub(super) versions: u64,
+    pub(super) bytes: u64,
+    pub(super) delete_markers: u64,
+    /// Written versions that lost their checksum.
+    pub(super) without_checksum: u64,
+    /// Versions and delete markers that the target had already.
+    pub(super) present: u64,
+    /// Versions and delete markers that were not restored.
+    pub(super) skipped: u64,
+    /// Those among them with [`Reason::Exists`].
+    pub(super) skipped_existing: u64,
+    skipped_versions: Vec<Skipped>,
+}
+
+#[derive(Serialize)]
+struct Skipped {
+    key: String,
+    /// Its ID in the backup.
+    version: String,
+    reason: &'static str,
+    message: String,
+}
+
+/// Why a version was not restored.
+pub(super) enum Reason {
+    CustomerKey,
+    Damaged,
+    Exists,
+    Refused(String),
+}
+
+impl Reason {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::CustomerKey => "customer_key",
+            Self::Damaged => "damaged",
+            Self::Exists => "exists",
+            Self::Refused(_) => "refused",
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CustomerKey => f.write_str("it is encrypted with a customer's key"),
+            Self::Damaged => f.write_str("its body is missing or damaged in the repository"),
+            Self::Exists => f.write_str("the key has other contents in the target"),
+            Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
+        }
+    }
+}
+
+pub(super) struct Replay<'a> {
+    transfer: &'a Transfer<'a>,
+    destination: &'a Destination,
+    without_bodies: bool,
+    console: Console,
+    outcome: RefCell<Outcome>,
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn new(
+        transfer: &'a Transfer<'a>,
+        destination: &'a Destination,
+        without_bodies: bool,
+        console: Console,
+    ) -> Self {
+        Self { transfer, destination, without_bodies, console, outcome: RefCell::default() }
+    }
+
+    pub(super) fn into_outcome(self) -> Outcome {
+        Outcome { without_checksum: self.transfer.without_checksum.get(), ..self.outcome.into_inner() }
+    }
+
+    /// Restores a key, of which the target holds `present`.
+    pub(super) async fn key(&self, history: History, present: Vec<Present>) -> Result<(), Failure> {
+        let History { key, versions } = &history;
+        let Some(restored) = self.already_restored(versions, &present) else {
+            self.skip(key, versions, &Reason::Exists);
+            return Ok(());
+        };
+        for (row, present) in versions.iter().zip(restored) {
+            if present.etag.is_none() && !row.marker {
+                let reason = if row.attributes.customer_key.is_some() { Reason::CustomerKey } else { Reason::Damaged };
+                self.skip(key, std::slice::from_ref(row), &reason);
+            } else {
+                self.outcome.borrow_mut().present += 1;
+                self.transfer.advance(row.len);
+            }
+        }
+        let mut current = present.last().and_then(|version| version.etag.clone());
+        for (at, row) in versions.iter().enumerate().skip(restored.len()) {
+            let reason = match self.write(key, row, current.as_deref()).await {
+                Ok(etag) => {
+                    current = etag;
+                    continue;
+                }
+                Err(TransferError::Cluster(error)) => match &error {
+                    client::Error::Refused(refused) if refused.status == 412 || refused.code == "NoSuchKey" => {
+                        Reason::Exists
+                    }
+                    client::Error::Refused(refused) if refused.status == 400 => Reason::Refused(error.to_string()),
+                    client::Error::Malformed(_) => Reason::Refused(error.to_string()),
+                    _ => return Err(self.transfer.target.remote.failure(&error)),
+                },
+                Err(TransferError::Backup(RepositoryError::Damaged(_))) => {
+                    let sentence = format!(
+                        "the body of {key:?} (version {}) is missing or damaged in the repository; --without-bodies continues without it",
+                        row.version_text()
+                    );
+                    return Err(Failure::new(Exit::Unverified, sentence));
+                }
+                Err(TransferError::Backup(error)) => return Err(Failure::from(&error)),
+                Err(TransferError::Other(failure)) => return Err(failure),
+            };
+            self.skip(key, &versions[at..], &reason);
+            break;
+        }
+        Ok(())
+    }
+
+    /// The target's versions that stand for the first of `versions`. `None` if the key has another history there.
+    fn already_restored<'p>(&self, versions: &[ObjectRow], present: &'p [Present]) -> Option<&'p [Present]> {
+        let may_be_damaged = self.without_bodies && self.destination.is_own;
+        let stands_for = |(present, row): (&Present, &ObjectRow)| match &present.etag {
+            Some(etag) => !row.marker && etag.trim_matches('"') == row.etag(),
+            None => row.marker || row.attributes.customer_key.is_some() || may_be_damaged,
+        };
+        // Delete markers below all data hide nothing, so the history may begin after them.
+        let leading = present.iter().take_while(|version| version.etag.is_none()).count();
+        let mut candidates = (0..=leading).map(|start| &present[start..]);
+        candidates.find(|rest| rest.len() <= versions.len() && rest.iter().zip(versions).all(stands_for))
+    }
+
+    /// Writes a version or marker, and returns the key's ETag afterwards.
+    async fn write(&self, key: &str, row: &ObjectRow, current: Option<&str>) -> Result<Option<String>, TransferError> {
+        if row.marker {
+            self.transfer.marker(key, current).await?;
+            self.outcome.borrow_mut().delete_markers += 1;
+            return Ok(None);
+        }
+        let reason = if row.attributes.customer_key.is_some() {
+            Reason::CustomerKey
+        } else {
+            match Box::pin(self.transfer.version(key, row, current)).await {
+                Ok(()) => {
+                    let mut outcome = self.outcome.borrow_mut();
+                    outcome.versions += 1;
+                    outcome.bytes += row.len;
+                    return Ok(Some(format!("\"{}\"", row.etag())));
+                }
+                Err(TransferError::Backup(RepositoryError::Damaged(_))) if self.without_bodies => Reason::Damaged,
+                Err(error) => return Err(error),
+            }
+        };
+        // A delete marker takes its place, so that an older version does not pass for the current one.
+        if self.destination.is_versioned {
+            self.transfer.marker(key, current).await?;
+        }
+        self.skip(key, std::slice::from_ref(row), &reason);
+        Ok(None)
+    }
+
+    fn skip(&self, key: &str, versions: &[ObjectRow], reason: &Reason) {
+        let mut outcome = self.outcome.borrow_mut();
+        for row in versions {
+            let version = row.version_text();
+            self.transfer
+                .progress
+                .borrow()
+                .above(|| self.console.remark(&format!("skipped {key:?} (version {version}): {reason}")));
+            self.transfer.advance(row.len);
+            outcome.skipped += 1;
+            outcome.skipped_existing += u64::from(matches!(reason, Reason::Exists));
+            if outcome.skipped_versions.len() < NAMED_MAX {
+                let skipped =
+                    Skipped { key: key.to_owned(), version, reason: reason.code(), message: reason.to_string() };
+                outcome.skipped_versions.push(skipped);
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Requests to the target bucket, retried while the cluster is unavailable.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::{Error, Refused, Request};
+use http::{HeaderName, HeaderValue, Method};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::console::Console;
+use crate::exit::Failure;
+use crate::remote::Remote;
+
+/// How long a request is repeated. The cluster remembers its outcome for 15 minutes.
+const RETRY_FOR: Duration = Duration::from_secs(300);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Requests that keep failing are reported at most so often.
+const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
+/// A page of 1,000 keys of 1 KiB, percent-encoded.
+const DOCUMENT_LEN_MAX: usize = 8 << 20;
+
+pub(super) struct Target<'a> {
+    pub(super) remote: &'a Remote,
+    pub(super) bucket: &'a str,
+    console: Console,
+    noticed: Cell<Option<Instant>>,
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn new(remote: &'a Remote, bucket: &'a str, console: Console) -> Self {
+        Self { remote, bucket, console, noticed: Cell::new(None) }
+    }
+
+    /// A request for a key, or for the bucket if the key is empty. A write gets an ID, so that a retry adds no second version.
+    pub(super) fn request(&self, method: Method, key: &str) -> Request {
+        let path = if key.is_empty() { format!("/{}", self.bucket) } else { format!("/{}/{key}", self.bucket) };
+        if method == Method::GET {
+            return Request::new(method, path);
+        }
+        let id = format!("restore-{:032x}", u128::from_be_bytes(node::keys::random()));
+        let id = HeaderValue::try_from(id).expect("hex digits are valid in a header");
+        Request::new(method, path).header(HeaderName::from_static("x-entangle-request-id"), id)
+    }
+
+    /// [`Target::send`], for requests whose refusal ends the command.
+    pub(super) async fn call(&self, request: Request) -> Result<Bytes, Failure> {
+        self.send(request).await.map_err(|error| self.remote.failure(&error))
+    }
+
+    /// Sends a request with retries, and returns the body of the response.
+    pub(super) async fn send(&self, request: Request) -> Result<Bytes, Error> {
+        let mut retries = Retries::default();
+        loop {
+            match self.send_once(request.clone()).await {
+                Err(error) => retries.pause(self, error).await?,
+                body => return body,
+            }
+        }
+    }
+
+    pub(super) async fn send_once(&self, request: Request) -> Result<Bytes, Error> {
+        let is_long = request.method == Method::POST;
+        let body = self.remote.client.send_ok(request).await?.bytes(DOCUMENT_LEN_MAX).await?;
+        // A slow CompleteMultipartUpload sends status 200 first, and may then fail.
+        match is_long.then(|| parse::<LateError>(&body).ok()).flatten() {
+            Some(LateError { code, message }) => {
+                let status = if code == "PreconditionFailed" { 412 } else { 503 };
+                Err(Refused { status, code, message, request_id: String::new() }.into())
+            }
+            None => Ok(body),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct LateError {
+    code: String,
+    #[serde(default)]
+    message: String,
+}
+
+/// The retries of one request.
+#[derive(Default)]
+pub(super) struct Retries {
+    /// The first failure, and the next pause.
+    state: Option<(Instant, Duration)>,
+}
+
+impl Retries {
+    /// Waits before the next attempt, or returns the error if there is to be none.
+    pub(super) async fn pause(&mut self, target: &Target<'_>, error: Error) -> Result<(), Error> {
+        let (since, backoff) = self.state.unwrap_or_else(|| (Instant::now(), BACKOFF_MIN));
+        // The node abandons an upload while the repository keeps its next chunk back.
+        let is_abandoned = matches!(&error, Error::Refused(refused) if refused.code == "RequestTimeout");
+        if !(error.is_retryable() || is_abandoned) || since.elapsed() >= RETRY_FOR {
+            return Err(error);
+        }
+        if backoff == BACKOFF_MAX && target.noticed.get().is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+            target.noticed.set(Some(Instant::now()));
+            target.console.remark(&format!("retrying a request to the cluster: {error}"));
+        }
+        tokio::time::sleep(backoff).await;
+        self.state = Some((since, BACKOFF_MAX.min(backoff * 2)));
+        Ok(())
+    }
+}
+
+/// Reads an XML document of S3.
+pub(super) fn parse<T: DeserializeOwned>(document: &[u8]) -> Result<T, Failure> {
+    quick_xml::de::from_reader(document).map_err(|error| {
+        Failure::failed(format!(
+            "the node's response is malformed ({error}); use the same release of entangle as the node"
+        ))
+    })
+}

@@ -1,0 +1,234 @@
+//! Reads one bucket out of a backup: its settings, the versions of its objects, and their plain bytes.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use catalog::query::{self, ListUploads, ListVersions, VersionEntry, VersionMarker};
+use catalog::rows::{BodyAt, BucketRow, ObjectRow, PartRow, body_key};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use types::attributes::{CannedAcl, DocumentKind, Ownership, Quota};
+use types::limits::{CHUNK_LEN, LIST_PAGE_MAX};
+use types::object::Chunk;
+use types::state::{ReadError, StateRead};
+
+use super::blobs::Repository;
+use super::manifest::{Kind, Reference, Summary};
+use super::table::{SegmentCache, SegmentTable};
+use super::take::BLOBS_AT_ONCE;
+use super::{RepositoryError, unverified};
+use crate::blobs::writer::content_digest;
+use crate::host::keys::{BodyKey, ClusterKey, RotatedKeys};
+use crate::host::lifetime::blocking;
+
+/// Chunks of one body that are downloaded ahead of their reader.
+const READ_AHEAD: usize = 3;
+
+/// The objects under one prefix of a bucket, as a backup holds them.
+pub struct BackupBucket {
+    /// The backup.
+    pub backup: Summary,
+    /// The bucket's configuration.
+    pub settings: BucketSettings,
+    bucket: String,
+    prefix: String,
+    repository: Repository,
+    catalog: Arc<SegmentTable>,
+    inline: SegmentTable,
+    cluster_key: ClusterKey,
+}
+
+/// The configuration of a bucket in a backup.
+pub struct BucketSettings {
+    /// Its row.
+    pub row: BucketRow,
+    /// Its tags, as a `Tagging` document.
+    pub tagging: Option<Bytes>,
+    /// What else is configured, apart from versioning, encryption and object lock.
+    pub others: Vec<&'static str>,
+    /// Whether there are unfinished multipart uploads under the prefix.
+    pub has_uploads: bool,
+}
+
+/// All versions and delete markers of one key.
+pub struct History {
+    /// The key.
+    pub key: String,
+    /// Oldest first.
+    pub versions: Vec<ObjectRow>,
+}
+
+/// A part of a multipart object, or with the number 0 the whole body of any other object.
+pub struct Part {
+    /// Its number.
+    pub number: u16,
+    /// Its length, MD5, checksum and location.
+    pub row: PartRow,
+}
+
+impl BackupBucket {
+    /// Finds a bucket in a backup; `None` stands for the newest. `spool` is an empty temporary file.
+    pub async fn open(
+        repository: &Repository,
+        backup: Option<&str>,
+        (bucket, prefix): (&str, &str),
+        spool: File,
+    ) -> Result<Self, RepositoryError> {
+        let manifest = repository.choose(backup).await?;
+        manifest.snapshot.check(None)?;
+        let (mut catalog, mut inline) = (Vec::new(), Vec::new());
+        let indexes = stream::iter(Reference::parse_all(&manifest.indexes)?).map(|index| repository.index(index));
+        let mut indexes = indexes.buffered(BLOBS_AT_ONCE);
+        while let Some(blobs) = indexes.try_next().await? {
+            catalog.extend(blobs.iter().filter(|blob| blob.kind == Kind::Catalog));
+            inline.extend(blobs.iter().filter(|blob| blob.kind == Kind::Bodies));
+        }
+        let cache = Arc::new(SegmentCache::new(repository.clone(), spool));
+        let catalog = Arc::new(SegmentTable::new(cache.clone(), catalog));
+        let (backup, name, start) = (manifest.summary(), bucket.to_owned(), prefix.to_owned());
+        let settings = catalog.query(move |rows| settings(rows, &name, &start)).await?;
+        let settings = settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
+        let rotated =
+            RotatedKeys::parse(&manifest.keys.rotated).ok_or_else(|| unverified("its rotated keys are malformed"))?;
+        Ok(Self {
+            backup,
+            settings,
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            repository: repository.clone(),
+            catalog,
+            inline: SegmentTable::new(cache, inline),
+            cluster_key: ClusterKey::with_rotated(&manifest.keys.first, &rotated),
+        })
+    }
+
+    /// Every key with its versions, in key order.
+    pub fn histories(&self) -> Histories<'_> {
+        Histories { source: self, page: Vec::new().into_iter().peekable(), next: None, is_exhausted: false }
+    }
+
+    /// The parts of a version, in order.
+    pub async fn parts(&self, object: &ObjectRow) -> Result<Vec<Part>, RepositoryError> {
+        let ObjectRow { order, len, digest, md5, checksum, body, sealed_key, .. } = object.clone();
+        let BodyAt::Parts(holder) = body else {
+            let row = PartRow { order, len, digest, md5, checksum, body, sealed_key, salt: None };
+            return Ok(vec![Part { number: 0, row }]);
+        };
+        let parts = self.catalog.query(move |rows| query::part_rows(rows, holder)).await?;
+        Ok(parts.into_iter().map(|(number, row)| Part { number, row }).collect())
+    }
+
+    /// The verified bytes of a part, decrypted unless a customer's key encrypts them.
+    pub async fn read(
+        &self,
+        part: &Part,
+    ) -> Result<BoxStream<'static, Result<Bytes, RepositoryError>>, RepositoryError> {
+        let placement = match &part.row.body {
+            BodyAt::Nothing | BodyAt::Parts(_) => return Ok(stream::empty().boxed()),
+            BodyAt::Inline => return Ok(stream::iter([Ok(self.read_inline(part).await?)]).boxed()),
+            BodyAt::Placed(placement) => placement,
+        };
+        let open = |sealed| self.cluster_key.open_body_key(sealed, &content_digest(&placement.chunks));
+        let key = part.row.sealed_key.as_ref().map(open).transpose().map_err(unverified)?.map(Arc::new);
+        let repository = self.repository.clone();
+        // Tasks, so that a download goes on while the reader is busy, and is not taken for stalled.
+        let downloads = stream::iter(placement.chunks.clone()).enumerate().map(move |(index, chunk)| {
+            tokio::spawn(read_chunk(repository.clone(), chunk, index as u64 * CHUNK_LEN as u64, key.clone()))
+        });
+        Ok(downloads.buffered(READ_AHEAD).map(|read| read.unwrap_or(Err(RepositoryError::Interrupted))).boxed())
+    }
+
+    async fn read_inline(&self, part: &Part) -> Result<Bytes, RepositoryError> {
+        let bytes = self.inline.get(&body_key(part.row.order, part.number)).await?;
+        let bytes = bytes.ok_or_else(|| unverified("a small body is missing"))?;
+        match &part.row.sealed_key {
+            Some(sealed) => self.cluster_key.decrypt(sealed, bytes).map_err(unverified),
+            None => Ok(bytes),
+        }
+    }
+}
+
+/// A cursor over the keys of a [`BackupBucket`].
+pub struct Histories<'a> {
+    source: &'a BackupBucket,
+    page: std::iter::Peekable<std::vec::IntoIter<VersionEntry>>,
+    next: Option<VersionMarker>,
+    is_exhausted: bool,
+}
+
+impl Histories<'_> {
+    /// The next key.
+    pub async fn next(&mut self) -> Result<Option<History>, RepositoryError> {
+        self.fill().await?;
+        let Some(VersionEntry { key, row, .. }) = self.page.next() else { return Ok(None) };
+        let mut versions = vec![row];
+        loop {
+            self.fill().await?;
+            let Some(older) = self.page.next_if(|entry| entry.key == key) else { break };
+            versions.push(older.row);
+        }
+        versions.reverse();
+        Ok(Some(History { key, versions }))
+    }
+
+    async fn fill(&mut self) -> Result<(), RepositoryError> {
+        if self.page.peek().is_some() || self.is_exhausted {
+            return Ok(());
+        }
+        let (bucket, prefix, after) = (self.source.bucket.clone(), self.source.prefix.clone(), self.next.clone());
+        let page = self.source.catalog.query(move |rows| {
+            let list = ListVersions {
+                bucket: &bucket,
+                prefix: &prefix,
+                delimiter: "",
+                key_after: after.as_ref().map(|after| after.key.as_str()),
+                version_after: after.as_ref().and_then(|after| after.version),
+                max: LIST_PAGE_MAX,
+            };
+            query::list_versions(rows, &list)
+        });
+        let page = page.await?;
+        (self.page, self.is_exhausted) = (page.versions.into_iter().peekable(), page.next.is_none());
+        self.next = page.next;
+        Ok(())
+    }
+}
+
+async fn read_chunk(
+    repository: Repository,
+    chunk: Chunk,
+    offset: u64,
+    key: Option<Arc<BodyKey>>,
+) -> Result<Bytes, RepositoryError> {
+    let bytes = repository.get(Reference { kind: Kind::Chunk, len: chunk.len, digest: chunk.digest }).await?;
+    let Some(key) = key else { return Ok(bytes.into()) };
+    let decrypt = move || {
+        let mut bytes = BytesMut::from(Bytes::from(bytes));
+        key.apply(offset, &mut bytes);
+        bytes.freeze()
+    };
+    Ok(blocking(decrypt).await?)
+}
+
+fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<BucketSettings>, ReadError> {
+    let Some(row) = query::bucket(rows, bucket)? else { return Ok(None) };
+    let document = |kind| query::document(rows, bucket, kind);
+    let others = [
+        ("policy", document(DocumentKind::Policy)?.is_some()),
+        ("ACL", row.acl != CannedAcl::Private),
+        ("public access block", document(DocumentKind::PublicAccessBlock)?.is_some()),
+        ("ownership controls", row.ownership != Ownership::Unsaid),
+        ("CORS rules", document(DocumentKind::Cors)?.is_some()),
+        ("lifecycle rules", query::lifecycle(rows, bucket)?.is_some()),
+        ("default retention", row.lock.is_some_and(|lock| lock.default.is_some())),
+        ("quota", row.quota != Quota::default()),
+        ("placement rule", query::rule(rows, bucket)?.is_some()),
+    ];
+    let uploads = ListUploads { bucket, prefix, delimiter: "", key_after: None, upload_after: None, max: 1 };
+    Ok(Some(BucketSettings {
+        tagging: document(DocumentKind::Tagging)?.map(|row| row.document.0),
+        others: others.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect(),
+        has_uploads: !query::list_uploads(rows, &uploads)?.uploads.is_empty(),
+        row,
+    }))
+}
