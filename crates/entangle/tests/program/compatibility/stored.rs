@@ -90,6 +90,36 @@ async fn a_backup_repository_of_0_2_0_restores_with_every_object() {
 }
 
 #[tokio::test]
+async fn the_buckets_in_a_backup_of_0_2_0_restore_into_another_cluster() {
+    let release = Release::unpack("0.2.0", "single");
+    let (node, single) = (release.place.serve(&["--data", "other"]), &release.stored["single"]);
+    let objects = &list(&single["objects"])[..usize::try_from(single["backed_up"].as_u64().unwrap()).unwrap()];
+    let source = ["--from", "repository", "--key-file", "backup.key"];
+    let remote = ["--endpoint", node.endpoint(), "--keys", "other-keys"];
+    for bucket in objects.iter().map(|object| text(&object["bucket"])).collect::<std::collections::BTreeSet<_>>() {
+        release.run(&[&["bucket", "restore", bucket][..], &source, &remote].concat());
+    }
+    let client = node.client();
+    for (at, object) in objects.iter().enumerate() {
+        let (bucket, key) = (format!("/{}-restored", text(&object["bucket"])), text(&object["key"]));
+        let listing = send(&client, || Request::new(Method::GET, &bucket).query("versions", "").query("prefix", key));
+        let listing = String::from_utf8(listing.await.bytes(BODY_LEN_MAX).await.unwrap().to_vec()).unwrap();
+        // The listing has the newest version first, and the release's list has it last.
+        let newer = objects[at + 1..].iter().filter(|later| later["bucket"] == object["bucket"] && later["key"] == key);
+        let entry = listing.split("<Version>").nth(1 + newer.count()).unwrap();
+        let version = entry.split_once("<VersionId>").unwrap().1.split_once('<').unwrap().0;
+        let get = || Request::new(Method::GET, format!("{bucket}/{key}")).query("versionId", version);
+        let response = send(&client, get).await;
+        assert_eq!(response.header("etag"), object["etag"], "{object}");
+        for (name, value) in object["metadata"].as_object().unwrap() {
+            assert_eq!(response.header(&format!("x-amz-meta-{name}")), value, "{object}");
+        }
+        let body = response.bytes(BODY_LEN_MAX).await.unwrap();
+        assert_eq!(hex::encode(Sha256::digest(&body)), object["sha256"], "{object}");
+    }
+}
+
+#[tokio::test]
 async fn a_killed_cluster_of_0_1_0_recovers_with_every_object_at_every_member() {
     recover_cluster(&Release::unpack("0.1.0", "cluster")).await;
 }
