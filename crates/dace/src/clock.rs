@@ -3,7 +3,7 @@
 //! Three values, in the order in which they bind:
 //!
 //! - the *reading* runs with the monotonic clock and is slewed toward the wall clock, so that a wall clock
-//!   set back (or far ahead) neither stops it nor drags it along;
+//!   set back (or far ahead) neither stops it nor drags it along. Only a majority can step it (`group_time.rs`);
 //! - the *promise* `T`: nothing will be attached at or below it. It is raised to where a cut needs it,
 //!   never above the reading, and never above
 //! - the *ceiling*: made durable ahead of time by `Clock` records. A restart begins above it, so a promise
@@ -15,7 +15,9 @@ use types::limits::{CLOCK_AHEAD_NS_MAX, CLOCK_CEILING_NS};
 use types::{Now, Timestamp};
 
 /// The reading runs at most this fraction (an eighth) faster or slower than the monotonic clock.
-const SLEW_FRACTION: u64 = 8;
+pub(crate) const SLEW_FRACTION: u64 = 8;
+/// After this long, slewing has made up for what a restart added to the clock.
+const STARTUP_NS: u64 = 2 * SLEW_FRACTION * CLOCK_CEILING_NS;
 /// Wall clocks above this (the year 2262) are taken for this, so that timestamps cannot overflow.
 const WALL_NS_MAX: u64 = u64::MAX / 2;
 /// No journal holds a timestamp above this: a clock that starts at [`WALL_NS_MAX`] needs a century to get here.
@@ -34,6 +36,8 @@ pub(crate) struct Clock {
     slewed: u64,
     /// When `slewed` was taken.
     mono_ns: u64,
+    /// When the clock was started, on the monotonic clock.
+    started_ns: u64,
     /// Wall clock minus `slewed` at that time.
     error_ns: i128,
     /// The largest timestamp given or seen: the reading is never below it.
@@ -60,6 +64,7 @@ impl Clock {
             alone,
             slewed: 0,
             mono_ns: 0,
+            started_ns: 0,
             error_ns: 0,
             last: Timestamp::ZERO,
             promise: Timestamp::ZERO,
@@ -72,27 +77,28 @@ impl Clock {
         let seen = self.last.max(self.promise).max(self.ceiling.appended);
         let wall_ns = now.wall_ns.min(WALL_NS_MAX);
         self.slewed = if self.alone { wall_ns.max(seen.next().0) } else { wall_ns };
-        self.mono_ns = now.mono_ns;
+        (self.mono_ns, self.started_ns) = (now.mono_ns, now.mono_ns);
         self.error_ns = i128::from(wall_ns) - i128::from(self.slewed);
         self.last = if self.alone { Timestamp(self.slewed) } else { Timestamp::ZERO };
     }
 
-    /// Sets the reading back to the wall clock, if that is below it.
-    pub(crate) fn step_back(&mut self, now: Now) {
+    /// Sets the reading back to the wall clock, but not below `least`.
+    pub(crate) fn step_back(&mut self, now: Now, least: Timestamp) {
         assert!(!self.alone, "a lone replica's clock never goes back");
         let wall_ns = now.wall_ns.min(WALL_NS_MAX);
-        if wall_ns < self.slewed {
-            self.slewed = wall_ns;
-            self.error_ns = 0;
-        }
+        self.slewed = self.slewed.min(wall_ns.max(least.0));
+        self.error_ns = i128::from(wall_ns) - i128::from(self.slewed);
     }
 
-    /// Sets the reading forward to `reference`, or to the wall clock if that is below it.
-    pub(crate) fn step_forward(&mut self, now: Now, reference: Timestamp) {
-        assert!(!self.alone, "a lone replica has no reference");
-        let wall_ns = now.wall_ns.min(WALL_NS_MAX);
-        self.slewed = self.slewed.max(wall_ns.min(reference.0));
-        self.error_ns = i128::from(wall_ns) - i128::from(self.slewed);
+    /// Sets the reading forward to `time`, if it is below that.
+    pub(crate) fn step_to(&mut self, now: Now, time: Timestamp) {
+        self.slewed = self.slewed.max(time.0.min(WALL_NS_MAX));
+        self.error_ns = i128::from(now.wall_ns.min(WALL_NS_MAX)) - i128::from(self.slewed);
+    }
+
+    /// Whether the reading is more than 500 ms above the wall clock.
+    pub(crate) fn is_ahead_of_wall(&self) -> bool {
+        self.error_ns < -i128::from(CLOCK_AHEAD_NS_MAX)
     }
 
     /// The monotonic time of the reading, in ns.
@@ -166,7 +172,8 @@ impl Clock {
         // What runs ahead: the lone replica's clock itself, in a larger group what the promise and the floors ask.
         let ahead_ns =
             if self.alone { self.error_ns.saturating_neg() } else { i128::from(timestamp.0) - i128::from(self.slewed) };
-        if ahead_ns > i128::from(CLOCK_AHEAD_NS_MAX) {
+        let has_restarted_ahead = self.is_ahead_of_wall() && self.mono_ns - self.started_ns < STARTUP_NS;
+        if ahead_ns > i128::from(CLOCK_AHEAD_NS_MAX) || has_restarted_ahead {
             // Each restart begins above the ceiling. While the clock is ahead, ceilings are therefore as low
             // as the next cut allows: a replica that restarts all the time must not run away from the world.
             return (self.ceiling.appended < needed).then_some(needed);

@@ -54,7 +54,10 @@ pub struct Core {
     pub(crate) cuts: Cuts,
     pub(crate) marks: Marks,
     pub(crate) timers: Timers,
+    /// The longer of `timing_set` and `timing_min`, for each timeout.
     pub(crate) timing: Timing,
+    timing_set: Timing,
+    timing_min: Option<Timing>,
     pub(crate) reads: Reads,
     pub(crate) leases: Leases,
     pub(crate) grants: Grants,
@@ -178,6 +181,8 @@ impl Core {
             marks: Marks::new(),
             timers: Timers::default(),
             timing: Timing::default(),
+            timing_set: Timing::default(),
+            timing_min: None,
             reads: Reads::default(),
             leases: Leases::default(),
             grants: Grants::default(),
@@ -365,7 +370,20 @@ impl Core {
 
     /// Sets the time-outs.
     pub fn set_timing(&mut self, timing: Timing) {
-        self.timing = timing;
+        self.timing_set = timing;
+        self.set_timing_min(self.timing_min);
+    }
+
+    /// Sets lower limits for the timeouts, which links with a long round trip need.
+    pub(crate) fn set_timing_min(&mut self, least: Option<Timing>) {
+        let set = self.timing_set;
+        self.timing_min = least;
+        self.timing = least.map_or(set, |least| Timing {
+            give_up_ns: set.give_up_ns.max(least.give_up_ns),
+            recover_ns: set.recover_ns.max(least.recover_ns),
+            fetch_ns: set.fetch_ns.max(least.fetch_ns),
+            read_ns: set.read_ns.max(least.read_ns),
+        });
     }
 
     /// How far the clock promise stays behind the clock, in ns: 0 for `f = 1`, else the one-way delay from the

@@ -9,7 +9,6 @@ use crate::core::Core;
 use crate::journal::{Opened, Stream};
 use crate::mutant::Mutant;
 use crate::output::Record;
-use crate::readings::Verdict;
 use crate::reconfig::check_body;
 use crate::status::Phase;
 
@@ -278,23 +277,6 @@ impl Core {
             promise: self.clock.promised(),
             reading: self.clock.reading(),
             stored: self.journals[self.me].stored,
-        }
-    }
-
-    /// A clock that is far above the others and above its own wall clock is set back: promises are kept by
-    /// `T` and the floors. One that is far below the others and below its own wall clock is set forward.
-    fn step_clock(&mut self, now: Now) {
-        if self.is_alone() {
-            return;
-        }
-        match self.verdict() {
-            Verdict::Ahead => self.clock.step_back(now),
-            Verdict::Behind(reference) => {
-                self.clock.step_forward(now, reference);
-                // They were to be released by the clock as it was.
-                self.release_held();
-            }
-            Verdict::Speaks | Verdict::Alone => {}
         }
     }
 

@@ -26,6 +26,16 @@ fn settle(group: &mut Group) {
     group.exchange();
 }
 
+/// Time passes at the first two replicas, which hear each other. The clocks of the third stand still.
+fn leave_third_behind(group: &mut Group, ns: u64) {
+    for r in [1, 2] {
+        group.node(r).now.mono_ns += ns;
+        group.node(r).now.wall_ns += ns;
+    }
+    group.deliver(1, 2).unwrap();
+    group.deliver(2, 1).unwrap();
+}
+
 /// A disk that forgot what it had called durable, and a second restart before anybody listens: its newest `Open` stands
 /// behind what was counted, but the one before it does not.
 #[test]
@@ -56,14 +66,13 @@ fn a_rolled_back_disk_is_refused_after_a_second_restart_too() {
 fn a_command_that_was_only_raised_does_not_pin_the_journal() {
     let mut group = Group::new(3, 1);
     group.start_all();
-    // Proposals of the others are far ahead of this clock: it holds them back.
-    group.node(3).now.wall_ns -= 1_000_000_000;
-    group.crash(3);
-    group.restore(3).unwrap();
-    group.start(3);
-    settle(&mut group);
-    let (id, _) = group.submit(1, &slot(5), b"a");
-    let id = id.unwrap();
+    // Proposals of the others are far ahead of this clock: it holds them back until it has heard both.
+    leave_third_behind(&mut group, 1_000_000_000);
+    let id = group.submit(1, &slot(5), b"a").0.unwrap();
+    for (from, to) in [(1, 2), (2, 1), (1, 3)] {
+        group.flush(from, None);
+        group.deliver(from, to).unwrap();
+    }
     settle(&mut group);
     assert!(says(&group, 3, RecordKind::Raise, id) && !says(&group, 3, RecordKind::Ack, id), "it held the proposal");
     group.advance(3_000_000_000);
@@ -100,18 +109,17 @@ fn a_command_that_was_only_raised_does_not_pin_the_journal() {
     assert!(group.trim(3).is_some(), "{known:?}");
 }
 
-/// A clock is a minute behind and holds a proposal; then somebody sets it right.
+/// A clock is a minute behind and holds a proposal; then it learns that a majority is ahead.
 #[test]
 fn a_clock_set_forward_releases_what_it_held() {
     let mut group = Group::new(3, 1);
-    group.node(3).now.wall_ns -= 60_000_000_000;
     group.start_all();
+    leave_third_behind(&mut group, 60_000_000_000);
     let id = group.submit(1, &slot(5), b"a").0.unwrap();
     group.flush(1, None);
     group.deliver(1, 3).unwrap();
     assert!(!says(&group, 3, RecordKind::Ack, id), "it lies too far ahead");
-    group.node(3).now.wall_ns += 60_000_000_000;
-    group.deliver(1, 3).unwrap();
+    group.deliver(2, 3).unwrap();
     assert!(says(&group, 3, RecordKind::Ack, id));
 }
 

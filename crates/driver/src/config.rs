@@ -52,7 +52,7 @@ pub struct Timers {
     pub suspect_unread_ns: u64,
     /// Between attempts to pass the rollback check, or to open a stream.
     pub connect_ns: u64,
-    /// How long the response to a hello is awaited.
+    /// How long the response to a hello is awaited, beyond the round trip.
     pub hello_ns: u64,
     /// Between updates of the preferred quorum.
     pub preference_ns: u64,

@@ -133,7 +133,7 @@ pub enum Observation {
     Suspected { peer: ReplicaId, has_link: bool, silence_ns: u64 },
     /// A peer is no longer suspected. With `was_alive`, it was only slow: its link never went down.
     Trusted { peer: ReplicaId, was_alive: bool },
-    /// [`crate::Driver::peer_health`] has new values.
+    /// [`crate::Driver::peer_health`] and [`crate::Driver::clock_report`] have new values.
     HealthUpdated,
     /// A peer's journal was rolled back, and its offer was refused.
     PeerRefused { peer: ReplicaId, reason: dace::Refused },
@@ -149,6 +149,10 @@ pub enum Observation {
     LeaseRefused { zone: Zone, error: LeaseError },
     /// The wall clock jumped against the monotonic clock, which ended this replica's leases.
     ClockJumped { by_ns: u64 },
+    /// The hybrid clock followed the wall clocks of a majority forward.
+    ClockStepped { by_ns: u64 },
+    /// The clock began, or ceased, to keep this replica from serving writes.
+    ClockFault(Option<crate::ClockFault>),
     /// A read of many slots found no moment without writes, or its lease ended.
     ReadContended { was_leased: bool },
     /// A read is asked again, because its epoch ended.

@@ -66,7 +66,8 @@ impl Health {
         self.has_heartbeats |= is_heartbeat;
         let may_precede_start =
             matches!(frame, Frame::Claims { .. } | Frame::Vouch { .. } | Frame::Unvouched { .. } | Frame::Stop { .. });
-        self.is_running |= !may_precede_start;
+        let is_about_clocks = matches!(frame, Frame::ClockProbe { .. } | Frame::ClockReply(_));
+        self.is_running |= !may_precede_start && !is_about_clocks;
     }
 
     /// Updates the suspicion. This replica did not listen for the last `stall_ns`, which so is not the peer's silence.

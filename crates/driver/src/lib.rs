@@ -18,6 +18,7 @@
 pub mod batching;
 mod bootstrap;
 mod clock_watch;
+mod clocks;
 mod config;
 mod context;
 mod driver;
@@ -41,12 +42,13 @@ mod tail;
 mod tuning;
 mod writes;
 
+pub use self::clocks::{ClockFault, ClockReport, PeerClock};
 pub use self::config::{Config, Timers};
 pub use self::driver::{Driver, ReconfigRefused};
 pub use self::echo::nearest_echo_quorum;
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep};
-pub use self::frame::{Frame, FrameError, Piece, Seal, SignedHead, VERSION as PROTOCOL_VERSION};
+pub use self::frame::{ClockReply, Frame, FrameError, Piece, Seal, SignedHead, VERSION as PROTOCOL_VERSION};
 pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};

@@ -19,6 +19,9 @@ pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers) {
         consensus.suspect(*now, never_linked, true);
     }
     let members = peers.by_id.iter().filter(|(id, _)| membership.has(**id));
+    let reachable = members.clone().filter(|(_, peer)| peer.health.is_reachable());
+    let longest_ns = reachable.filter_map(|(_, peer)| peer.health.round_trip_ns).max();
+    consensus.set_timing_min(longest_ns.and_then(crate::tuning::timing_min));
     let mut members: Vec<_> = members.map(|(id, peer)| (peer.health.round_trip_ns, *id)).collect();
     members.sort_by_key(|(round_trip_ns, id)| (round_trip_ns.is_none(), *round_trip_ns, *id));
     let (round_trips_ns, nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().unzip();

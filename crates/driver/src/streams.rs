@@ -39,11 +39,12 @@ impl Streams {
             let members =
                 peers.by_id.iter_mut().filter(|(id, peer)| journal.membership.has(**id) && peer.health.has_link);
             for (&to, peer) in members {
+                let timeout_ns = context.timers.hello_ns + peer.health.round_trip_ns.unwrap_or(0);
                 let outgoing = &mut peer.sessions.by_epoch.entry(epoch).or_default().outgoing;
                 match *outgoing {
                     Outgoing::Open { .. } => continue,
                     // A new offer voids the response to the last one. Two slow members would void each other's forever.
-                    Outgoing::Offered { at_ns, .. } if now_ns < at_ns + context.timers.hello_ns => continue,
+                    Outgoing::Offered { at_ns, .. } if now_ns < at_ns + timeout_ns => continue,
                     Outgoing::Offered { .. } | Outgoing::Closed => {}
                 }
                 self.last_session += 1;

@@ -44,6 +44,17 @@ impl TuningLimits {
     }
 }
 
+/// The shortest timeouts that let a write commit in one round trip, if the round trip is too long for the defaults. With
+/// shorter ones, members recover commands whose votes are still on their way, and interrupt each other's recoveries.
+pub(crate) fn timing_min(round_trip_ns: u64) -> Option<Timing> {
+    /// Keeps one congested link from delaying all recoveries without bound.
+    const ROUND_TRIP_NS_MAX: u64 = 3_000 * MS;
+    let trip_ns = round_trip_ns.min(ROUND_TRIP_NS_MAX);
+    let give_up_ns = trip_ns + trip_ns / 4;
+    let timing = Timing { give_up_ns, recover_ns: 3 * trip_ns, fetch_ns: trip_ns, read_ns: give_up_ns };
+    (give_up_ns > Timing::default().give_up_ns).then_some(timing)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

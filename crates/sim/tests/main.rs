@@ -3,6 +3,7 @@
 
 mod attacks;
 mod autopilot;
+mod clocks;
 mod group;
 mod latency;
 mod leases;

@@ -9,6 +9,7 @@ use super::{Replica, Stored};
 use crate::base::Base;
 use crate::core::Core;
 use crate::echo::LOGIC_WITH_ECHO;
+use crate::group_time::ClockState;
 use crate::lease::{LeaseError, Zone};
 use crate::message::Message;
 use crate::mutant::Mutant;
@@ -284,6 +285,26 @@ impl Replica {
         self.with(now, epoch, |core| core.beat(now))
     }
 
+    /// Reads the hybrid clock of the newest epoch, if this replica serves that epoch.
+    pub fn read_clock(&mut self, now: Now) -> Option<ClockState> {
+        Some(self.at_present(now, |core| core.read_clock(now))?.1)
+    }
+
+    /// A round trip has shown that a peer's hybrid clock reads at most `bound` now. Without such bounds, the delay of
+    /// the peer's heartbeats counts as skew.
+    pub fn handle_clock_bound(&mut self, now: Now, from: ReplicaId, bound: Timestamp) {
+        for epoch in self.served.keys().copied().collect::<Vec<_>>() {
+            let _ = self.with(now, epoch, |core| core.handle_clock_bound(now, from, bound));
+        }
+    }
+
+    /// Sets the hybrid clocks forward to a time that the wall clocks of a majority have reached.
+    pub fn handle_clock_step(&mut self, now: Now, time: Timestamp) {
+        for epoch in self.served.keys().copied().collect::<Vec<_>>() {
+            let _ = self.with(now, epoch, |core| core.handle_clock_step(now, time));
+        }
+    }
+
     /// The base behind which this replica's journal of an epoch goes on ([`Core::peer_base`]).
     #[must_use]
     pub fn peer_base(&self, epoch: Epoch) -> Option<PeerBase> {
@@ -300,6 +321,11 @@ impl Replica {
     pub fn prefer(&mut self, nearest_first: &[ReplicaId]) {
         self.preference = nearest_first.to_vec();
         self.served.values_mut().for_each(|served| served.core.prefer(nearest_first));
+    }
+
+    /// Sets lower limits for the timeouts of the cores that run now.
+    pub fn set_timing_min(&mut self, least: Option<Timing>) {
+        self.served.values_mut().for_each(|served| served.core.set_timing_min(least));
     }
 
     /// See [`Core::prefer_echo`]. Has no effect on an epoch below [`LOGIC_WITH_ECHO`], or on one that begins later.

@@ -14,6 +14,7 @@ use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 
 use crate::bootstrap::Bootstrap;
 use crate::clock_watch::ClockOffset;
+use crate::clocks::{ClockReport, Clocks};
 use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
 use crate::echo::RoundTrips;
@@ -39,6 +40,7 @@ pub struct Driver<W, R> {
     context: Context<W, R>,
     peers: Peers,
     round_trips: RoundTrips,
+    clocks: Clocks,
     streams: Streams,
     journals: Journals,
     rollback_check: RollbackCheck,
@@ -81,6 +83,7 @@ impl<W, R> Driver<W, R> {
         Self {
             peers: Peers::new(now.mono_ns),
             round_trips: RoundTrips::default(),
+            clocks: Clocks::default(),
             streams: Streams::default(),
             journals: Journals::new(&consensus),
             rollback_check: RollbackCheck::new(entropy.number(), now.mono_ns),
@@ -204,6 +207,8 @@ impl<W, R> Driver<W, R> {
             }
             Frame::Message(..) => {}
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
+            Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),
+            Frame::ClockReply(reply) => self.clocks.handle_reply(context, from, reply),
         }
     }
 
@@ -403,6 +408,12 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn peer_health(&self) -> Vec<PeerHealth> {
         self.peers.health(&self.context.timers, self.context.now.mono_ns)
+    }
+
+    /// What this replica knew about the clocks at the last [`Observation::HealthUpdated`].
+    #[must_use]
+    pub fn clock_report(&self) -> &ClockReport {
+        &self.clocks.report
     }
 
     /// The cores of the served epochs, oldest first.

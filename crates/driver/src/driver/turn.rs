@@ -75,6 +75,7 @@ impl<W, R> Driver<W, R> {
             Task::Prefer => {
                 preference::update(context, peers);
                 self.round_trips.update(context, peers);
+                self.clocks.update(context, peers);
                 if let Some(limits) = &self.tuning {
                     let (timing, term_ns) = limits.tune(peers.slowest_response_ns(context));
                     context.consensus.set_timing(timing);

@@ -8,7 +8,7 @@ mod wire;
 use dace::{Beat, Claims, Entry, Hello, Message, Notice, PeerBase, Record, Vouch};
 use minicbor::{Decode, Encode};
 use types::journal::BatchHead;
-use types::{Epoch, ReplicaId};
+use types::{Epoch, ReplicaId, Timestamp};
 
 pub use wire::{FrameError, VERSION};
 
@@ -40,6 +40,24 @@ pub enum Frame {
     /// The members that the sender can reach, with its round trips to them in nanoseconds. Sent only in epochs that may
     /// use echo commit.
     RoundTrips(Vec<(ReplicaId, u64)>),
+    /// Asks for the receiver's clocks. `sent_ns` is the sender's monotonic time. From cluster version 6 on.
+    ClockProbe { sent_ns: u64 },
+    /// The response to a probe.
+    ClockReply(ClockReply),
+}
+
+/// What a node's clocks showed when a probe arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ClockReply {
+    /// The value in the probe.
+    #[n(0)]
+    pub sent_ns: u64,
+    /// The wall clock.
+    #[n(1)]
+    pub wall_ns: u64,
+    /// The hybrid clock, if the node's core is running.
+    #[n(2)]
+    pub reading: Option<Timestamp>,
 }
 
 /// Consecutive records of a journal.

@@ -11,7 +11,7 @@ use types::journal::{BatchHead, RecordHeader};
 use types::limits::{MEMBERS_MAX, PEER_FRAME_LEN_MAX, SLOTS};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
-use super::{Frame, Piece, Seal, SignedHead};
+use super::{ClockReply, Frame, Piece, Seal, SignedHead};
 use crate::tail::len_of;
 
 /// The version byte that opens every frame.
@@ -55,6 +55,10 @@ enum Wire {
     Notice(#[n(0)] Vec<WireStanding>, #[n(1)] Epoch, #[n(2)] Option<Vec<SignedHead>>),
     #[n(10)]
     RoundTrips(#[n(0)] Vec<(ReplicaId, u64)>),
+    #[n(20)]
+    ClockProbe(#[n(0)] u64),
+    #[n(21)]
+    ClockReply(#[n(0)] ClockReply),
 }
 
 #[derive(Encode, Decode)]
@@ -221,6 +225,8 @@ impl Frame {
             Self::Vouch { life, vouch } => Wire::Vouch(*life, vouch.epochs.clone(), vouch.over),
             Self::Unvouched { life, reason } => Wire::Unvouched(*life, reason.clone()),
             Self::RoundTrips(report) => Wire::RoundTrips(report.clone()),
+            Self::ClockProbe { sent_ns } => Wire::ClockProbe(*sent_ns),
+            Self::ClockReply(reply) => Wire::ClockReply(*reply),
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -258,6 +264,8 @@ impl Frame {
             Wire::Unvouched(life, reason) => Self::Unvouched { life, reason },
             Wire::RoundTrips(report) if report.len() > MEMBERS_MAX => return Err(malformed(&"too many round trips")),
             Wire::RoundTrips(report) => Self::RoundTrips(report),
+            Wire::ClockProbe(sent_ns) => Self::ClockProbe { sent_ns },
+            Wire::ClockReply(reply) => Self::ClockReply(reply),
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())

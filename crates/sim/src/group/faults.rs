@@ -124,13 +124,13 @@ impl World {
         self.queue.at(back, Event::Restart { at, lives });
     }
 
-    /// A wall clock is set: far ahead at times, back by little, since it takes eight times as long to catch up.
+    /// One wall clock steps either way, or all of them do.
     fn jump(&mut self, at: usize) {
         let extents = [50 * MS, 400 * MS, 3_000 * MS, 60_000 * MS, 3_600_000 * MS];
         let extent = extents[self.random.weighted(&[8, 8, 8, 2, 1])];
-        let back = extent.min(3_000 * MS);
-        let by = i64::try_from(self.random.below(back + extent)).expect("hours") - back.cast_signed();
-        self.machines[at].clock.jump(by);
+        let by = i64::try_from(self.random.below(2 * extent)).expect("hours") - extent.cast_signed();
+        let machines = if self.random.one_in(4) { 0..self.machines.len() } else { at..at + 1 };
+        self.machines[machines].iter_mut().for_each(|machine| machine.clock.jump(by));
     }
 
     fn partition(&mut self, until: u64) {

@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Submits until a replica takes it, then waits for the answer.
-    fn ask_until_answered(&mut self, machine: usize, ask: &Ask) -> Checked {
+    pub(crate) fn ask_until_answered(&mut self, machine: usize, ask: &Ask) -> Checked {
         let limit = self.limit();
         loop {
             // A Reconfig may come late, and remove it.
@@ -264,7 +264,7 @@ impl World {
         }
     }
 
-    fn unsettled(&self) -> Checked {
+    pub(crate) fn unsettled(&self) -> Checked {
         let well = self.well();
         for at in &well {
             let Some(life) = &self.machines[*at].life else {

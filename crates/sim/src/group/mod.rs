@@ -9,6 +9,7 @@ mod autopilot;
 pub(crate) mod check;
 mod client;
 mod clock;
+mod clock_scene;
 mod coverage;
 mod defect;
 mod disk;
@@ -38,6 +39,7 @@ mod turnover;
 mod world;
 
 pub use check::Violation;
+pub use clock_scene::{ClockScene, SceneWrite};
 pub use coverage::Coverage;
 pub use defect::Defect;
 

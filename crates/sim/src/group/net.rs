@@ -41,6 +41,8 @@ pub(crate) struct Net {
     pub(crate) loss: u64,
     /// Of 1000 datagrams, so many come twice.
     pub(crate) doubling: u64,
+    /// The additional delay of the ordered lanes, in ns.
+    pub(crate) backlog: u64,
     /// The time of the current event.
     pub(crate) now: Instant,
 }
@@ -57,7 +59,7 @@ impl Net {
             last: [0; 2],
         };
         let links = delays.iter().map(|row| row.iter().map(link).collect()).collect();
-        Self { links, jitter, loss: 0, doubling: 0, now: 0 }
+        Self { links, jitter, loss: 0, doubling: 0, backlog: 0, now: 0 }
     }
 
     /// The usual one-way delay.
@@ -114,7 +116,8 @@ impl Net {
 
     /// When a frame sent now on a lane arrives: after all before it.
     pub(crate) fn in_order(&mut self, from: usize, to: usize, lane: Lane, random: &mut Random) -> Instant {
-        let arrival = self.datagram(from, to, self.now, random);
+        let backlog = if matches!(lane, Lane::Ordered) { self.backlog } else { 0 };
+        let arrival = self.datagram(from, to, self.now, random) + backlog;
         let last = &mut self.links[from][to].last[lane as usize];
         *last = arrival.max(*last + 1);
         *last

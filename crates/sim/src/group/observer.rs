@@ -133,7 +133,10 @@ impl World {
             Observation::ReadContended { was_leased } => return self.read_contended(at, was_leased),
             Observation::ReadRetried => self.coverage.reads_again += 1,
             Observation::ClockJumped { .. } => self.coverage.clock_jumps += 1,
-            Observation::Trusted { .. } | Observation::HealthUpdated => {}
+            Observation::Trusted { .. }
+            | Observation::HealthUpdated
+            | Observation::ClockStepped { .. }
+            | Observation::ClockFault(_) => {}
         }
         Ok(())
     }

@@ -107,6 +107,8 @@ fn frames() -> Vec<Frame> {
             vec![SignedHead { size: 3, root: [7; 32], signature: [8; 72] }],
         ),
         Frame::RoundTrips(vec![(ReplicaId(2), 1_000)]),
+        Frame::ClockProbe { sent_ns: 5 },
+        Frame::ClockReply(ClockReply { sent_ns: 5, wall_ns: 7, reading: Some(Timestamp(8)) }),
     ]
 }
 

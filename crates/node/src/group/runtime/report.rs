@@ -53,6 +53,15 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         Observation::ClockJumped { by_ns } => {
             tracing::warn!(by_ms = by_ns / NS_PER_MS, "the wall clock jumped; any read leases of this node have ended");
         }
+        Observation::ClockStepped { by_ns } => {
+            tracing::warn!(by_ms = by_ns / NS_PER_MS, "the cluster's time followed the members' clocks forward");
+        }
+        Observation::ClockFault(Some(_)) => {
+            tracing::warn!(
+                "this node is not ready, because its clock is far from the other members' clocks; check NTP"
+            );
+        }
+        Observation::ClockFault(None) => tracing::info!("this node's clock no longer keeps it from serving writes"),
         Observation::Started { is_unanimous: true }
         | Observation::HealthUpdated
         | Observation::ClaimsRefused { .. }

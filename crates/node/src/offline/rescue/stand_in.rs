@@ -105,7 +105,7 @@ impl StandIns {
 
     /// Everything that they said is durable, and their clocks show the time.
     pub(super) fn beat(&mut self, replica: &mut dace::Replica) -> Result<(), StreamError> {
-        let reading = Timestamp(clock::now().wall_ns);
+        let reading = Timestamp(clock::now().wall_ns).max(self.highest);
         let journals: Vec<_> = self.journals.iter().map(|(of, last)| (*of, *last)).collect();
         for ((epoch, member), last) in journals {
             let beat = Beat { appended: last, durable: last, promise: self.highest, reading, stored: Timestamp::ZERO };
