@@ -26,6 +26,8 @@ pub(super) struct Make {
     pub(super) hooks: Option<Vec<String>>,
     /// Whether they run the engine `raft`.
     pub(super) raft: bool,
+    /// How far the wall clock is from the true time while no fault changes it, in seconds.
+    pub(super) clock_offset_s: i64,
 }
 
 /// Whether a build has faults of its own (the feature `faults`).
@@ -144,9 +146,15 @@ impl Node {
     pub(super) fn ask(&self, fault: &str) -> anyhow::Result<()> {
         let Some(without) = &self.make.hooks else { return Ok(()) };
         let rules = without.iter().map(|rule| format!("without = {rule}\n"));
-        let text: String = rules.chain([format!("{fault}\n")]).collect();
+        let text: String = rules.chain([format!("clock_offset_s = {}\n{fault}\n", self.make.clock_offset_s)]).collect();
         let (path, partial) = (self.hooks_file(), self.hooks_file().with_extension("partial"));
         std::fs::write(&partial, text).and_then(|()| std::fs::rename(&partial, path)).context("the file of faults")
+    }
+
+    /// Steps the wall clock for good.
+    pub(super) fn step_clock(&mut self, seconds: i64) -> anyhow::Result<()> {
+        self.make.clock_offset_s += seconds;
+        self.ask("")
     }
 
     fn hooks_file(&self) -> PathBuf {

@@ -38,6 +38,8 @@ pub(super) enum Fault {
     SlowFlush(usize, u64),
     /// The wall clock of a node is off by so many seconds, and right again when it is over.
     ClockJump(usize, i64),
+    /// All wall clocks step by so many seconds and stay there. The steps are so many ms apart.
+    ClockStep(i64, u64),
     /// A node ends where it comes to a point between two steps, and again while it starts if it comes there.
     DieAt(usize, Point),
     /// A fresh node comes in the place of one that runs, or of one that was killed.
@@ -62,6 +64,7 @@ impl Fault {
             Self::Besiege(_) => "all others killed, then isolated",
             Self::SlowFlush(..) => "slow flushes",
             Self::ClockJump(..) => "clock jump",
+            Self::ClockStep(..) => "all clocks step",
             Self::DieAt(..) => "dead between two steps",
             Self::Replace(_, false) => "replaced",
             Self::Replace(_, true) => "replaced when dead",
@@ -76,7 +79,9 @@ impl Fault {
             Self::Replace(place, _) | Self::Slow(place, ..) => vec![*place],
             Self::SlowFlush(place, _) | Self::ClockJump(place, _) | Self::DieAt(place, _) => vec![*place],
             Self::CutPair(one, other) | Self::CutOneWay(one, other) => vec![*one, *other],
-            Self::Shatter | Self::KillAll | Self::Besiege(_) | Self::DyingRelay(..) => (0..places).collect(),
+            Self::Shatter | Self::KillAll | Self::Besiege(_) | Self::DyingRelay(..) | Self::ClockStep(..) => {
+                (0..places).collect()
+            }
         }
     }
 }
@@ -95,6 +100,7 @@ impl fmt::Display for Fault {
             Self::Slow(place, delay, loss) => write!(f, "{kind}: {}, {delay} ms, {loss} %", place + 1),
             Self::SlowFlush(place, delay) => write!(f, "{kind}: {}, {delay} ms", place + 1),
             Self::ClockJump(place, offset) => write!(f, "{kind}: {}, {offset:+} s", place + 1),
+            Self::ClockStep(step, gap) => write!(f, "{kind}: {step:+} s, {gap} ms apart"),
             Self::DieAt(place, point) => write!(f, "{kind}: {}, {}", place + 1, point.name),
             Self::Shatter | Self::KillAll => write!(f, "{kind}"),
         }
@@ -145,18 +151,20 @@ pub(super) struct Plan {
     left: Vec<u64>,
     /// Where no node has ended yet, and then all again.
     points: Vec<Point>,
+    /// The sum of the clock steps so far, in seconds.
+    stepped_s: i64,
 }
 
 /// How many kinds any build can suffer.
 const KINDS: u64 = 15;
 /// How many a build with faults of its own can suffer.
-const KINDS_WITH_HOOKS: u64 = 18;
+const KINDS_WITH_HOOKS: u64 = 19;
 
 impl Plan {
     /// Of a cluster with so many members, of which `faults` may fail. `has_hooks`: their build has faults of its own.
     pub(super) fn new(seed: u64, places: usize, faults: usize, has_hooks: bool) -> Self {
         let kinds = if has_hooks { KINDS_WITH_HOOKS } else { KINDS };
-        Self { random: Random::new(seed), places, faults, kinds, left: Vec::new(), points: Vec::new() }
+        Self { random: Random::new(seed), places, faults, kinds, left: Vec::new(), points: Vec::new(), stepped_s: 0 }
     }
 
     /// The next fault, and how long it lasts, in milliseconds.
@@ -190,8 +198,17 @@ impl Plan {
             14 => Fault::DyingRelay(one, other),
             15 => Fault::SlowFlush(one, 20 + self.random.below(400)),
             16 => Fault::DieAt(one, self.point()),
+            17 => self.clock_step(),
             _ => Fault::ClockJump(one, if self.random.chance(50) { 3_600 } else { -3_600 }),
         }
+    }
+
+    /// Two hours either way. The clocks stay near the true time, by which tokens and certificates are issued.
+    fn clock_step(&mut self) -> Fault {
+        let is_forward = self.stepped_s < 0 || (self.stepped_s == 0 && self.random.chance(50));
+        let step_s = if is_forward { 7_200 } else { -7_200 };
+        self.stepped_s += step_s;
+        Fault::ClockStep(step_s, if self.random.chance(50) { 0 } else { self.random.below(3_000) })
     }
 
     fn point(&mut self) -> Point {

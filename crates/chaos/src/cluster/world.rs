@@ -48,6 +48,7 @@ impl World {
             folder: options.folder.clone(),
             hooks: options.hooks.clone(),
             raft: options.raft,
+            clock_offset_s: 0,
         };
         let mut first = new_node(&make, &network, 1, &mut random).await?;
         first.found().context("cluster init")?;
@@ -144,7 +145,16 @@ impl World {
                 self.part(std::slice::from_ref(place));
             }
             Fault::SlowFlush(place, ms) => self.nodes[*place].ask(&format!("flush_delay_ms = {ms}"))?,
-            Fault::ClockJump(place, seconds) => self.nodes[*place].ask(&format!("clock_offset_s = {seconds}"))?,
+            Fault::ClockJump(place, seconds) => {
+                self.nodes[*place].ask(&format!("clock_offset_s = {}", self.make.clock_offset_s + seconds))?;
+            }
+            Fault::ClockStep(seconds, gap_ms) => {
+                self.make.clock_offset_s += seconds;
+                for node in &mut self.nodes {
+                    node.step_clock(*seconds)?;
+                    tokio::time::sleep(Duration::from_millis(*gap_ms)).await;
+                }
+            }
             Fault::DieAt(place, point) => return self.die_at(*place, *point, lasts, shared).await,
             Fault::Replace(place, is_dead) => return self.replace(*place, *is_dead, lasts, shared).await,
         }
