@@ -64,6 +64,7 @@ pub mod grant {
     pub use crate::group::read::body::{SegmentSource, Segments};
 }
 
+pub use api::MemberHealth;
 pub use api::operate::OperateError;
 pub use api::{AutopilotError, RecordedDecision};
 pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
@@ -82,6 +83,7 @@ pub use group::repair::{Affected, Condition, Findings};
 pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;
+pub use host::cluster_clock::ClockStatus;
 pub use host::keys::Secret;
 pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};

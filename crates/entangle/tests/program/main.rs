@@ -8,6 +8,7 @@ mod autopilot;
 mod backup;
 mod backup_faults;
 mod bench;
+mod clocks;
 mod cluster;
 mod compatibility;
 mod demo;

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use types::attributes::DocumentKind;
 use types::command::{DeleteAccessKey, PutAccessKey, VersionSelector};
 use types::state::{ReadError, StateRead};
-use types::{ClusterId, Op, OrderKey, Outcome, Timestamp};
+use types::{ClusterId, Op, OrderKey, Outcome};
 
 use crate::blobs::writer::{BodyWriter, PlacedBody, inline_encrypted};
 use crate::config::{Engine, NodeConfig};
@@ -39,7 +39,6 @@ use crate::group::runtime;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
 use crate::group::write::accept::WriteRequest;
 use crate::group::write::ack::Written;
-use crate::host::clock;
 use crate::host::keys::{BodyKey, Secret};
 use crate::jobs;
 use crate::jobs::erase::{self, Erasure, Progress};
@@ -48,6 +47,7 @@ use crate::repository::ExportError;
 use peers::RaftEngine;
 
 pub use self::autopilot::{AutopilotError, RecordedDecision};
+pub use activity::MemberHealth;
 pub use audit::{LogPage, LogQuery};
 pub use membership::ZoneState;
 pub use peers::Peers;
@@ -123,7 +123,7 @@ impl Node {
 
     /// Whether the node takes reads and writes; else why not.
     pub fn ready(&self) -> Result<(), WriteError> {
-        self.group().readiness.check()
+        self.group().ready()
     }
 
     /// Where the links to the other members bring what they have.
@@ -235,7 +235,7 @@ impl Node {
     /// What became of the newest request of this principal under this id, at a key (or at a bucket itself, where that is empty);
     /// linearizable.
     pub fn recollect(&self, bucket: &str, key: &str, principal: &str, id: &str) -> Result<Recollection, ReadError> {
-        let now = Timestamp(clock::now().wall_ns);
+        let now = self.group().host.cluster_clock.now();
         self.group().state.read(|rows| query::recollect(rows, (bucket, key), (principal, id), now))
     }
 

@@ -6,6 +6,7 @@ use store::state::State as _;
 use super::Node;
 use crate::group::autopilot::AutopilotStatus;
 use crate::group::ledger::WitnessAccount;
+use crate::host::cluster_clock::ClockStatus;
 use crate::metrics::MetricsSnapshot;
 use crate::net::PeerAccount;
 
@@ -47,6 +48,8 @@ pub struct NodeStatus {
     pub journal: JournalStatus,
     /// Memory and disk.
     pub space: SpaceStatus,
+    /// The clock.
+    pub clock: ClockStatus,
     /// What it thinks of the other nodes.
     pub peers: Vec<PeerAccount>,
     /// The autopilot, and the leases of this node.
@@ -152,6 +155,7 @@ impl Node {
                 overlay_len: group.state.overlay.len() as u64,
                 cache_len: group.reads.cache.len(),
             },
+            clock: group.host.cluster_clock.status(),
             peers: group.links.accounts(),
             autopilot: group.autopilot.status(),
             witnesses: group.ledger.witnesses.accounts(),

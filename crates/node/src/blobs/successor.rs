@@ -13,7 +13,6 @@ use types::object::{Placement, PlacementId};
 use super::Blobs;
 use super::topology::Stripe;
 use crate::error::WriteError;
-use crate::host::clock;
 use crate::host::keys::random;
 
 /// The new placement. If it is dropped, copying stops, and the collector removes the copies.
@@ -30,7 +29,7 @@ pub(super) struct Successor {
 
 impl Successor {
     pub(super) fn new(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>) -> Self {
-        let (id, placed_at) = (PlacementId(random()), Timestamp(clock::now().wall_ns));
+        let (id, placed_at) = (PlacementId(random()), blobs.host.cluster_clock.now());
         blobs.placed.begin(id, blobs.membership().epoch, stripe.clone());
         Self { blobs, stripe, id, placed_at, taken: 0, task: None, is_dropped: Arc::default() }
     }

@@ -17,7 +17,6 @@ use super::grant::{ChunkGrant, KeyBytes};
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
-use crate::host::clock;
 use crate::host::keys::{BodyKey, ClusterKey, random};
 use crate::net::requests::WireChunk;
 
@@ -73,11 +72,12 @@ impl BodyWriter {
             .clone()
             .try_acquire_owned()
             .map_err(|_| WriteError::SlowDown("too many bodies are being received"))?;
+        let placed_at = blobs.host.cluster_clock.now();
         Ok(Self {
             blobs,
             _permit: permit,
             id: PlacementId(random()),
-            placed_at: Timestamp(clock::now().wall_ns),
+            placed_at,
             key: is_encrypted.then(|| Arc::new(BodyKey::draw())),
             filling: BytesMut::new(),
             chunks: Vec::new(),
@@ -191,14 +191,14 @@ impl BodyWriter {
 
     /// Fixes the time and the vaults of the placement, at its first chunk.
     fn begin(&mut self) -> Result<(), WriteError> {
-        self.placed_at = Timestamp(clock::now().wall_ns);
+        self.placed_at = self.blobs.host.cluster_clock.now();
         self.stripe = self.blobs.stripe(&self.bucket).map_err(|error| WriteError::Body(error.to_string()))?;
         self.blobs.placed.begin(self.id, self.blobs.membership().epoch, self.stripe.clone());
         Ok(())
     }
 
     fn age(&self) -> Duration {
-        Duration::from_nanos(clock::now().wall_ns.saturating_sub(self.placed_at.0))
+        Duration::from_nanos(self.blobs.host.cluster_clock.now().0.saturating_sub(self.placed_at.0))
     }
 
     fn placement(&self) -> Placement {

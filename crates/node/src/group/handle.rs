@@ -14,7 +14,7 @@ use types::{Incarnation, ReplicaId};
 
 use crate::blobs::{Blobs, Catalog};
 use crate::config::NodeConfig;
-use crate::error::{StartError, StopReason};
+use crate::error::{StartError, StopReason, WriteError};
 use crate::group::autopilot::Autopilot;
 use crate::group::identity::{GROUP, Identity};
 use crate::group::inbox::{Event, Inbox};
@@ -146,6 +146,12 @@ impl Group {
             incarnation: AtomicU32::new(incarnation.0),
         };
         Ok((Arc::new(group), inputs))
+    }
+
+    /// Whether clients should be sent to this node. A wrong clock fails this check, though reads are still served.
+    pub(crate) fn ready(&self) -> Result<(), WriteError> {
+        self.readiness.check()?;
+        self.host.cluster_clock.check()
     }
 
     /// Publishes a newer epoch. If this replica is no longer alone, the engine must publish that readiness first.

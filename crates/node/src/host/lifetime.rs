@@ -29,7 +29,9 @@ impl Lifetime {
     /// Fails once the node has failed or has begun to shut down.
     pub(crate) fn running(&self) -> Result<(), WriteError> {
         if let Some(reason) = self.stop_reason.get() {
-            return Err(WriteError::Failed(reason.to_string()));
+            // A node that was removed from its cluster has not failed.
+            let is_removed = *reason == StopReason::Removed;
+            return Err(if is_removed { WriteError::Stopping } else { WriteError::Failed(reason.to_string()) });
         }
         if self.stopping.load(Ordering::Relaxed) {
             return Err(WriteError::Stopping);

@@ -1,6 +1,7 @@
 //! Per-process state and resources: settings, keys, the data directory, free space, clocks, metrics and shutdown.
 
 pub mod clock;
+pub(crate) mod cluster_clock;
 pub(crate) mod epochs;
 pub(crate) mod folder;
 pub mod keys;
@@ -15,6 +16,7 @@ use store::journal::Statistics;
 use crate::config::NodeConfig;
 use crate::error::WriteError;
 use crate::metrics::Metrics;
+use cluster_clock::ClusterClock;
 use folder::DataFolder;
 use keys::Keys;
 use lifetime::Lifetime;
@@ -29,6 +31,7 @@ pub(crate) struct Host {
     pub(crate) metrics: Metrics,
     pub(crate) memory: Memory,
     pub(crate) space: Space,
+    pub(crate) cluster_clock: ClusterClock,
     pub(crate) writers: Mutex<Writers>,
     pub(crate) lifetime: Lifetime,
     /// When the node started, in Unix milliseconds.
@@ -45,6 +48,7 @@ impl Host {
             config,
             keys,
             metrics: Metrics::default(),
+            cluster_clock: ClusterClock::default(),
             writers: Mutex::default(),
             lifetime: Lifetime::default(),
             started_ms: clock::now().wall_ns / 1_000_000,

@@ -1,4 +1,4 @@
-//! The clock for a leader's command timestamps. Like the DACE engine's, it follows the monotonic clock and only
+//! The clock for a leader's command timestamps. It follows the monotonic clock and only
 //! drifts toward the wall clock, so setting the wall clock cannot expire retry records or objects early.
 
 use types::{Now, Timestamp};

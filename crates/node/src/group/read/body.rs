@@ -146,7 +146,7 @@ async fn decrypt(blobs: Arc<Blobs>, body: Arc<Placed>, offset: u64, bytes: Bytes
     });
     match decrypted.await {
         Ok(decrypted) => decrypted.map_err(|error: BodyKeyError| BodyError::Damaged(error.to_string())),
-        Err(_) => Err(BodyError::Damaged("the node is stopping".to_owned())),
+        Err(_) => Err(BodyError::Unavailable("the node is stopping".to_owned())),
     }
 }
 

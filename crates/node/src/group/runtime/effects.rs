@@ -208,7 +208,10 @@ impl Loop {
     fn observe(&self, observation: &Observation) {
         report::log(&self.group.host.metrics, observation);
         match observation {
-            Observation::HealthUpdated => report::publish_health(&self.group, &self.driver.peer_health()),
+            Observation::HealthUpdated => {
+                report::publish_health(&self.group, &self.driver.peer_health());
+                self.group.host.cluster_clock.publish(self.driver.clock_report());
+            }
             Observation::ClockJumped { .. } => _ = self.group.autopilot.clock_jumps.fetch_add(1, Ordering::Relaxed),
             // A member may sign its ledger once the rollback check has passed.
             Observation::Started { .. } if self.group.members.current().has(self.group.identity.replica) => {

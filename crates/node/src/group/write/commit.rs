@@ -16,7 +16,8 @@ impl Writes {
             // The loop dropped the sender: it ended before it could answer.
             Ok(Err(_)) => Err(match self.host.running() {
                 Err(WriteError::Failed(reason)) => WriteError::Failed(reason),
-                _ => WriteError::Failed("it stopped before responding".to_owned()),
+                // A shutdown is no failure, but the outcome is unknown.
+                _ => WriteError::TimedOut,
             }),
             Err(_) => Err(WriteError::TimedOut),
         }
