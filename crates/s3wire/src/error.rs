@@ -105,9 +105,11 @@ pub fn write(error: &WriteError) -> S3Error {
     let mut response = match error {
         WriteError::SlowDown(_) => s3_error!(SlowDown, "Please reduce your request rate."),
         // A full disk is 503 and not 507: SDKs retry a 503, and space may be free by then.
-        WriteError::DiskFull { .. } | WriteError::NotReady(_) | WriteError::NoQuorum { .. } | WriteError::Vaults(_) => {
-            S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string()))
-        }
+        WriteError::DiskFull { .. }
+        | WriteError::NotReady(_)
+        | WriteError::NoQuorum { .. }
+        | WriteError::Copies(_)
+        | WriteError::Vaults(_) => S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string())),
         WriteError::Outdated { .. } | WriteError::NoWitnesses | WriteError::NoErasure => {
             S3Error::with_message(S3ErrorCode::NotImplemented, sentence(&error.to_string()))
         }

@@ -27,6 +27,7 @@ mod matrix;
 mod multipart;
 mod native;
 mod native_objects;
+mod no_quorum;
 mod objects;
 mod policies;
 mod ports;

@@ -13,7 +13,7 @@ use crate::server::Server;
 
 /// The least that a request needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Needs {
+pub(crate) enum Needs {
     Signature,
     /// Any grant in the bucket, whatever its prefix.
     AnyGrant,
@@ -29,7 +29,7 @@ enum Needs {
 use Needs::{Admin, AnyGrant, Monitor, OwnBucket, OwnObject, Read, Signature, Write};
 
 /// The operation, the request, its body, what it needs, and the actions that a policy must allow.
-type Row = (&'static str, &'static str, &'static str, Needs, &'static str);
+pub(crate) type Row = (&'static str, &'static str, &'static str, Needs, &'static str);
 
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
 const PARTS: &str =
@@ -48,7 +48,7 @@ const DELETE_IN_TXN: &str = r#"{"operations":[{"delete":{"bucket":"bkt","key":"i
 /// Words after the target are headers. `$ID` is a well-formed upload ID and order key, and `$N` the root of the native routes.
 /// Where AWS requires a `Put` action for a setting that is fixed here, the request changes nothing and needs the `Get` action.
 #[rustfmt::skip]
-const ROWS: &[Row] = &[
+pub(crate) const ROWS: &[Row] = &[
     ("ListBuckets", "GET /", "", Signature, ""),
     ("CreateBucket", "PUT /bkt", "", OwnBucket, "CreateBucket"),
     ("DeleteBucket", "DELETE /bkt", "", OwnBucket, "DeleteBucket"),
@@ -208,8 +208,8 @@ fn form(client: &Client, is_anonymous: bool) -> Request {
     crate::forms::form(client, &fields, b"x")
 }
 
-/// Whether a request got past authorization. It may still fail for another reason.
-async fn is_allowed(client: &Client, is_anonymous: bool, (name, request, body, ..): &Row) -> bool {
+/// Sends the request of a row.
+pub(crate) async fn send(client: &Client, is_anonymous: bool, (_, request, body, ..): &Row) -> Answer {
     let request = request.replace("$N", "/_entangle/v1").replace("$ID", &"0".repeat(56));
     let mut words = request.split(' ');
     let (method, target) = (words.next().unwrap(), words.next().unwrap());
@@ -217,12 +217,17 @@ async fn is_allowed(client: &Client, is_anonymous: bool, (name, request, body, .
     let request = words
         .map(|word| word.split_once(':').unwrap())
         .fold(request, |request, (name, value)| request.header(name, value));
-    let answer: Answer = match method {
+    match method {
         "FORM" => form(client, is_anonymous).send().await,
         _ if is_anonymous => request.anonymous().send().await,
         "PRESIGNED-GET" | "PRESIGNED-PUT" => request.send_presigned(60, &[]).await,
         _ => request.send().await,
-    };
+    }
+}
+
+/// Whether a request got past authorization. It may still fail for another reason.
+async fn is_allowed(client: &Client, is_anonymous: bool, row: &Row) -> bool {
+    let (name, answer) = (row.0, send(client, is_anonymous, row).await);
     let code = answer.element("Code");
     assert!(
         answer.status < 500 && !["SignatureDoesNotMatch", "InvalidToken", "NoSuchRoute"].contains(&&*code),

@@ -85,9 +85,7 @@ impl Blobs {
         let chunk =
             body.chunks.get(index as usize).ok_or_else(|| WriteError::Body("it has no such chunk".to_owned()))?;
         let chunk = WireChunk::new(body.id, body.placed_at, index, *chunk);
-        self.read_whole(chunk, &Whereabouts::of(stripe, body.id))
-            .await
-            .map_err(|error| WriteError::Body(error.to_string()))
+        self.read_whole(chunk, &Whereabouts::of(stripe, body.id)).await.map_err(WriteError::from)
     }
 
     /// Waits for the writes that name bodies which members of an epoch before the present one have placed.

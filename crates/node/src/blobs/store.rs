@@ -89,7 +89,7 @@ impl Blobs {
                 return Ok(());
             }
         }
-        Err(WriteError::Body(format!("{kept} other members have stored it, and {needed} are required: {reason}")))
+        Err(WriteError::Copies(format!("{kept} other members have stored it, and {needed} are required: {reason}")))
     }
 }
 

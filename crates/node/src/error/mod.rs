@@ -198,6 +198,9 @@ pub enum WriteError {
     /// The body could not be stored. Nothing was proposed.
     #[error("the body could not be stored: {0}")]
     Body(String),
+    /// Too few members took the body. Nothing was proposed.
+    #[error("too few members can store the body safely: {0}")]
+    Copies(String),
     /// Too few external vaults took the body. Nothing was proposed.
     #[error("too few vaults can store the body safely: {0}")]
     Vaults(String),
@@ -215,6 +218,7 @@ impl WriteError {
                 | Self::NoQuorum { .. }
                 | Self::Stopping
                 | Self::Body(_)
+                | Self::Copies(_)
                 | Self::Vaults(_)
         )
     }
@@ -232,6 +236,16 @@ impl From<SubmitError> for WriteError {
             SubmitError::Full => Self::SlowDown("too many commands are in flight"),
             SubmitError::NotStarted | SubmitError::Clock | SubmitError::Sealed => Self::NotReady(error.to_string()),
             SubmitError::TooLong(_) => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<BodyError> for WriteError {
+    /// A write could not read the body that it copies.
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::Unavailable(_) => Self::Copies(error.to_string()),
+            BodyError::State(_) | BodyError::Damaged(_) => Self::Body(error.to_string()),
         }
     }
 }
