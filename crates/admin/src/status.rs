@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use api::mesh::Mesh;
-use node::{Node, NodeStatus};
+use node::{MemberHealth, Node, NodeStatus};
 use serde::Serialize;
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
@@ -41,11 +41,19 @@ pub(crate) struct Status {
     #[serde(flatten)]
     node: NodeStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
+    member_health: Option<Vec<MemberHealth>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     mesh: Option<Mesh>,
 }
 
 impl Status {
     pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Self {
-        Self { node: node.status(), mesh: links.map(LinksReport::read) }
+        Self { node: node.status(), member_health: None, mesh: links.map(LinksReport::read) }
+    }
+
+    /// Also asks every member for its health.
+    pub(crate) async fn with_members(node: &Node, links: Option<&LinksReport>) -> Self {
+        let member_health = Some(node.member_health().await);
+        Self { member_health, ..Self::of(node, links) }
     }
 }

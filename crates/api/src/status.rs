@@ -44,6 +44,12 @@ pub struct Status {
     pub journal: Journal,
     /// Memory and disk use.
     pub space: Space,
+    /// The node's clock. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Clock>,
+    /// The health of every member; only in the response of `GET status?members`. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_health: Option<Vec<MemberHealth>>,
     /// The failure detector's view of the other nodes.
     pub peers: Vec<Peer>,
     /// The autopilot, and this node's leases. Since 0.2.0.
@@ -104,6 +110,38 @@ pub struct Space {
     pub overlay_len: u64,
     /// The object cache.
     pub cache_len: u64,
+}
+
+/// The clock of a node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Clock {
+    /// Its wall clock minus the median of the members' wall clocks; `null` while no other member's is known.
+    pub offset_ms: Option<i64>,
+    /// The time that writes are stamped with, minus its wall clock.
+    pub cluster_time_offset_ms: i64,
+    /// Whether the clock keeps the node from serving writes.
+    pub wrong: bool,
+}
+
+/// The health of one member. What the member has not reported is `null`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct MemberHealth {
+    /// The member.
+    pub replica: u32,
+    /// Whether it responds to the node that was asked.
+    pub responding: bool,
+    /// Whether it accepts reads and writes.
+    pub ready: Option<bool>,
+    /// Why it is not ready.
+    pub reason: Option<String>,
+    /// The version of its program.
+    pub version: Option<String>,
+    /// Free bytes in its data directory's file system.
+    pub disk_free: Option<u64>,
+    /// The free bytes below which it refuses writes.
+    pub disk_reserve: Option<u64>,
+    /// Its wall clock minus the median of the members' wall clocks.
+    pub clock_offset_ms: Option<i64>,
 }
 
 /// The failure detector's view of another node.
@@ -226,6 +264,8 @@ pub struct MemberActivity {
     pub disk_free: u64,
     /// The free bytes below which it refuses writes.
     pub disk_reserve: u64,
+    /// Its wall clock minus the median of the members' wall clocks, if that is known. Since 0.3.0.
+    pub clock_offset_ms: Option<i64>,
     /// Its recent requests.
     pub traffic: Traffic,
 }

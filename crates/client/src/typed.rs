@@ -88,6 +88,11 @@ impl Api<'_> {
         self.get("status").await
     }
 
+    /// The node's status, with the health of every member. The node asks them, and waits up to two seconds.
+    pub async fn status_with_members(self) -> Result<Parsed<Status>, Error> {
+        self.call(native(Method::GET, "status").query("members", "")).await
+    }
+
     /// The readiness, free space and recent traffic of every member that responds.
     pub async fn activity(self) -> Result<Parsed<Activity>, Error> {
         self.get("activity").await

@@ -1,4 +1,4 @@
-//! A node's durations as histograms, and its timestamps, all in seconds. The older names in other units stay beside them.
+//! A node's durations as histograms, its timestamps and its clock offsets, all in seconds. The older names in other units stay beside them.
 
 use std::fmt;
 
@@ -30,6 +30,16 @@ pub(crate) fn encode(status: &NodeStatus, durations: &Durations, encoder: &mut D
         let mut metric = encoder.encode_descriptor(name, help, None, Gauge)?;
         if let Some(unix_ms) = unix_ms.filter(|unix_ms| *unix_ms > 0) {
             metric.encode_gauge(&(unix_ms as f64 / 1000.0))?;
+        }
+    }
+    let clock = &status.clock;
+    for (name, help, ms) in [
+        ("clock_offset_seconds", "Wall clock minus the median of the members' wall clocks", clock.offset_ms),
+        ("cluster_time_offset_seconds", "Time of new writes minus the wall clock", Some(clock.cluster_time_offset_ms)),
+    ] {
+        let mut metric = encoder.encode_descriptor(name, help, None, Gauge)?;
+        if let Some(ms) = ms {
+            metric.encode_gauge(&(ms as f64 / 1000.0))?;
         }
     }
     Ok(())

@@ -221,6 +221,9 @@ impl NativeRoutes {
         match (request.method.clone(), route) {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
+            (Method::GET, Route::Status) if has_parameter(&request.uri, "members") => {
+                json(StatusCode::OK, &Box::pin(Status::with_members(&self.node, self.links.as_ref())).await)
+            }
             (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.node, self.links.as_ref())),
             (Method::GET, Route::Activity) => {
                 let members = Box::pin(self.node.activity()).await;
@@ -349,7 +352,11 @@ fn proof(error: &ProofError) -> S3Error {
 
 /// Whether the query has the parameter `witnessed`, with any value.
 fn asks_for_witnesses(uri: &Uri) -> bool {
-    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == "witnessed")
+    has_parameter(uri, "witnessed")
+}
+
+fn has_parameter(uri: &Uri, wanted: &str) -> bool {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == wanted)
 }
 
 /// Decodes a percent-encoded path segment.

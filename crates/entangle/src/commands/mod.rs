@@ -17,6 +17,7 @@ mod keys;
 mod kme;
 mod ledger;
 mod man;
+mod member_health;
 mod members;
 mod mesh;
 mod operate;

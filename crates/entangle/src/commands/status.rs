@@ -14,7 +14,7 @@ use crate::settings::Environment;
 
 pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?;
-    let status = remote.request(|api| api.status()).await?;
+    let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
     let text = describe(&status, &endpoint, console.style);
     let exit = if status.ready { Exit::Done } else { Exit::Unavailable };
@@ -58,6 +58,7 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
         ),
     ];
     head + &columns(style, &rows)
+        + &super::member_health::describe(status, style)
         + &super::storage::describe_health(status.health.as_ref(), style)
         + &super::autopilot::node_summary(status, style)
         + &witnesses(&status.witnesses, ledger.witnessed_size, style)

@@ -65,9 +65,10 @@ async fn no_request_gets_an_internal_error_from_a_member_without_a_quorum() {
     let mut statuses = Vec::new();
     // The first round meets the member while it still waits for the quorum to return.
     for (client, is_anonymous) in [(&admin, false), (&admin, false), (&temporary, false), (&admin, true)] {
-        let further = further_requests(client, &upload)
-            .into_iter()
-            .map(async |(name, request)| (name, if is_anonymous { request.anonymous() } else { request }.send().await));
+        let further = further_requests(client, &upload).into_iter().map(|(name, request)| async move {
+            let request = if is_anonymous { request.anonymous() } else { request };
+            (name, request.send().await)
+        });
         let mut answers = join_all(further).await;
         for rows in ROWS.chunks(32) {
             let sent = rows.iter().map(|row| async move { (row.1.to_owned(), send(client, is_anonymous, row).await) });

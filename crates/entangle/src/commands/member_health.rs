@@ -1,0 +1,107 @@
+//! The table of members in `entangle status`.
+
+use api::status::{MemberHealth, Status};
+
+use crate::console::{Align, Style, bytes, escaped, table};
+
+/// Clocks that differ by more may keep a member from writing.
+const CLOCK_OFFSET_MS_MAX: u64 = 500;
+
+/// One row for each member, and below them what is wrong. Empty for a single node that describes only itself.
+pub(super) fn describe(status: &Status, style: Style) -> String {
+    let members = status.member_health.as_deref().unwrap_or_default();
+    let name = |replica: u32| {
+        let mesh = status.mesh.as_ref();
+        let peer = || mesh?.peers.iter().find(|peer| peer.replica == replica)?.name.as_ref();
+        let name = if replica == status.replica { mesh.map(|mesh| &mesh.name) } else { peer() };
+        name.map_or_else(|| format!("r{replica}"), |name| format!("{} (r{replica})", escaped(name)))
+    };
+    let has_others = members.iter().any(|member| member.replica != status.replica);
+    let mut text = if has_others { members_table(members, name, style) } else { String::new() };
+    if let Some(clock) = status.clock.as_ref().filter(|clock| clock.cluster_time_offset_ms > 60_000 && !clock.wrong) {
+        let ahead = offset(clock.cluster_time_offset_ms);
+        text.push_str(&format!("  writes are stamped {ahead} from this node's clock: cluster time never goes back\n"));
+    }
+    text
+}
+
+fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: Style) -> String {
+    let (mut rows, mut notes) = (Vec::new(), String::new());
+    for member in members {
+        let name = name(member.replica);
+        let is_full = member.disk_free.zip(member.disk_reserve).is_some_and(|(free, reserve)| free < reserve);
+        let state = match member.ready {
+            _ if !member.responding => "not responding",
+            None => "unknown",
+            Some(false) => "not ready",
+            Some(true) if is_full => "disk full",
+            Some(true) => "ready",
+        };
+        let mut note = |text: &str| notes.push_str(&format!("  {}: {text}\n", style.bad(&name)));
+        if let Some(reason) = &member.reason {
+            note(&escaped(reason));
+        } else if member.clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX) {
+            note("its clock differs from the other members' clocks; check NTP");
+        }
+        if is_full {
+            note("its disk is full, so it refuses writes; add space or delete objects");
+        }
+        let [version, free, clock] =
+            [member.version.as_deref().map(escaped), member.disk_free.map(bytes), member.clock_offset_ms.map(offset)]
+                .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+        rows.push([name, state.to_owned(), version, free, clock]);
+    }
+    let header = ["member", "state", "version", "free space", "clock offset"];
+    format!("\n{}{notes}", table(style, Align::Right, header, rows))
+}
+
+fn offset(ms: i64) -> String {
+    let (sign, ms) = (if ms < 0 { '-' } else { '+' }, ms.unsigned_abs());
+    let minutes = (ms + 30_000) / 60_000;
+    match ms {
+        0 => "0 ms".to_owned(),
+        1..1_000 => format!("{sign}{ms} ms"),
+        1_000..120_000 => format!("{sign}{}.{} s", ms / 1000, ms % 1000 / 100),
+        _ if minutes < 60 => format!("{sign}{minutes} min"),
+        _ => format!("{sign}{} h {} min", minutes / 60, minutes % 60),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_member_has_a_row_and_its_trouble_stands_below() {
+        let healthy = |replica| MemberHealth {
+            replica,
+            responding: true,
+            ready: Some(true),
+            reason: None,
+            version: Some("0.3.0".to_owned()),
+            disk_free: Some(3 << 30),
+            disk_reserve: Some(1 << 20),
+            clock_offset_ms: Some(0),
+        };
+        let reason = Some("its clock is ahead".to_owned());
+        let members = [
+            healthy(1),
+            MemberHealth { disk_free: Some(10), clock_offset_ms: Some(-2_500), ..healthy(2) },
+            MemberHealth { ready: Some(false), reason, clock_offset_ms: Some(28_799_998), ..healthy(3) },
+            MemberHealth { replica: 4, ..MemberHealth::default() },
+        ];
+        assert_eq!(
+            members_table(&members, |replica| format!("r{replica}"), Style::default()),
+            "
+  member           state  version  free space  clock offset
+  r1               ready    0.3.0     3.0 GiB          0 ms
+  r2           disk full    0.3.0        10 B        -2.5 s
+  r3           not ready    0.3.0     3.0 GiB    +8 h 0 min
+  r4      not responding        -           -             -
+  r2: its clock differs from the other members' clocks; check NTP
+  r2: its disk is full, so it refuses writes; add space or delete objects
+  r3: its clock is ahead
+"
+        );
+    }
+}
