@@ -25,6 +25,7 @@ use super::relay;
 use super::run::Beginning;
 use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
+use super::tunnel::is_tunnel;
 use super::version::Versions;
 use super::{gateway, transport};
 
@@ -67,9 +68,11 @@ enum Admission {
 /// Takes connections until the endpoint closes.
 pub(super) async fn run(shared: Arc<Shared>) {
     let gate = Gate::new();
-    while let Some(incoming) = shared.quinn.accept().await {
-        let address = incoming.remote_address();
-        match gate.admit(is_expected(&shared, address), incoming.remote_address_validated()) {
+    while let Some(incoming) = shared.connector.quinn.accept().await {
+        let address = shared.connector.socket.tunnels.remote(incoming.remote_address());
+        // TCP's own handshake has shown that the client receives at its address.
+        let is_validated = incoming.remote_address_validated() || is_tunnel(incoming.remote_address());
+        match gate.admit(is_expected(&shared, address), is_validated) {
             Admission::Enter(room) => {
                 shared.tasks.spawn(receive(shared.clone(), incoming, address, room));
             }
@@ -94,6 +97,7 @@ const DRAIN: Duration = Duration::from_secs(3);
 
 /// Handshake and greeting, or join; within the time-out, and within the room that was given.
 async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: SocketAddr, room: OwnedSemaphorePermit) {
+    let (tunnels, source) = (&shared.connector.socket.tunnels, incoming.remote_address());
     let work = async {
         let mut is_link = false;
         let accepted = if is_expected(&shared, address) {
@@ -110,7 +114,7 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
                 let refused = match transport::protocol(&connection).as_deref() {
                     Some(MESH_PROTOCOL) => meet(&shared, &connection, address).await,
                     Some(identity::GATEWAY_PROTOCOL) => {
-                        gateway::accept(&shared.credentials, shared.config.gateways.as_ref(), &connection)
+                        gateway::accept(&shared.credentials, shared.config.gateways.as_ref(), &connection, address)
                             .await
                             .map_err(|refusal| (None, refusal))
                     }
@@ -136,7 +140,9 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
     let settled = async {
         // what is dropped at the time-out closes its connection
         let is_link = tokio::time::timeout(shared.config.handshake_timeout, work).await;
-        if !is_link.unwrap_or(false) {
+        if is_link.unwrap_or(false) {
+            tunnels.trust(source);
+        } else {
             // it goes on to take memory for a while, so it goes on to take room
             tokio::time::sleep(DRAIN).await;
         }

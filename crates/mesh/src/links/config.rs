@@ -73,27 +73,29 @@ impl fmt::Debug for Porter {
     }
 }
 
-/// How an endpoint takes part in relaying.
+/// Which paths an endpoint uses, and how it takes part in relaying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Routing {
     /// Whether this node sends its own packets through relays.
     pub uses_relays: bool,
     /// Bytes per second that this node forwards for all other nodes together; 0 to forward nothing.
     pub relay_rate: u64,
+    /// Whether this node dials and accepts TCP connections, for paths on which UDP does not pass.
+    pub uses_tcp: bool,
     /// The timers of path selection.
     pub timing: Timing,
 }
 
 impl Default for Routing {
     fn default() -> Self {
-        Self { uses_relays: true, relay_rate: 32 * 1024 * 1024, timing: Timing::default() }
+        Self { uses_relays: true, uses_tcp: true, relay_rate: 32 * 1024 * 1024, timing: Timing::default() }
     }
 }
 
 /// How an endpoint behaves. [`Config::new`] gives what suits links between regions.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The address of the UDP socket.
+    /// The address to listen on, for UDP and TCP.
     pub bind: SocketAddr,
     /// The protocol versions to speak; held down during a rolling upgrade, and by tests.
     pub versions: Versions,

@@ -1,35 +1,34 @@
-//! Dialling one peer, again and again while there is no link: directly first, then through a relay.
+//! Dialling one peer, again and again while there is no link: over UDP, then over TCP, then through a relay.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::Notify;
 use types::ReplicaId;
 
+use super::connect::ConnectError;
 use super::frame::{FrameError, Kind};
 use super::greeting::{Hello, Welcome};
-use super::identity::{self, MESH_PROTOCOL, Member, random, replica_name};
+use super::identity::{self, MESH_PROTOCOL, Member, random};
 use super::keying::{Session, Terms};
 use super::link::Link;
 use super::link_state::{DownReason, LinkState};
 use super::peers::{DialSignals, NoLink};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::relay;
+use super::reroute::{better_connection, jittered};
 use super::run::{Beginning, REASON_WAIT};
 use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
 use super::transport;
+use crate::routing::UdpFault;
 
 /// Why a dial came to nothing.
 #[derive(Debug)]
 enum DialError {
     /// There is a link by now, or the peer is none any more.
     Needless,
-    /// One side will not have it.
-    Refused(Refusal),
-    /// The peer is not to be reached.
-    Unreachable(String),
+    Failed(ConnectError),
 }
 
 /// Keeps a link to `peer` until it is removed.
@@ -43,19 +42,19 @@ pub(super) async fn run(shared: Arc<Shared>, peer: ReplicaId, signals: DialSigna
 
 async fn keep(shared: &Arc<Shared>, peer: ReplicaId, wake: &Notify) {
     let config = &shared.config;
-    let mut pause = config.redial_after;
+    let (mut pause, mut returned_at) = (config.redial_after, None);
     loop {
         if let Some(link) = shared.peers.link(peer) {
-            let direct = link.inner.down.run_until_cancelled(reach_directly(shared, &link)).await;
-            if let Some(connection) = direct {
+            let better = Box::pin(better_connection(shared, &link.inner, &mut returned_at));
+            if let Some(connection) = link.inner.down.run_until_cancelled(better).await {
                 link.inner.close(DownReason::Replaced);
                 link.inner.down.cancelled().await;
-                let address = connection.remote_address();
-                attempt(shared, peer, &address.to_string(), address, open(shared, peer, connection)).await;
+                let address = shared.connector.socket.tunnels.remote(connection.remote_address());
+                attempt(shared, peer, &address.to_string(), address, Ok(connection)).await;
                 continue;
             }
             pause = config.redial_after;
-            tokio::time::sleep(blurred(pause)).await;
+            tokio::time::sleep(jittered(pause)).await;
             continue;
         }
         if dial_all(shared, peer).await {
@@ -63,43 +62,13 @@ async fn keep(shared: &Arc<Shared>, peer: ReplicaId, wake: &Notify) {
         }
         tokio::select! {
             () = wake.notified() => pause = config.redial_after,
-            () = tokio::time::sleep(blurred(pause)) => pause = (pause * 2).min(config.redial_after_max),
-        }
-    }
-}
-
-/// Between one half and the whole of it: so that two that dial each other, or many that dial one, do not stay in step.
-fn blurred(pause: Duration) -> Duration {
-    let part = f64::from(u32::from_be_bytes(random())) / f64::from(u32::MAX);
-    pause.mul_f64(0.5 + part / 2.0)
-}
-
-/// Returns a connection on the direct path that is to replace `link`. Never returns unless `link` was dialled through a relay.
-async fn reach_directly(shared: &Shared, link: &Link) -> quinn::Connection {
-    if !link.inner.is_virtual {
-        return std::future::pending().await;
-    }
-    let (peer, config) = (link.peer(), &shared.config);
-    loop {
-        tokio::time::sleep(config.routing.timing.settle + blurred(config.redial_after_max)).await;
-        if !shared.router.may_switch(peer) {
-            continue;
-        }
-        for address in shared.peers.addresses(peer) {
-            for resolved in tokio::net::lookup_host(&address).await.into_iter().flatten() {
-                if let Ok(Ok(connection)) =
-                    tokio::time::timeout(config.dial_timeout, connect(shared, peer, resolved)).await
-                {
-                    return connection;
-                }
-            }
+            () = tokio::time::sleep(jittered(pause)) => pause = (pause * 2).min(config.redial_after_max),
         }
     }
 }
 
 /// Tries all addresses in turn, then the selected relay; whether there is a link now.
 async fn dial_all(shared: &Arc<Shared>, peer: ReplicaId) -> bool {
-    let dial = |address| async move { open(shared, peer, connect(shared, peer, address).await?).await };
     let addresses = shared.peers.addresses(peer);
     if addresses.is_empty() {
         shared.peers.record_failure(peer, "no address is known".to_owned());
@@ -114,7 +83,12 @@ async fn dial_all(shared: &Arc<Shared>, peer: ReplicaId) -> bool {
         };
         for resolved in resolved {
             shared.peers.expect_from(peer, resolved.ip());
-            if let Some(is_linked) = attempt(shared, peer, &address, resolved, dial(resolved)).await {
+            let connected = shared.connector.connect(&shared.target(peer, resolved)).await;
+            if connected.is_err() && shared.peers.link(peer).is_none() {
+                let is_small = matches!(connected, Err(ConnectError::SmallMtu(_)));
+                shared.router.set_udp_fault(peer, is_small.then_some(UdpFault::SmallMtu));
+            }
+            if let Some(is_linked) = attempt(shared, peer, &address, resolved, connected).await {
                 return is_linked;
             }
         }
@@ -124,43 +98,38 @@ async fn dial_all(shared: &Arc<Shared>, peer: ReplicaId) -> bool {
     };
     // The library maps the address if the socket is IPv6.
     let address = relay::virtual_address(peer, false);
-    attempt(shared, peer, &format!("through relay {relay}"), address, dial(address)).await.unwrap_or(false)
+    let connected = shared.connector.connect_udp(&shared.target(peer, address)).await;
+    attempt(shared, peer, &format!("through relay {relay}"), address, connected).await.unwrap_or(false)
 }
 
-/// Runs one dial within its timeout. Returns whether there is a link, or records the failure and returns `None`.
+/// Greets the peer if the handshake has succeeded. Returns whether there is a link, or records the failure and returns `None`.
 async fn attempt(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     peer: ReplicaId,
     label: &str,
     address: SocketAddr,
-    dial: impl Future<Output = Result<(), DialError>>,
+    connected: Result<quinn::Connection, ConnectError>,
 ) -> Option<bool> {
-    let dialled = tokio::time::timeout(shared.config.dial_timeout, dial).await;
+    let opened = match connected {
+        Ok(connection) => tokio::time::timeout(shared.config.dial_timeout, open(shared, peer, connection))
+            .await
+            .unwrap_or_else(|_| Err(ConnectError::Unreachable("no response".to_owned()).into())),
+        Err(error) => Err(error.into()),
+    };
     shared.peers.greeting_failed(peer);
-    match dialled {
-        Ok(Ok(())) => return Some(true),
-        Ok(Err(DialError::Needless)) => return Some(shared.peers.link(peer).is_some()),
-        Ok(Err(DialError::Refused(refusal))) => shared.refused(Some(peer), address, refusal),
-        Ok(Err(DialError::Unreachable(reason))) => shared.peers.record_failure(peer, format!("{label}: {reason}")),
-        Err(_) => shared.peers.record_failure(peer, format!("{label}: no response")),
+    match opened {
+        Ok(()) => return Some(true),
+        Err(DialError::Needless) => return Some(shared.peers.link(peer).is_some()),
+        Err(DialError::Failed(ConnectError::Refused(refusal))) => shared.refused(Some(peer), address, refusal),
+        Err(DialError::Failed(error)) => shared.peers.record_failure(peer, format!("{label}: {error}")),
     }
     None
 }
 
-/// The TLS handshake.
-async fn connect(shared: &Shared, peer: ReplicaId, address: SocketAddr) -> Result<quinn::Connection, DialError> {
-    let name = replica_name(shared.credentials.identity().cluster(), peer);
-    shared
-        .quinn
-        .connect_with(shared.credentials.client_config(), address, &name)
-        .map_err(|error| DialError::Unreachable(error.to_string()))?
-        .await
-        .map_err(|error| DialError::from(&error))
-}
-
 /// Greets the peer on a new connection, and makes that connection the link.
 async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connection) -> Result<(), DialError> {
-    let (own, address) = (shared.credentials.identity(), connection.remote_address());
+    let (own, address) =
+        (shared.credentials.identity(), shared.connector.socket.tunnels.remote(connection.remote_address()));
     let member = judge(shared, &connection)?;
     let ended = shared.peers.begin_greeting(peer).map_err(|_| {
         connection.close(RefusalKind::Duplicate.wire_code(), b"");
@@ -184,7 +153,7 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
     if !agreed || welcome.version > shared.config.versions.max {
         let refusal = Refusal::ours(RefusalKind::Garbage, "the response does not match the greeting");
         connection.close(refusal.kind.wire_code(), refusal.reason.as_bytes());
-        return Err(DialError::Refused(refusal));
+        return Err(ConnectError::Refused(refusal).into());
     }
     let keys = Session::new(peer, &terms, theirs);
     let (state, queue) =
@@ -209,7 +178,7 @@ fn judge(shared: &Shared, connection: &quinn::Connection) -> Result<Member, Dial
     let refused = |kind, reason: String| {
         let refusal = Refusal::ours(kind, reason);
         connection.close(refusal.kind.wire_code(), truncate_reason(&refusal.reason).as_bytes());
-        DialError::Refused(refusal)
+        ConnectError::Refused(refusal).into()
     };
     if transport::protocol(connection).as_deref() != Some(MESH_PROTOCOL) {
         return Err(refused(RefusalKind::Version, "no protocol was agreed on".to_owned()));
@@ -237,19 +206,16 @@ async fn why(connection: &quinn::Connection, error: &StreamError) -> DialError {
     {
         let refusal = Refusal::ours(RefusalKind::Garbage, garbage.to_string());
         connection.close(refusal.kind.wire_code(), refusal.reason.as_bytes());
-        return DialError::Refused(refusal);
+        return ConnectError::Refused(refusal).into();
     }
     match tokio::time::timeout(REASON_WAIT, connection.closed()).await {
-        Ok(closed) => DialError::from(&closed),
-        Err(_) => DialError::Unreachable(error.to_string()),
+        Ok(closed) => ConnectError::from(&closed).into(),
+        Err(_) => ConnectError::Unreachable(error.to_string()).into(),
     }
 }
 
-impl From<&quinn::ConnectionError> for DialError {
-    fn from(error: &quinn::ConnectionError) -> Self {
-        match Refusal::from_connection(error) {
-            Some(refusal) => Self::Refused(refusal),
-            None => Self::Unreachable(error.to_string()),
-        }
+impl From<ConnectError> for DialError {
+    fn from(error: ConnectError) -> Self {
+        Self::Failed(error)
     }
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -19,6 +21,9 @@ use types::limits::MESH_EMULATED_MAX;
 const BUFFER_MAX: Duration = Duration::from_millis(100);
 /// The largest UDP payload.
 const DATAGRAM_LEN_MAX: usize = 65_535;
+/// Chunks in flight in one direction of a TCP connection.
+const STREAM_CHUNKS_MAX: usize = 256;
+const CUT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What happens to datagrams from one node to another.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -32,11 +37,15 @@ pub struct Path {
     /// Bytes per second that get through; `None` for as many as the machine carries. What would wait longer than a tenth
     /// of a second is lost, as in a router.
     pub rate: Option<u64>,
+    /// Longer UDP datagrams are lost; 0 blocks UDP. TCP is subject only to `delay` and `cut`.
+    pub udp_len_max: Option<usize>,
 }
 
 /// A sea with nodes around it, numbered as the caller likes. Dropped, all routes end.
 pub struct Sea {
     shared: Arc<Shared>,
+    routes: Mutex<Vec<(Route, Mapping)>>,
+    forgotten: Mutex<Vec<Arc<UdpSocket>>>,
     _end: DropGuard,
 }
 
@@ -64,7 +73,7 @@ impl Sea {
         let state =
             State { paths: HashMap::new(), free_at: HashMap::new(), random: SmallRng::seed_from_u64(seed), tap: None };
         let shared = Arc::new(Shared { state: Mutex::new(state), end: end.clone() });
-        Self { shared, _end: end.drop_guard() }
+        Self { shared, routes: Mutex::default(), forgotten: Mutex::default(), _end: end.drop_guard() }
     }
 
     /// Opens the route on which node `from` dials node `to`, which listens at `target`; gives the address to dial. What
@@ -73,20 +82,31 @@ impl Sea {
     /// # Errors
     /// When a socket cannot be had.
     pub async fn route(&self, from: u32, to: u32, target: SocketAddr) -> std::io::Result<SocketAddr> {
-        let near = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?);
-        let far = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?);
+        let (near, listener) = bind_both().await?;
         let address = near.local_addr()?;
-        // where `from` was last seen
-        let dialler = Arc::new(Mutex::new(None));
-        let there = Current { shared: self.shared.clone(), from, to };
-        let back = Current { shared: self.shared.clone(), from: to, to: from };
-        there.flow(
-            near.clone(),
-            far.clone(),
-            Ends { seen: Some(dialler.clone()), target: Arc::new(Mutex::new(Some(target))) },
-        );
-        back.flow(far, near, Ends { seen: None, target: dialler });
+        let route = Route { there: Current { shared: self.shared.clone(), from, to }, near: Arc::new(near), target };
+        tokio::spawn(self.shared.end.clone().run_until_cancelled_owned(route.clone().forward_tcp(listener)));
+        let mapping = route.map().await?;
+        self.routes.lock().push((route, mapping));
         Ok(address)
+    }
+
+    /// Makes the routes from one node to another forget their UDP mapping, as a NAT does. `to` then sees `from` at a new
+    /// port, and what it sends to the old one is lost.
+    ///
+    /// # Errors
+    /// When no socket can be bound.
+    pub async fn rebind(&self, from: u32, to: u32) -> std::io::Result<()> {
+        let matches = |(route, _): &mut (Route, Mapping)| (route.there.from, route.there.to) == (from, to);
+        let old: Vec<_> = self.routes.lock().extract_if(.., matches).collect();
+        for (route, Mapping { flows, socket }) in old {
+            drop(flows);
+            let mapping = route.map().await?;
+            // The old port stays bound, so that no other program gets it.
+            self.forgotten.lock().push(socket);
+            self.routes.lock().push((route, mapping));
+        }
+        Ok(())
     }
 
     /// Sets the path from one node to another, for datagrams that enter it from now on.
@@ -112,7 +132,62 @@ impl fmt::Debug for Sea {
     }
 }
 
+/// A forwarder from one node to another, for UDP and TCP.
+#[derive(Clone)]
+struct Route {
+    there: Current,
+    near: Arc<UdpSocket>,
+    target: SocketAddr,
+}
+
+/// The socket from which a route sends to its target.
+struct Mapping {
+    socket: Arc<UdpSocket>,
+    flows: DropGuard,
+}
+
+impl Route {
+    /// Starts forwarding datagrams through a new socket.
+    async fn map(&self) -> std::io::Result<Mapping> {
+        let far = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?);
+        let end = self.there.shared.end.child_token();
+        // where `from` was last seen
+        let dialler = Arc::new(Mutex::new(None));
+        let ends = Ends { seen: Some(dialler.clone()), target: Arc::new(Mutex::new(Some(self.target))) };
+        self.there.clone().flow(self.near.clone(), far.clone(), ends, &end);
+        self.there.reversed().flow(far.clone(), self.near.clone(), Ends { seen: None, target: dialler }, &end);
+        Ok(Mapping { socket: far, flows: end.drop_guard() })
+    }
+
+    async fn forward_tcp(self, listener: TcpListener) {
+        while let Ok((mut near, _)) = listener.accept().await {
+            let (there, back, target) = (self.there.clone(), self.there.reversed(), self.target);
+            tokio::spawn(self.there.shared.end.clone().run_until_cancelled_owned(async move {
+                let Ok(mut far) = TcpStream::connect(target).await else { return };
+                let _ = (near.set_nodelay(true), far.set_nodelay(true));
+                let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
+                tokio::select! {
+                    () = there.stream(near_in, far_out) => {}
+                    () = back.stream(far_in, near_out) => {}
+                }
+            }));
+        }
+    }
+}
+
+/// Binds a loopback port that is free for both UDP and TCP.
+async fn bind_both() -> std::io::Result<(UdpSocket, TcpListener)> {
+    loop {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        match UdpSocket::bind(listener.local_addr()?).await {
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {}
+            bound => return Ok((bound?, listener)),
+        }
+    }
+}
+
 /// One direction of a route.
+#[derive(Clone)]
 struct Current {
     shared: Arc<Shared>,
     from: u32,
@@ -132,13 +207,50 @@ struct Afloat {
 }
 
 impl Current {
+    fn reversed(&self) -> Self {
+        Self { shared: self.shared.clone(), from: self.to, to: self.from }
+    }
+
+    fn path(&self) -> Path {
+        self.shared.state.lock().paths.get(&(self.from, self.to)).copied().unwrap_or_default()
+    }
+
+    /// Carries one direction of a TCP connection until it ends. A cut holds the bytes back, as retransmission would.
+    async fn stream(&self, mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>) {
+        let (sender, mut afloat) = mpsc::channel(STREAM_CHUNKS_MAX);
+        let read = async move {
+            let mut buffer = vec![0; DATAGRAM_LEN_MAX];
+            while let Ok(len @ 1..) = reader.read(&mut buffer).await {
+                let tap = self.shared.state.lock().tap.clone();
+                tap.inspect(|tap| tap(self.from, self.to, &buffer[..len]));
+                let chunk = Afloat { due: Instant::now() + self.path().delay, bytes: buffer[..len].to_vec() };
+                if sender.send(chunk).await.is_err() {
+                    break;
+                }
+            }
+        };
+        let write = async move {
+            while let Some(Afloat { due, bytes }) = afloat.recv().await {
+                if due > Instant::now() {
+                    tokio::time::sleep_until(due).await;
+                }
+                while self.path().cut {
+                    tokio::time::sleep(CUT_POLL_INTERVAL).await;
+                }
+                if writer.write_all(&bytes).await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::join!(read, write);
+    }
+
     /// Carries datagrams from one socket to the other, until the sea ends.
-    fn flow(self, enters: Arc<UdpSocket>, leaves: Arc<UdpSocket>, ends: Ends) {
+    fn flow(self, enters: Arc<UdpSocket>, leaves: Arc<UdpSocket>, ends: Ends, end: &CancellationToken) {
         let (sender, receiver) = mpsc::channel(MESH_EMULATED_MAX);
-        let end = self.shared.end.clone();
         let target = ends.target;
         tokio::spawn(end.clone().run_until_cancelled_owned(deliver(receiver, leaves, target)));
-        tokio::spawn(end.run_until_cancelled_owned(async move {
+        tokio::spawn(end.clone().run_until_cancelled_owned(async move {
             let mut buffer = vec![0; DATAGRAM_LEN_MAX];
             loop {
                 // an error of a datagram socket is about a datagram of before: the other end was away
@@ -161,7 +273,8 @@ impl Current {
             tap(self.from, self.to, bytes);
         }
         let path = state.paths.get(&(self.from, self.to)).copied().unwrap_or_default();
-        if path.cut || (path.loss > 0.0 && state.random.random::<f64>() < path.loss) {
+        let is_too_long = path.udp_len_max.is_some_and(|len_max| bytes.len() > len_max);
+        if path.cut || is_too_long || (path.loss > 0.0 && state.random.random::<f64>() < path.loss) {
             return None;
         }
         let now = Instant::now();

@@ -1,7 +1,8 @@
-//! The endpoint: one UDP socket, and the links over it.
+//! The endpoint: one port, for UDP and TCP, and the links over it.
 
 use core::fmt;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,6 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use quinn::AsyncUdpSocket as _;
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -16,6 +19,7 @@ use types::ReplicaId;
 use types::limits::MESH_EVENTS_MAX;
 
 use super::config::Config;
+use super::connect::Connector;
 use super::credentials::Credentials;
 use super::event::Events;
 use super::identity::{self, Authority, Identity, IdentityError, Trust};
@@ -25,13 +29,17 @@ use super::peers::{PeerStatus, PeerTable};
 use super::relay::{RelayCounters, RelaySocket};
 use super::router::Router;
 use super::shared::Shared;
+use super::socket::Socket;
+use super::tunnel::{Listener, TcpStatus};
 use super::{accept, dial, renew, transport};
 use crate::routing::Topology;
 
 /// How long [`Endpoint::close`] waits for the peers to be told.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
+/// With port 0, how many UDP ports are tried to find one that is also free for TCP.
+const FREE_PORT_ATTEMPTS: u32 = 32;
 
-/// One UDP socket, and the links over it. Clones are the same endpoint; when the last is dropped, it closes.
+/// One port, for UDP and TCP, and the links over it. Clones are the same endpoint; when the last is dropped, it closes.
 #[derive(Clone)]
 pub struct Endpoint {
     handle: Arc<Handle>,
@@ -40,6 +48,7 @@ pub struct Endpoint {
 /// What the clones of an endpoint share; its end is the endpoint's.
 struct Handle {
     shared: Arc<Shared>,
+    listener: Arc<Listener>,
     /// The runtime in which the endpoint was bound. All its tasks run there.
     runtime: tokio::runtime::Handle,
 }
@@ -53,7 +62,7 @@ pub enum BindError {
         /// The address.
         address: SocketAddr,
         /// What the system says.
-        source: std::io::Error,
+        source: io::Error,
     },
     /// The identity cannot be used.
     #[error("cannot use the node's certificate: {0}")]
@@ -75,16 +84,19 @@ impl Endpoint {
             Credentials::new(identity, config.authority.clone(), config.clock.clone(), config.idle_timeout)
                 .map_err(|error| unusable(&error))?;
         let not_bound = |source| BindError::Socket { address: config.bind, source };
-        let socket = transport::socket(config.bind).map_err(not_bound)?;
-        let socket = Arc::new(RelaySocket::new(socket, config.routing.relay_rate).map_err(not_bound)?);
-        let quinn = transport::endpoint(socket.clone(), Some(credentials.server_config())).map_err(not_bound)?;
-        let router = Arc::new(Router::new(own, socket, &config));
+        let (socket, tcp) = bind_ports(&config).map_err(not_bound)?;
+        let relaying = Arc::new(RelaySocket::new(socket.clone(), config.routing.relay_rate).map_err(not_bound)?);
+        let quinn = transport::endpoint(relaying.clone(), Some(credentials.server_config())).map_err(not_bound)?;
+        let router = Arc::new(Router::new(own, relaying, &config));
+        // A tunnel waits for UDP's last chance before its handshake begins.
+        let listener = Listener::new(socket.tunnels.clone(), 2 * config.handshake_timeout);
+        let connector = Connector { quinn, socket, uses_tcp: config.routing.uses_tcp };
         let (events, receiver) = mpsc::channel(MESH_EVENTS_MAX);
         let shared = Arc::new(Shared {
             qkd_policies: RwLock::new(config.qkd.cluster_policies.clone()),
             config,
             instance: u64::from_be_bytes(identity::random()),
-            quinn,
+            connector,
             peers: PeerTable::new(own, router.clone()),
             router,
             closing: CancellationToken::new(),
@@ -96,9 +108,14 @@ impl Endpoint {
         shared.tasks.spawn(accept::run(shared.clone()));
         shared.tasks.spawn(renew::run(shared.clone()));
         shared.tasks.spawn(shared.router.clone().run(shared.closing.clone()));
+        if let Some(tcp) = tcp {
+            let (endpoint, closing) = (shared.clone(), shared.closing.clone());
+            let accepting = listener.clone().start(tcp, move |ip| endpoint.peers.is_expected(ip));
+            shared.tasks.spawn(closing.run_until_cancelled_owned(accepting));
+        }
         tokio::spawn(end_events(shared.clone()));
         Ok((
-            Self { handle: Arc::new(Handle { shared, runtime: tokio::runtime::Handle::current() }) },
+            Self { handle: Arc::new(Handle { shared, listener, runtime: tokio::runtime::Handle::current() }) },
             Events::new(receiver),
         ))
     }
@@ -110,7 +127,7 @@ impl Endpoint {
     /// The socket's address.
     #[must_use]
     pub fn local_address(&self) -> SocketAddr {
-        self.shared().quinn.local_addr().unwrap_or(self.shared().config.bind)
+        self.shared().connector.quinn.local_addr().unwrap_or(self.shared().config.bind)
     }
 
     /// Names the peers, with their addresses as `host:port` (names are looked up at each dial; of several addresses each is
@@ -140,7 +157,7 @@ impl Endpoint {
     /// Connections that are held in memory: links, and those of whom it is not known yet who they are.
     #[must_use]
     pub fn connections(&self) -> usize {
-        self.shared().quinn.open_connections()
+        self.shared().connector.quinn.open_connections()
     }
 
     /// All peers and how things stand with them, by replica.
@@ -159,6 +176,12 @@ impl Endpoint {
     #[must_use]
     pub fn relay_counters(&self) -> RelayCounters {
         self.shared().router.counters()
+    }
+
+    /// The state of the TCP fallback.
+    #[must_use]
+    pub fn tcp_status(&self) -> TcpStatus {
+        self.handle.listener.status()
     }
 
     /// The identity as it is now; renewals change it.
@@ -192,10 +215,24 @@ impl Endpoint {
         let shared = self.shared();
         shared.close();
         let _ = tokio::time::timeout(CLOSE_WAIT, async {
-            shared.quinn.wait_idle().await;
+            shared.connector.quinn.wait_idle().await;
             shared.tasks.wait().await;
         })
         .await;
+    }
+}
+
+/// Binds the UDP socket, and the TCP port of the same number if TCP is used. Only a UDP failure is fatal.
+fn bind_ports(config: &Config) -> io::Result<(Arc<Socket>, Option<io::Result<TcpListener>>)> {
+    let mut attempts_left = if config.bind.port() == 0 { FREE_PORT_ATTEMPTS } else { 1 };
+    loop {
+        let socket = Socket::bind(config.bind, config.idle_timeout.max(config.handshake_timeout))?;
+        let address = socket.local_addr()?;
+        let tcp = config.routing.uses_tcp.then(|| Listener::bind(address));
+        attempts_left -= 1;
+        if attempts_left == 0 || !matches!(tcp, Some(Err(_))) {
+            return Ok((socket, tcp));
+        }
     }
 }
 

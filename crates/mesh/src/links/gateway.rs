@@ -14,13 +14,21 @@ use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
+use super::connect::{ConnectError, Connector, Target, transport_of};
 use super::credentials::Credentials;
 use super::identity::{self, Ticket, Token};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::transport;
+use crate::routing::Transport;
 
 /// Streams that a gateway may have open to one member.
 pub const STREAMS_MAX: u32 = 4096;
+
+const IDLE_TIMEOUT: Duration = Duration::from_millis(transport::GATEWAY_IDLE_TIMEOUT_MS as u64);
+/// Time between two checks of whether a link on TCP can return to UDP.
+const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two checks of a UDP path that loses packets.
+const MTU_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a gateway has no connection to a member.
 #[derive(Debug, thiserror::Error)]
@@ -39,55 +47,121 @@ impl From<quinn::ConnectionError> for LinkError {
     }
 }
 
+impl From<ConnectError> for LinkError {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Refused(refusal) => Self::Refused(refusal),
+            other => unreachable(other),
+        }
+    }
+}
+
 /// Either end of a connection between a gateway and a member. It closes when its clones and streams are dropped.
 #[derive(Clone, Debug)]
-pub struct GatewayLink(quinn::Connection);
+pub struct GatewayLink {
+    connection: quinn::Connection,
+    address: SocketAddr,
+    /// `None` at the member's end.
+    connector: Option<Connector>,
+}
 
 impl GatewayLink {
-    /// Connects to a member and presents the token. Returns the link and its first stream. The member may still refuse
-    /// the token; reading the stream then fails, and [`GatewayLink::closed`] gives the reason.
+    /// Connects to a member, over UDP or else TCP, and presents the token. Returns the link and its first stream. The member
+    /// may still refuse the token; reading the stream then fails, and [`GatewayLink::closed`] gives the reason.
     pub async fn dial(token: &Token, address: SocketAddr, clock: &Clock) -> Result<(Self, Stream), LinkError> {
-        let failed = |error: &dyn std::fmt::Display| LinkError::Unreachable(error.to_string());
-        let (tls, name) = identity::gateway(token, clock).map_err(|error| failed(&error))?;
-        let endpoint = transport::client_endpoint(address).map_err(|error| failed(&error))?;
-        let connecting = endpoint.connect_with(transport::gateway_config(tls), address, &name);
-        let link = Self(connecting.map_err(|error| failed(&error))?.await?);
-        let mut control = link.open().await?;
-        control.send.write_all(token.ticket.as_bytes()).await.map_err(|error| failed(&error))?;
-        Ok((link, control))
+        let connector = Connector::client(address, IDLE_TIMEOUT).map_err(unreachable)?;
+        let connection = Box::pin(connector.connect(&target(token, address, clock)?)).await?;
+        Self { connection, address, connector: Some(connector) }.present(token).await
+    }
+
+    /// At the gateway's end, waits until the other transport is better, and returns a new link on it: UDP passes again, or
+    /// the UDP path no longer carries large datagrams. Streams on a TCP link may finish; a stalled UDP link is closed.
+    pub async fn replacement(&self, token: &Token, clock: &Clock) -> (Self, Stream) {
+        loop {
+            if let Ok(replacement) = Box::pin(self.change_transport(token, clock)).await {
+                if self.transport() == Transport::Udp {
+                    self.close(RefusalKind::Duplicate, "the path's MTU is too small");
+                }
+                return replacement;
+            }
+            tokio::time::sleep(UDP_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn change_transport(&self, token: &Token, clock: &Clock) -> Result<(Self, Stream), LinkError> {
+        let Some(current) = &self.connector else { return std::future::pending().await };
+        let address = self.address;
+        if self.transport() == Transport::Udp {
+            current.mtu_too_small(&self.connection, MTU_CHECK_INTERVAL).await;
+        } else {
+            let mut passed = 0;
+            while passed < 2 {
+                tokio::time::sleep(UDP_CHECK_INTERVAL).await;
+                passed = if current.check_udp(address, &self.connection).await.is_none() { passed + 1 } else { 0 };
+            }
+        }
+        // A socket of its own, because a member tells gateways apart by their addresses.
+        let connector = Connector::client(address, IDLE_TIMEOUT).map_err(unreachable)?;
+        let target = target(token, address, clock)?;
+        let connection = match self.transport() {
+            Transport::Udp => connector.connect_tcp(&target).await?,
+            Transport::Tcp => connector.connect_udp(&target).await?,
+        };
+        Self { connection, address, connector: Some(connector) }.present(token).await
+    }
+
+    async fn present(self, token: &Token) -> Result<(Self, Stream), LinkError> {
+        let mut control = self.open().await?;
+        control.send.write_all(token.ticket.as_bytes()).await.map_err(unreachable)?;
+        Ok((self, control))
+    }
+
+    /// What carries the connection.
+    #[must_use]
+    pub fn transport(&self) -> Transport {
+        transport_of(&self.connection)
     }
 
     /// Opens a stream. The member learns of it with its first bytes.
     pub async fn open(&self) -> Result<Stream, LinkError> {
-        Ok(Stream { discards: true, ..Stream::new(self.0.open_bi().await?) })
+        Ok(Stream { discards: true, ..Stream::new(self.connection.open_bi().await?) })
     }
 
     /// The next stream that the gateway has opened.
     pub async fn accept(&self) -> Result<Stream, LinkError> {
-        Ok(Stream::new(self.0.accept_bi().await?))
+        Ok(Stream::new(self.connection.accept_bi().await?))
     }
 
     /// The smoothed round-trip time.
     #[must_use]
     pub fn round_trip(&self) -> Duration {
-        self.0.rtt()
+        self.connection.rtt()
     }
 
     /// The address of the other end.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.0.remote_address()
+        self.address
     }
 
     /// Closes the connection with all its streams, and tells the other end why.
     pub fn close(&self, kind: RefusalKind, reason: &str) {
-        self.0.close(kind.wire_code(), truncate_reason(reason).as_bytes());
+        self.connection.close(kind.wire_code(), truncate_reason(reason).as_bytes());
     }
 
     /// Waits until the connection is closed, and returns the reason.
     pub async fn closed(&self) -> LinkError {
-        self.0.closed().await.into()
+        self.connection.closed().await.into()
     }
+}
+
+fn target(token: &Token, address: SocketAddr, clock: &Clock) -> Result<Target, LinkError> {
+    let (tls, name) = identity::gateway(token, clock).map_err(unreachable)?;
+    Ok(Target { address, name, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT })
+}
+
+fn unreachable(error: impl std::fmt::Display) -> LinkError {
+    LinkError::Unreachable(error.to_string())
 }
 
 /// A gateway that has proved its token.
@@ -126,10 +200,11 @@ pub(super) async fn accept(
     credentials: &Arc<Credentials>,
     gateways: Option<&mpsc::Sender<Accepted>>,
     connection: &quinn::Connection,
+    address: SocketAddr,
 ) -> Result<(), Refusal> {
     let refuse = |kind: RefusalKind| Refusal::ours(kind, kind.to_string());
     let gateways = gateways.ok_or_else(|| refuse(RefusalKind::Version))?;
-    let link = GatewayLink(connection.clone());
+    let link = GatewayLink { connection: connection.clone(), address, connector: None };
     let mut control = link.accept().await.map_err(|_| refuse(RefusalKind::Garbage))?;
     let mut ticket = Zeroizing::new([0; Ticket::LEN]);
     control.receive.read_exact(ticket.as_mut_slice()).await.map_err(|_| refuse(RefusalKind::Garbage))?;

@@ -18,6 +18,7 @@ use super::link_state::{LinkState, Queued, SendError};
 use super::probe::Observation;
 use super::request::{RequestError, Response};
 use super::stream::{Outgoing, StreamError};
+use crate::routing::Transport;
 
 /// Seconds of a day.
 const DAY_S: i64 = 24 * 60 * 60;
@@ -49,6 +50,12 @@ impl Link {
     #[must_use]
     pub fn version(&self) -> u16 {
         self.inner.version
+    }
+
+    /// The transport of the link's direct path.
+    #[must_use]
+    pub fn transport(&self) -> Transport {
+        self.inner.transport
     }
 
     /// Whether the link is up; once it is not, it never is again.

@@ -16,12 +16,14 @@ use types::limits::{MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JO
 
 use super::clock::Clock;
 use super::config::Config;
+use super::connect::transport_of;
 use super::identity::Member;
 use super::keying::Session;
 use super::probe::Record;
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::relay;
 use super::urgent::UrgentQueue;
+use crate::routing::Transport;
 
 /// Why a link went down.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,6 +76,7 @@ pub(super) struct LinkState {
     pub(super) version: u16,
     /// Whether the connection was dialled through a relay. Such a connection never takes the direct path.
     pub(super) is_virtual: bool,
+    pub(super) transport: Transport,
     pub(super) urgent: UrgentQueue,
     /// Messages that wait for the control stream.
     pub(super) control: UrgentQueue,
@@ -117,6 +120,7 @@ impl LinkState {
             id,
             version,
             is_virtual: relay::peer_at(connection.remote_address()).is_some(),
+            transport: transport_of(&connection),
             urgent: UrgentQueue::default(),
             control: UrgentQueue::default(),
             journal,

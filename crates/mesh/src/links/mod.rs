@@ -1,6 +1,6 @@
 //! Links between replicas: QUIC with mutual TLS 1.3 and the key exchange X25519MLKEM768, and nothing else.
 //!
-//! An [`Endpoint`] owns one UDP socket. It dials and accepts peers, keeps one connection to each, and tells its user what
+//! An [`Endpoint`] owns one port. It dials and accepts peers, keeps one connection to each, and tells its user what
 //! happens through [`Events`]. Over a [`Link`] three classes of messages flow, none of which holds up another:
 //!
 //! | class | shape | order | when it is too much |
@@ -14,7 +14,7 @@
 //! position).
 //!
 //! When the direct path to a peer fails, the packets of its link take a relay ([`crate::routing`]). The link stays up, and its
-//! user sees only a longer round trip.
+//! user sees only a longer round trip. Where UDP does not pass, the same packets travel through a TCP connection.
 //!
 //! [`identity`] says who may talk, [`keying`] adds QKD keys, [`probe`] how the link does, [`emulate`] stands in for the sea between two regions.
 
@@ -28,6 +28,7 @@ mod accept;
 mod clock;
 mod config;
 mod congestion;
+mod connect;
 mod credentials;
 mod dial;
 mod endpoint;
@@ -44,11 +45,15 @@ mod registry;
 mod relay;
 mod renew;
 mod request;
+mod reroute;
 mod router;
 mod run;
 mod shared;
+mod socket;
 mod stream;
 mod transport;
+mod tunnel;
+mod udp_check;
 mod urgent;
 #[cfg(test)]
 mod vectors;
@@ -67,4 +72,5 @@ pub use refusal::{Refusal, RefusalKind};
 pub use relay::RelayCounters;
 pub use request::{RequestError, Responder, Response};
 pub use transport::MEMBER_STREAM_WINDOW_LEN;
+pub use tunnel::TcpStatus;
 pub use version::Versions;

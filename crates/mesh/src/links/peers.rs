@@ -16,7 +16,7 @@ use super::link_state::{DownReason, LinkState};
 use super::refusal::{Refusal, RefusalKind};
 use super::registry::{Greeting, Pair, Verdict};
 use super::router::Router;
-use crate::routing::Route;
+use crate::routing::{Route, UdpFault};
 
 /// The state of one peer of [`super::Endpoint::set_peers`].
 #[derive(Debug, Clone)]
@@ -29,6 +29,8 @@ pub struct PeerStatus {
     pub trouble: Option<String>,
     /// The path on which this node sends to the peer.
     pub route: Route,
+    /// Why UDP does not reach the peer, if this node has found out.
+    pub udp_fault: Option<UdpFault>,
     /// How often the route has changed while a link was up.
     pub route_changes: u64,
     /// How many links to the peer have timed out.
@@ -130,6 +132,7 @@ impl PeerTable {
             },
             keys: peer.link.as_ref().map(|link| link.inner.keys.status()),
             route: self.router.route(*replica),
+            udp_fault: self.router.udp_fault(*replica),
             route_changes: self.router.route_changes(*replica),
             links_lost: peer.links_lost,
         };

@@ -16,9 +16,10 @@ use super::frame::Kind;
 use super::link::Link;
 use super::link_state::LinkState;
 use super::relay::{Hop, HopKeys, RelayCounters, RelaySocket};
-use super::version::ROUTING_VERSION;
+use super::version::{ROUTING_VERSION, TRANSPORT_VERSION};
 use crate::routing::{
-    Announcement, LinkReport, Measurement, PathMonitor, Reason, Route, RouteChange, Table, Timing, Topology,
+    Announcement, LinkReport, Measurement, PathMonitor, Reason, Route, RouteChange, Table, Timing, Topology, Transport,
+    UdpFault,
 };
 
 /// Time between two announcements while nothing changes.
@@ -38,6 +39,7 @@ struct State {
     table: Table,
     links: BTreeMap<ReplicaId, Routed>,
     route_changes: BTreeMap<ReplicaId, u64>,
+    udp_faults: BTreeMap<ReplicaId, UdpFault>,
     announced: Announcement,
     /// When the next announcement is due even if nothing has changed.
     announce_at: Duration,
@@ -56,6 +58,7 @@ impl Router {
             table: Table::new(config.routing.timing),
             links: BTreeMap::new(),
             route_changes: BTreeMap::new(),
+            udp_faults: BTreeMap::new(),
             announced: Announcement { relays: config.routing.relay_rate > 0, ..Announcement::default() },
             announce_at: Duration::ZERO,
         };
@@ -82,6 +85,7 @@ impl Router {
         let mut state = self.state.lock();
         state.table.set_peers(peers);
         state.route_changes.retain(|peer, _| peers.contains(peer));
+        state.udp_faults.retain(|peer, _| peers.contains(peer));
         self.socket.switch.set_peers(peers);
     }
 
@@ -95,6 +99,11 @@ impl Router {
         if !link.inner.is_virtual {
             state.table.connected_directly(peer, now);
             self.socket.switch.set_route(peer, None);
+            match link.transport() {
+                Transport::Udp => drop(state.udp_faults.remove(&peer)),
+                // The next UDP check may find a small MTU instead.
+                Transport::Tcp => drop(state.udp_faults.entry(peer).or_insert(UdpFault::Blocked)),
+            }
         }
         state.links.insert(peer, Routed { link: link.clone(), hop });
         state.announce_at = now;
@@ -133,6 +142,24 @@ impl Router {
     /// Whether damping allows replacing the relayed link to `peer` with a direct one.
     pub(super) fn may_switch(&self, peer: ReplicaId) -> bool {
         self.state.lock().table.may_switch(peer, self.socket.now())
+    }
+
+    /// If the direct path to `peer` is silent, the time of its last echo.
+    pub(super) fn silent_since(&self, peer: ReplicaId) -> Option<Duration> {
+        let hop = self.state.lock().links.get(&peer)?.hop.clone()?;
+        hop.monitor.lock().silent_since(self.socket.now())
+    }
+
+    pub(super) fn udp_fault(&self, peer: ReplicaId) -> Option<UdpFault> {
+        self.state.lock().udp_faults.get(&peer).copied()
+    }
+
+    pub(super) fn set_udp_fault(&self, peer: ReplicaId, fault: Option<UdpFault>) {
+        let faults = &mut self.state.lock().udp_faults;
+        match fault {
+            Some(fault) => faults.insert(peer, fault),
+            None => faults.remove(&peer),
+        };
     }
 
     pub(super) fn counters(&self) -> RelayCounters {
@@ -183,7 +210,23 @@ impl Router {
             let forwards = direct.is_some() && routed.is_some_and(|routed| routed.hop.is_some());
             let status = routed.map(|routed| routed.link.inner.keys.status()).unwrap_or_default();
             let (is_linked, keys, key_fault) = (routed.is_some(), status.state, status.error.map(|error| error.fault));
-            (peer, LinkReport { is_linked, direct, forwards, route, reason, round_trip_us: 0, keys, key_fault })
+            let transport = routed.map(|routed| routed.link.transport()).unwrap_or_default();
+            let udp_fault = state.udp_faults.get(&peer).copied();
+            (
+                peer,
+                LinkReport {
+                    is_linked,
+                    transport,
+                    udp_fault,
+                    direct,
+                    forwards,
+                    route,
+                    reason,
+                    round_trip_us: 0,
+                    keys,
+                    key_fault,
+                },
+            )
         };
         let mut links: BTreeMap<_, _> = state.table.routes().map(report).collect();
         let essence =
@@ -200,8 +243,9 @@ impl Router {
         state.announced.links = links;
         state.announced.sequence = self.socket.switch.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         state.announce_at = now + ANNOUNCE_INTERVAL;
-        let encoded = state.announced.encode();
+        let (current, older) = (state.announced.encode(), state.announced.without_transports().encode());
         for routed in state.links.values().filter(|routed| routed.link.version() >= ROUTING_VERSION) {
+            let encoded = if routed.link.version() >= TRANSPORT_VERSION { &current } else { &older };
             routed.link.inner.control.push(Kind::Announcement, Some(0), encoded.clone());
         }
     }

@@ -25,6 +25,7 @@ use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, link_frames};
 use super::version::ROUTING_VERSION;
 use super::{key_exchange, renew};
+use crate::routing::Transport;
 
 /// A link that begins, and what its life needs.
 pub(super) struct Beginning {
@@ -43,6 +44,9 @@ impl Beginning {
         let Self { shared, link, queue, welcome, before } = self;
         let inner = link.inner.clone();
         let Ok(connection) = inner.connection() else { return };
+        if inner.transport == Transport::Tcp {
+            tracing::warn!(peer = %inner.peer, "UDP to a peer does not pass; the link uses TCP");
+        }
         let mut tasks = JoinSet::new();
         if let Some((mut stream, answer)) = welcome {
             tasks.spawn(async move {
@@ -95,6 +99,7 @@ impl Beginning {
         life.tasks.shutdown().await;
         let reason = inner.cause(&connection);
         let is_told = life.told.is_cancelled();
+        shared.connector.socket.tunnels.close(connection.remote_address());
         drop((life, connection));
         inner.release();
         shared.peers.link_ended(&inner, &reason);

@@ -10,9 +10,10 @@ use tokio_util::task::TaskTracker;
 use types::ReplicaId;
 
 use super::config::Config;
+use super::connect::{Connector, Target};
 use super::credentials::Credentials;
 use super::event::Event;
-use super::identity::{Authority, Identity};
+use super::identity::{Authority, Identity, replica_name};
 use super::keying::{ClusterPolicies, Policy};
 use super::peers::PeerTable;
 use super::refusal::{Refusal, RefusalKind};
@@ -23,7 +24,7 @@ pub(super) struct Shared {
     pub(super) own: ReplicaId,
     /// Random for each bind, so that peers can detect a restart.
     pub(super) instance: u64,
-    pub(super) quinn: quinn::Endpoint,
+    pub(super) connector: Connector,
     pub(super) credentials: Arc<Credentials>,
     pub(super) peers: PeerTable,
     pub(super) router: Arc<Router>,
@@ -39,6 +40,12 @@ impl Shared {
         self.config.qkd.policy_for(&self.qkd_policies.read(), (self.own, peer), name)
     }
 
+    /// How to dial `peer` at `address`.
+    pub(super) fn target(&self, peer: ReplicaId, address: SocketAddr) -> Target {
+        let name = replica_name(self.credentials.identity().cluster(), peer);
+        Target { address, name, config: self.credentials.client_config(), timeout: self.config.dial_timeout }
+    }
+
     /// Uses this identity for all further handshakes.
     pub(super) fn replace_identity(
         &self,
@@ -46,7 +53,7 @@ impl Shared {
         authority: Option<Arc<Authority>>,
     ) -> Result<(), rustls::Error> {
         self.credentials.replace(identity, authority)?;
-        self.quinn.set_server_config(Some(self.credentials.server_config()));
+        self.connector.quinn.set_server_config(Some(self.credentials.server_config()));
         Ok(())
     }
 
@@ -73,7 +80,7 @@ impl Shared {
     pub(super) fn close(&self) {
         self.closing.cancel();
         self.peers.close();
-        self.quinn.close(RefusalKind::Closing.wire_code(), RefusalKind::Closing.to_string().as_bytes());
+        self.connector.quinn.close(RefusalKind::Closing.wire_code(), RefusalKind::Closing.to_string().as_bytes());
         self.tasks.close();
     }
 }

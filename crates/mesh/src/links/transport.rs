@@ -1,6 +1,6 @@
 //! How the QUIC library is set up: windows, time-outs, and what strangers may take.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ const EXTRA_STREAMS_MAX: u32 = 2;
 const SPARE_STREAMS: u32 = MESH_BRIEF_REQUESTS_MAX / 4;
 /// Bytes of probes that wait to be sent or read: a few hundred of them.
 const DATAGRAM_BUFFER_LEN: usize = 16 * 1024;
-/// Bytes that the socket holds while the process has no core. What does not fit is lost, which the sender takes for congestion: across
-/// an ocean it is slow for many seconds then.
-const SOCKET_BUFFER_LEN: usize = 4 * 1024 * 1024;
+/// Bytes that the UDP socket holds while the process is not scheduled. What does not fit is lost, which the sender takes for
+/// congestion; on a long path it then stays slow for many seconds.
+const UDP_BUFFER_LEN: usize = 4 * 1024 * 1024;
 /// Bytes that may be under way on a link that has carried little so far. The window grows only while it is full, so with the usual ten
 /// packets a burst of some dozen small writes waits for round trips of slow start. Loss makes it smaller as ever.
 ///
@@ -36,7 +36,7 @@ const INITIAL_WINDOW_LEN: u64 = 2 * 1024 * 1024;
 /// acknowledgement, and costs as much as any other.
 const UNACKNOWLEDGED_MAX: u32 = 7;
 /// Bytes of a packet, where the path is found to carry them, as within a data centre. Ten go to the system in one call, of 64 KiB at most.
-const PACKET_LEN_MAX: u16 = 6500;
+const PACKET_LEN_MAX: u16 = super::tunnel::DATAGRAM_LEN_MAX;
 
 /// What a round trip is taken for before it was measured. The usual third of a second means that a first packet that was lost is
 /// missed after a second; what is sent again too early on a longer path does no harm.
@@ -48,7 +48,7 @@ const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 pub const MEMBER_STREAM_WINDOW_LEN: u32 = 16 * 1024 * 1024;
 
 /// Silence after which a gateway takes a member for dead.
-const GATEWAY_IDLE_TIMEOUT_MS: u32 = 3000;
+pub(super) const GATEWAY_IDLE_TIMEOUT_MS: u32 = 3000;
 /// Bytes of one response that a gateway holds for a client that is not reading.
 const GATEWAY_STREAM_WINDOW_LEN: u32 = 512 * 1024;
 
@@ -118,7 +118,7 @@ pub(super) fn server_config(tls: QuicServerConfig, idle_timeout: Duration) -> Se
         .max_incoming(MESH_INCOMING_MAX)
         .incoming_buffer_size(MESH_INCOMING_LEN_MAX)
         .incoming_buffer_size_total(MESH_INCOMING_TOTAL_LEN_MAX)
-        // a peer's address is known; one that moves is dialled again
+        // Relaying identifies a connection by its address. A peer whose address changes is dialled again (see `reroute`).
         .migration(false);
     config
 }
@@ -137,12 +137,10 @@ pub(super) fn socket(address: SocketAddr) -> std::io::Result<Arc<dyn AsyncUdpSoc
         let _ = socket.set_only_v6(false);
     }
     socket.bind(&address.into())?;
-    let socket = std::net::UdpSocket::from(socket);
-    // The system gives no more than it allows (Linux: `net.core.rmem_max`), and links work with less, too.
-    let buffers = socket2::SockRef::from(&socket);
-    let _ = buffers.set_recv_buffer_size(SOCKET_BUFFER_LEN);
-    let _ = buffers.set_send_buffer_size(SOCKET_BUFFER_LEN);
-    quinn::TokioRuntime.wrap_udp_socket(socket)
+    // The system may cap the sizes (Linux: `net.core.rmem_max`). Links work with smaller buffers too.
+    let _ = socket.set_recv_buffer_size(UDP_BUFFER_LEN);
+    let _ = socket.set_send_buffer_size(UDP_BUFFER_LEN);
+    quinn::TokioRuntime.wrap_udp_socket(socket.into())
 }
 
 /// The library's endpoint on a socket of ours.
@@ -155,15 +153,6 @@ pub(super) fn endpoint(
     config.grease_quic_bit(false);
     config.max_udp_payload_size(PACKET_LEN_MAX).map_err(std::io::Error::other)?;
     quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(quinn::TokioRuntime))
-}
-
-/// An endpoint that only dials `target`.
-pub(super) fn client_endpoint(target: SocketAddr) -> std::io::Result<quinn::Endpoint> {
-    let any: SocketAddr = match target {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
-    };
-    endpoint(socket(any)?, None)
 }
 
 /// The certificate that the other side proved to own.

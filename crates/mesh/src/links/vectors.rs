@@ -14,7 +14,8 @@ use super::probe::Datagram;
 use super::refusal::RefusalKind;
 use super::relay::{self, Body, Piece};
 use super::version::Versions;
-use crate::routing::{Announcement, KeyFault, KeyState, LinkReport, Measurement, Reason, Route};
+use super::{tunnel, udp_check};
+use crate::routing::{Announcement, KeyFault, KeyState, LinkReport, Measurement, Reason, Route, Transport, UdpFault};
 
 const DOCUMENT: &str = include_str!("../../../../docs/formats/mesh.md");
 
@@ -71,7 +72,9 @@ fn computed() -> BTreeMap<String, String> {
     .collect()
 }
 
-fn routing() -> [(&'static str, Bytes); 4] {
+fn routing() -> [(&'static str, Bytes); 7] {
+    let mut tunnel = tunnel::preamble(9700);
+    tunnel::append_frame(&mut tunnel, b"quic");
     let direct = Measurement { round_trip_us: 80_000, loss_permille: 10, bandwidth_kib_per_s: 3200 };
     let link = LinkReport {
         is_linked: true,
@@ -82,13 +85,18 @@ fn routing() -> [(&'static str, Bytes); 4] {
         round_trip_us: 60_000,
         keys: KeyState::Fallback,
         key_fault: Some(KeyFault::Empty),
+        transport: Transport::Tcp,
+        udp_fault: Some(UdpFault::SmallMtu),
     };
     let announcement = Announcement { sequence: 9, relays: true, links: [(ReplicaId(7), link)].into() };
     let key = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, &[0x55; 32]);
     let envelope = |body| Bytes::from(relay::seal(&key, ReplicaId(2), 5, body));
     let piece = Piece { packet: 6, index: 1, count: 2, is_virtual: false, bytes: b"quic" };
     [
-        ("announcement", announcement.encode()),
+        ("announcement", announcement.without_transports().encode()),
+        ("announcement-3", announcement.encode()),
+        ("tunnel", tunnel.into()),
+        ("udp-check", udp_check::encode(udp_check::REQUEST, 5, udp_check::SMALL_LEN).into()),
         ("path-probe", envelope(Body::Probe)),
         ("forward", envelope(Body::Forward(ReplicaId(7), piece))),
         ("path-error", envelope(Body::PathError(ReplicaId(7), 9))),

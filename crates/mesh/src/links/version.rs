@@ -4,6 +4,8 @@ use core::fmt;
 
 /// The first protocol version with envelopes and the control stream.
 pub(super) const ROUTING_VERSION: u16 = 2;
+/// The first protocol version whose announcements name transports and UDP faults.
+pub(super) const TRANSPORT_VERSION: u16 = 3;
 
 /// The range of protocol versions that a build supports. Two nodes use the highest common version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +18,7 @@ pub struct Versions {
 
 impl Versions {
     /// The versions that this build supports.
-    pub const CURRENT: Self = Self { min: 1, max: 2 };
+    pub const CURRENT: Self = Self { min: 1, max: 3 };
 
     /// The version that two nodes use, if there is one.
     #[must_use]

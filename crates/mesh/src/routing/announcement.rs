@@ -15,6 +15,9 @@ const LINKED: u8 = 1;
 const DIRECT: u8 = 2;
 const FORWARDS: u8 = 4;
 const RELAYED: u8 = 8;
+const TCP: u8 = 16;
+const UDP_BLOCKED: u8 = 32;
+const SMALL_MTU: u8 = 64;
 
 /// One node's row of the link matrix.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -46,6 +49,51 @@ pub struct LinkReport {
     pub keys: KeyState,
     /// Why the last attempt to get such a key failed.
     pub key_fault: Option<KeyFault>,
+    /// The transport of the link's direct path.
+    pub transport: Transport,
+    /// Why UDP does not reach the peer, if the node has found out.
+    pub udp_fault: Option<UdpFault>,
+}
+
+/// What carries the QUIC packets of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Transport {
+    /// UDP datagrams.
+    #[default]
+    Udp,
+    /// A TCP connection, because UDP did not pass.
+    Tcp,
+}
+
+impl Transport {
+    /// The name in JSON, metrics and logs.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Udp => "udp",
+            Self::Tcp => "tcp",
+        }
+    }
+}
+
+/// Why QUIC cannot use UDP on a path. The more specific diagnosis is the greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum UdpFault {
+    /// TCP passes, but QUIC over UDP does not.
+    Blocked,
+    /// Small datagrams pass, but not the 1,200 bytes that QUIC needs.
+    SmallMtu,
+}
+
+impl UdpFault {
+    /// The name in JSON, metrics and logs.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Blocked => "blocked",
+            Self::SmallMtu => "small_mtu",
+        }
+    }
 }
 
 /// The state of quantum key distribution (QKD) on a link. The numbers are those of announcements.
@@ -139,6 +187,13 @@ impl Announcement {
     /// The longest encoding.
     pub(crate) const LEN_MAX: usize = HEADER_LEN + MESH_ANNOUNCED_MAX * ENTRY_LEN;
 
+    /// The announcement for a peer of protocol version 2, which drops any with flags that it does not know.
+    pub(crate) fn without_transports(&self) -> Self {
+        let mut older = self.clone();
+        older.links.values_mut().for_each(|link| (link.transport, link.udp_fault) = (Transport::Udp, None));
+        older
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let count = self.links.len().min(MESH_ANNOUNCED_MAX);
         let mut out = BytesMut::with_capacity(HEADER_LEN + count * ENTRY_LEN);
@@ -175,7 +230,10 @@ impl LinkReport {
             flag(self.is_linked, LINKED)
                 | flag(self.direct.is_some(), DIRECT)
                 | flag(self.forwards, FORWARDS)
-                | flag(relay.is_some(), RELAYED),
+                | flag(relay.is_some(), RELAYED)
+                | flag(self.transport == Transport::Tcp, TCP)
+                | flag(self.udp_fault == Some(UdpFault::Blocked), UDP_BLOCKED)
+                | flag(self.udp_fault == Some(UdpFault::SmallMtu), SMALL_MTU),
         );
         out.put_u8(self.reason as u8);
         out.put_u8(self.keys as u8);
@@ -209,6 +267,12 @@ impl LinkReport {
             round_trip_us,
             keys,
             key_fault,
+            transport: if flags & TCP == 0 { Transport::Udp } else { Transport::Tcp },
+            udp_fault: match flags & (UDP_BLOCKED | SMALL_MTU) {
+                UDP_BLOCKED => Some(UdpFault::Blocked),
+                SMALL_MTU => Some(UdpFault::SmallMtu),
+                _ => None,
+            },
         })
     }
 }
@@ -224,8 +288,12 @@ mod tests {
             Measurement { round_trip_us, loss_permille, bandwidth_kib_per_s: rate }
         });
         let states = (prop::sample::select(&Reason::ALL[..]), prop::sample::select(&KeyState::ALL[..]), 0_u8..8);
-        let link = (any::<(bool, bool, Option<u32>, u32)>(), prop::option::of(direct), states).prop_map(
-            |((is_linked, forwards, relay, round_trip_us), direct, (reason, keys, fault))| {
+        let transports = (
+            prop::sample::select(&[Transport::Udp, Transport::Tcp][..]),
+            prop::option::of(prop::sample::select(&[UdpFault::Blocked, UdpFault::SmallMtu][..])),
+        );
+        let link = (any::<(bool, bool, Option<u32>, u32)>(), prop::option::of(direct), states, transports).prop_map(
+            |((is_linked, forwards, relay, round_trip_us), direct, (reason, keys, fault), (transport, udp_fault))| {
                 let route = relay.map_or(Route::Direct, |relay| Route::Relay(ReplicaId(relay)));
                 LinkReport {
                     is_linked,
@@ -236,6 +304,8 @@ mod tests {
                     round_trip_us,
                     keys,
                     key_fault: KeyFault::from_code(fault),
+                    transport,
+                    udp_fault,
                 }
             },
         );

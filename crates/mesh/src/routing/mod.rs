@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use types::ReplicaId;
 
-pub use announcement::{Announcement, KeyFault, KeyState, LinkReport};
+pub use announcement::{Announcement, KeyFault, KeyState, LinkReport, Transport, UdpFault};
 pub use metric::{Measurement, RELAY_COST_US};
 pub use selector::{Reason, Timing};
 

@@ -81,6 +81,11 @@ impl PathMonitor {
         self.sent_since_echo >= self.missed_max && now.saturating_sub(self.last_echo) >= self.timeout
     }
 
+    /// The time of the last echo, if the path is silent.
+    pub(crate) fn silent_since(&self, now: Duration) -> Option<Duration> {
+        self.is_silent(now).then_some(self.last_echo)
+    }
+
     /// The current measurement, or `None` while the path is down.
     pub(crate) fn measurement(&self, now: Duration) -> Option<Measurement> {
         if self.is_silent(now) {

@@ -199,3 +199,21 @@ async fn a_peer_of_version_1_is_served_under_prefer_and_refused_under_require() 
     let first = mesh.node_mut(2).next().await;
     assert!(matches!(&first, Event::Refused { refusal, .. } if refusal.kind == RefusalKind::Version), "{first:?}");
 }
+
+#[tokio::test]
+async fn require_binds_a_link_over_tcp() {
+    let network: Arc<Mutex<Network>> = Arc::default();
+    network.lock().faults.insert("2".into(), KeyFault::Empty);
+    let mut mesh = Mesh::new(2, |replica, config| {
+        config.qkd = qkd(&network, replica, Policy::Require);
+        config.routing.uses_tcp = true;
+    });
+    mesh.set(1, 2, crate::tcp::NO_UDP);
+    mesh.introduce().await;
+    both_report(&mesh, KeyState::Blocked, Some(KeyFault::Empty)).await;
+    assert!(mesh.node(1).endpoint.link(ReplicaId(2)).is_none());
+    network.lock().faults.clear();
+    both_report(&mesh, KeyState::Active, None).await;
+    assert_eq!(mesh.link(1, 2).transport(), mesh::routing::Transport::Tcp);
+    carries(&mut mesh).await;
+}

@@ -8,4 +8,5 @@ mod links;
 mod relay;
 mod strangers;
 mod support;
+mod tcp;
 mod wrong_clock;

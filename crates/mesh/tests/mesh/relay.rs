@@ -182,3 +182,16 @@ async fn malformed_envelopes_are_counted_and_disturb_no_link() {
     eventually(|| counters().malformed == 2 && counters().unauthenticated > before.unauthenticated).await;
     stream(&mut mesh, &link, 2).await;
 }
+
+#[tokio::test]
+async fn a_link_is_direct_again_after_a_nat_has_forgotten_its_mapping() {
+    let mesh = Mesh::linked(3, |_, _| {}).await;
+    let old = mesh.link(1, 2);
+    mesh.sea.rebind(1, 2).await.unwrap();
+    let has_direct_path = |from: u32, to: u32| {
+        let link = mesh.node(from).endpoint.topology()[&ReplicaId(from)].links[&ReplicaId(to)];
+        link.direct.is_some() && link.route == Route::Direct
+    };
+    eventually(|| !old.is_up() && has_direct_path(1, 2) && has_direct_path(2, 1)).await;
+    assert_eq!(mesh.node(1).endpoint.peers()[0].links_lost, 0);
+}

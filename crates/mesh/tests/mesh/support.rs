@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use mesh::links::emulate::{Path, Sea};
 use mesh::links::identity::{Authority, Identity};
-use mesh::links::{Admitted, Clock, Config, DownReason, Endpoint, Event, Events, Link, Porter, Refusal, RefusalKind};
+use mesh::links::{
+    Admitted, Clock, Config, DownReason, Endpoint, Event, Events, Link, Porter, Refusal, RefusalKind, Routing,
+};
 use mesh::routing::{Route, Timing};
 use types::{ClusterId, ReplicaId};
 
@@ -74,6 +76,8 @@ impl Cluster {
 /// A configuration for loopback: what regions need seconds for happens in a fraction.
 pub(crate) fn quick() -> Config {
     Config {
+        // On a loaded machine a link could start on TCP and then be replaced, which only the tests of TCP expect.
+        routing: Routing { uses_tcp: false, ..Routing::default() },
         idle_timeout: Duration::from_secs(10),
         probe_interval: Duration::from_millis(20),
         redial_after: Duration::from_millis(20),

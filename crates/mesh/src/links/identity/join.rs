@@ -13,6 +13,7 @@ use super::node::Identity;
 use super::token::{Ticket, Token};
 use super::{IdentityError, JoinError, Welcome, certificate, names, tls};
 use crate::links::clock::Clock;
+use crate::links::connect::{ConnectError, Connector, Target};
 use crate::links::frame::Kind;
 use crate::links::refusal::{Refusal, RefusalKind, truncate_reason};
 use crate::links::stream::{Outgoing, frames};
@@ -21,6 +22,8 @@ use crate::links::version::Versions;
 
 /// How long one address may take to let a newcomer in.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Shorter than [`TIMEOUT`], so that the error says which transport failed, and how.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long a newcomer goes on asking a cluster that can take nobody in now: one that has changed its members or started a moment
 /// ago soon can.
 const BUSY_WAIT: Duration = Duration::from_secs(20);
@@ -162,7 +165,7 @@ impl Newcomer<'_> {
                 }
             };
             for resolved in resolved {
-                match tokio::time::timeout(TIMEOUT, self.ask(resolved)).await {
+                match tokio::time::timeout(TIMEOUT, Box::pin(self.ask(resolved))).await {
                     Ok(Ok(admitted)) => return Ok(admitted),
                     Ok(Err(Trouble::Refused(refused))) if refused.is_final() => {
                         return Err(JoinError::Refused(refused));
@@ -188,15 +191,12 @@ impl Newcomer<'_> {
         let shown = certificate::sign_newcomer(&self.key, self.token.cluster, self.clock.now_s())
             .map_err(|error| other(&error))?;
         let tls = tls::newcomer(self.token, (shown, self.key.to_pkcs8()), self.clock).map_err(|error| other(&error))?;
-        let endpoint = transport::client_endpoint(address).map_err(|error| other(&error))?;
-        let connection = endpoint
-            .connect_with(transport::client_config(tls, TIMEOUT), address, &names::newcomer_name(self.token.cluster))
-            .map_err(|error| other(&error))?
-            .await
-            .map_err(|error| Trouble::from(&error))?;
+        let connector = Connector::client(address, TIMEOUT).map_err(|error| other(&error))?;
+        let (name, config) = (names::newcomer_name(self.token.cluster), transport::client_config(tls, TIMEOUT));
+        let connection = connector.connect(&Target { address, name, config, timeout: HANDSHAKE_TIMEOUT }).await?;
         let answer = self.exchange(&connection).await;
         let answer = match (answer, connection.close_reason()) {
-            (None, Some(error)) => Err(Trouble::from(&error)),
+            (None, Some(error)) => Err(ConnectError::from(&error).into()),
             (None, None) => Err(Trouble::Other("the response was interrupted".to_owned())),
             (Some(JoinAnswer::Refused(kind, reason)), _) => {
                 Err(Trouble::Refused(Refusal { kind, reason, by_peer: true }))
@@ -204,7 +204,7 @@ impl Newcomer<'_> {
             (Some(admitted), _) => Ok((admitted, address)),
         };
         connection.close(RefusalKind::Closing.wire_code(), b"done");
-        endpoint.wait_idle().await;
+        connector.quinn.wait_idle().await;
         answer
     }
 
@@ -249,11 +249,11 @@ enum Trouble {
     Other(String),
 }
 
-impl From<&quinn::ConnectionError> for Trouble {
-    fn from(error: &quinn::ConnectionError) -> Self {
-        match Refusal::from_connection(error) {
-            Some(refusal) => Self::Refused(refusal),
-            None => Self::Other(error.to_string()),
+impl From<ConnectError> for Trouble {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Refused(refusal) => Self::Refused(refusal),
+            other => Self::Other(other.to_string()),
         }
     }
 }

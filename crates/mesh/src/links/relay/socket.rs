@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::envelope::is_envelope;
 use super::hop::{Hop, Wire};
 use super::switch::Switch;
+use crate::links::socket::remove_datagrams;
 
 /// A UDP socket with a [`Switch`] in front of it.
 #[derive(Debug)]
@@ -38,23 +39,14 @@ impl RelaySocket {
         self.began.elapsed()
     }
 
-    /// Handles the envelopes among datagrams that the kernel has joined in one buffer, and moves the QUIC packets together.
-    /// Returns the length that is left.
-    fn take_envelopes(&self, buffer: &mut [u8], stride: usize) -> usize {
-        let mut kept = 0;
-        for start in (0..buffer.len()).step_by(stride) {
-            let end = buffer.len().min(start + stride);
-            if is_envelope(&buffer[start..end]) {
-                let packet = self.switch.receive(self, &buffer[start..end], self.now());
-                self.unpacked.lock().extend(packet);
-                continue;
-            }
-            if kept != start {
-                buffer.copy_within(start..end, kept);
-            }
-            kept += end - start;
+    /// Handles `datagram` if it is an envelope, and returns whether it was.
+    fn take_envelope(&self, datagram: &[u8]) -> bool {
+        let is_taken = is_envelope(datagram);
+        if is_taken {
+            let packet = self.switch.receive(self, datagram, self.now());
+            self.unpacked.lock().extend(packet);
         }
-        kept
+        is_taken
     }
 }
 
@@ -101,7 +93,7 @@ impl AsyncUdpSocket for RelaySocket {
         }
         let count = ready!(self.inner.poll_recv(context, buffers, metas))?;
         for (buffer, meta) in buffers.iter_mut().zip(metas).take(count) {
-            meta.len = self.take_envelopes(&mut buffer[..meta.len], meta.stride.max(1));
+            meta.len = remove_datagrams(&mut buffer[..meta.len], meta.stride, |datagram| self.take_envelope(datagram));
         }
         Poll::Ready(Ok(count))
     }

@@ -1,0 +1,183 @@
+//! Opens QUIC connections: over UDP if it passes, and otherwise through a TCP tunnel. Members, joining nodes and gateways
+//! all dial this way.
+
+use std::future::pending;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::refusal::Refusal;
+use super::socket::Socket;
+use super::transport;
+use super::tunnel::{Dialled, is_tunnel};
+use crate::routing::{Transport, UdpFault};
+
+/// TCP is tried when the UDP handshake has not completed after this long.
+const UDP_HEAD_START: Duration = Duration::from_millis(500);
+/// The least time that UDP gets after a tunnel has opened.
+const UDP_GRACE_MIN: Duration = Duration::from_millis(300);
+/// How long a UDP check waits for responses, in addition to two round trips.
+const CHECK_WAIT: Duration = Duration::from_millis(200);
+
+/// A QUIC endpoint with its socket.
+#[derive(Debug, Clone)]
+pub(super) struct Connector {
+    pub(super) quinn: quinn::Endpoint,
+    pub(super) socket: Arc<Socket>,
+    pub(super) uses_tcp: bool,
+}
+
+/// What to dial.
+pub(super) struct Target {
+    pub(super) address: SocketAddr,
+    /// The TLS server name.
+    pub(super) name: String,
+    pub(super) config: quinn::ClientConfig,
+    /// The limit for the handshake on each transport.
+    pub(super) timeout: Duration,
+}
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConnectError {
+    #[error(transparent)]
+    Refused(Refusal),
+    #[error("{0}")]
+    Unreachable(String),
+    /// Small datagrams pass, and TCP failed for the given reason.
+    #[error("no response: the path drops UDP datagrams of 1,200 bytes, so its MTU is too small; TCP: {0}")]
+    SmallMtu(String),
+}
+
+/// The transport that carries a connection.
+pub(super) fn transport_of(connection: &quinn::Connection) -> Transport {
+    if is_tunnel(connection.remote_address()) { Transport::Tcp } else { Transport::Udp }
+}
+
+impl Connector {
+    /// A connector on a new socket that only dials addresses of the family of `target`.
+    pub(super) fn client(target: SocketAddr, idle_timeout: Duration) -> io::Result<Self> {
+        let any: SocketAddr = match target {
+            SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+            SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+        };
+        let socket = Socket::bind(any, idle_timeout)?;
+        Ok(Self { quinn: transport::endpoint(socket.clone(), None)?, socket, uses_tcp: true })
+    }
+
+    /// Completes a handshake over UDP, or else over TCP.
+    pub(super) async fn connect(&self, target: &Target) -> Result<quinn::Connection, ConnectError> {
+        let check = self.socket.checks.begin(target.address);
+        let diagnose = async {
+            sleep(UDP_HEAD_START).await;
+            check.run(Duration::ZERO).await;
+            pending().await
+        };
+        let fallback = async {
+            let deadline = Instant::now() + target.timeout;
+            sleep(UDP_HEAD_START).await;
+            let reason = match self.open_tunnel(target, deadline).await {
+                Ok((tunnel, took)) => {
+                    // The peer may have started a moment ago, while the first handshake waits to retransmit.
+                    let over_tcp = async {
+                        sleep(UDP_GRACE_MIN.max(took)).await;
+                        self.connect_through(tunnel, target).await
+                    };
+                    return tokio::select! {
+                        biased;
+                        connected = self.handshake(target.address, target) => connected,
+                        connected = over_tcp => connected,
+                    };
+                }
+                Err(reason) => reason,
+            };
+            tokio::time::sleep_until(deadline).await;
+            Err(match check.fault() {
+                Some(UdpFault::SmallMtu) => ConnectError::SmallMtu(reason),
+                _ => ConnectError::Unreachable(format!("no response over UDP; TCP: {reason}")),
+            })
+        };
+        tokio::select! {
+            biased;
+            connected = self.handshake(target.address, target) => connected,
+            connected = Box::pin(fallback) => connected,
+            never = diagnose => never,
+        }
+    }
+
+    /// Completes a handshake without falling back.
+    pub(super) async fn connect_udp(&self, target: &Target) -> Result<quinn::Connection, ConnectError> {
+        let connected = timeout(target.timeout, self.handshake(target.address, target)).await;
+        connected.unwrap_or_else(|_| Err(ConnectError::Unreachable("no response".to_owned())))
+    }
+
+    /// Completes a handshake without trying UDP.
+    pub(super) async fn connect_tcp(&self, target: &Target) -> Result<quinn::Connection, ConnectError> {
+        let (tunnel, _) =
+            self.open_tunnel(target, Instant::now() + target.timeout).await.map_err(ConnectError::SmallMtu)?;
+        self.connect_through(tunnel, target).await
+    }
+
+    /// Checks the UDP path to `address`, whose round trip is about that of `connection`.
+    pub(super) async fn check_udp(&self, address: SocketAddr, connection: &quinn::Connection) -> Option<UdpFault> {
+        self.socket.checks.begin(address).run(CHECK_WAIT + 2 * connection.rtt()).await
+    }
+
+    /// Returns once the path of a UDP connection carries small datagrams but no large ones. Keepalives still pass on such a
+    /// path, so the connection would stall without timing out. The path is checked only while packets are being lost.
+    pub(super) async fn mtu_too_small(&self, connection: &quinn::Connection, interval: Duration) {
+        let (mut lost, mut was_small) = (0, false);
+        loop {
+            sleep(interval).await;
+            let lost_before = std::mem::replace(&mut lost, connection.stats().path.lost_packets);
+            let is_small = (lost > lost_before || was_small)
+                && self.check_udp(connection.remote_address(), connection).await == Some(UdpFault::SmallMtu);
+            // A full router queue also drops large datagrams first, so one result is not enough.
+            if is_small && was_small {
+                return;
+            }
+            was_small = is_small;
+        }
+    }
+
+    /// Returns the tunnel and the time that opening it took, which is two round trips.
+    async fn open_tunnel(&self, target: &Target, deadline: Instant) -> Result<(Dialled, Duration), String> {
+        if !self.uses_tcp {
+            return Err("turned off".to_owned());
+        }
+        let began = Instant::now();
+        match tokio::time::timeout_at(deadline, self.socket.tunnels.dial(target.address)).await {
+            Ok(Ok(tunnel)) => Ok((tunnel, began.elapsed())),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Err("the connection was closed".to_owned())
+            }
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("no response".to_owned()),
+        }
+    }
+
+    async fn connect_through(&self, tunnel: Dialled, target: &Target) -> Result<quinn::Connection, ConnectError> {
+        let silent = |_| ConnectError::Unreachable("no response to the handshake over TCP".to_owned());
+        let connection = timeout(target.timeout, self.handshake(tunnel.address, target)).await.map_err(silent)??;
+        tunnel.keep();
+        Ok(connection)
+    }
+
+    /// Never returns if nothing responds; the caller sets the time limit.
+    async fn handshake(&self, address: SocketAddr, target: &Target) -> Result<quinn::Connection, ConnectError> {
+        let connecting = self.quinn.connect_with(target.config.clone(), address, &target.name);
+        match connecting.map_err(|error| ConnectError::Unreachable(error.to_string()))?.await {
+            Err(quinn::ConnectionError::TimedOut) => pending().await,
+            connected => connected.map_err(|error| ConnectError::from(&error)),
+        }
+    }
+}
+
+impl From<&quinn::ConnectionError> for ConnectError {
+    fn from(error: &quinn::ConnectionError) -> Self {
+        Refusal::from_connection(error).map_or_else(|| Self::Unreachable(error.to_string()), Self::Refused)
+    }
+}
