@@ -20,24 +20,33 @@ use tokio_rustls::TlsConnector;
 use types::limits::QKD_MESSAGE_LEN_MAX;
 
 use crate::messages::{self, Key, Status};
-use crate::pem::{self, PemError};
+use crate::pem::PemError;
+use crate::tls;
+
+pub use crate::tls::Trust;
 
 /// What is escaped in a path segment: all but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// The first pause before a missing key is requested again. It doubles up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// Where a KME is, and how to authenticate to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// `https://host[:port]`, optionally with a path that precedes `/api/v1/keys`.
     pub url: String,
-    /// PEM file with the CA certificates that the KME's certificate is checked against.
-    pub ca: PathBuf,
+    /// How the KME's certificate is checked.
+    pub trust: Trust,
     /// PEM file with this SAE's certificate chain.
     pub certificate: PathBuf,
     /// PEM file with this SAE's private key.
     pub key: PathBuf,
     /// The longest that one request may take, including the connection.
     pub timeout: Duration,
+    /// How long [`Client::key_by_id`] keeps asking for a key that has not reached this KME yet.
+    pub late_key_wait: Duration,
 }
 
 /// The [`Options`] cannot be used.
@@ -92,6 +101,7 @@ pub struct Client {
     authority: String,
     prefix: String,
     timeout: Duration,
+    late_key_wait: Duration,
 }
 
 impl Client {
@@ -109,10 +119,7 @@ impl Client {
             port => port.ok_or(OptionsError::Url)?,
         };
         let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned());
-        let config = rustls::ClientConfig::builder_with_provider(pem::provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(pem::roots(&options.ca)?)
-            .with_client_auth_cert(pem::certificates(&options.certificate)?, pem::private_key(&options.key)?)?;
+        let config = tls::client_config::<OptionsError>(&options.trust, &options.certificate, &options.key)?;
         Ok(Self {
             connector: Arc::new(config).into(),
             name: name.map_err(|_| OptionsError::Url)?,
@@ -120,6 +127,7 @@ impl Client {
             authority: authority.to_string(),
             prefix: url.path().trim_end_matches('/').trim_end_matches("/api/v1/keys").to_owned(),
             timeout: options.timeout,
+            late_key_wait: options.late_key_wait,
         })
     }
 
@@ -145,9 +153,24 @@ impl Client {
 
     /// The key with this ID, which `master` was given for this SAE.
     ///
+    /// The master's KME may hand out a key before this KME has it. Giving up at once would use up one key after another,
+    /// so a missing key is requested again for [`Options::late_key_wait`].
+    ///
     /// # Errors
     /// When the request fails, or the KME returns another key.
     pub async fn key_by_id(&self, master: &str, id: &str) -> Result<Key, Error> {
+        let (began, mut pause) = (tokio::time::Instant::now(), RETRY_PAUSE_MIN);
+        loop {
+            match self.request_key(master, id).await {
+                Err(Error::KeyNotFound(_) | Error::Unavailable(..)) if began.elapsed() < self.late_key_wait => {}
+                result => return result,
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        }
+    }
+
+    async fn request_key(&self, master: &str, id: &str) -> Result<Key, Error> {
         let body = match self.call(master, "dec_keys", Some(json!({ "key_IDs": [{ "key_ID": id }] }))).await {
             // The standard has 400 for an unknown key; some KMEs return 404.
             Err(Error::Rejected(400 | 404, message)) => return Err(Error::KeyNotFound(message)),

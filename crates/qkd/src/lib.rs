@@ -13,6 +13,7 @@ pub mod kme;
 
 mod messages;
 mod pem;
+mod tls;
 
 #[doc(hidden)]
 pub use messages::fuzz_messages;

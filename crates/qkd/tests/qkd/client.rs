@@ -105,7 +105,10 @@ async fn bad_options_and_a_server_that_is_down_are_reported() {
     for url in ["http://kme", "kme:443", "https://user:secret@kme", "https://kme:99999", "https://kme/?a=b", ""] {
         assert!(matches!(Client::new(&Options { url: url.into(), ..good.clone() }), Err(OptionsError::Url)), "{url}");
     }
-    assert!(matches!(Client::new(&Options { key: good.ca.clone(), ..good.clone() }), Err(OptionsError::Pem(_))));
+    assert!(matches!(
+        Client::new(&Options { key: good.certificate.clone(), ..good.clone() }),
+        Err(OptionsError::Pem(_))
+    ));
     let key = directory.path().join("sae-bob.key");
     assert!(matches!(Client::new(&Options { key, ..good }), Err(OptionsError::Identity(_))));
 }

@@ -98,7 +98,10 @@ async fn both_sides_check_certificates() {
     Simulator::bind(&config(elsewhere.path(), &["alice", "bob"])).await.unwrap();
     let Files { ca, certificate, key } = Files::of(elsewhere.path(), "alice");
     let status = async |options: Options| Client::new(&options).unwrap().status("bob").await;
-    assert!(matches!(status(Options { ca, ..kme.options("alice") }).await, Err(Error::Tls(_))));
+    assert!(matches!(
+        status(Options { trust: qkd::client::Trust::Ca(ca), ..kme.options("alice") }).await,
+        Err(Error::Tls(_))
+    ));
     // The server's alert may be overtaken by the reset of its connection.
     let foreign = status(Options { certificate, key, ..kme.options("alice") }).await;
     assert!(matches!(foreign, Err(Error::Tls(_) | Error::Unreachable(_))), "{foreign:?}");

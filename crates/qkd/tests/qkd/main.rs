@@ -3,5 +3,6 @@
 
 mod client;
 mod e91;
+mod equipment;
 mod kme;
 mod support;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qkd::client::{Client, Options};
+use qkd::client::{Client, Options, Trust};
 use qkd::e91::Channel;
 use qkd::kme::{Config, Files, Simulator};
 use rustls_pki_types::pem::PemObject as _;
@@ -27,7 +27,14 @@ pub(crate) fn config(directory: &Path, saes: &[&str]) -> Config {
 
 pub(crate) fn options(directory: &Path, sae: &str, port: u16) -> Options {
     let Files { ca, certificate, key } = Files::of(directory, sae);
-    Options { url: format!("https://127.0.0.1:{port}"), ca, certificate, key, timeout: LIMIT }
+    Options {
+        url: format!("https://127.0.0.1:{port}"),
+        trust: Trust::Ca(ca),
+        certificate,
+        key,
+        timeout: LIMIT,
+        late_key_wait: Duration::ZERO,
+    }
 }
 
 /// A running simulator with the SAEs `alice` and `bob`.
