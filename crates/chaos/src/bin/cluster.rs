@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos::cluster::{Gaps, Options, Unfounded, Watching, beside, has_hooks, measure, run, watch};
+use chaos::cluster::{BlockUdp, Gaps, Options, Unfounded, Watching, beside, has_hooks, measure, run, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -61,6 +61,9 @@ struct Arguments {
     /// How long the way takes from any node to any other, in ms.
     #[arg(long, default_value_t = 0)]
     way_ms: u64,
+    /// Block UDP for the whole run, so that links use TCP.
+    #[arg(long, value_name = "WHERE")]
+    block_udp: Option<BlockUdp>,
     /// Instead of a history: write so many changes while nodes are killed and one is replaced, and check that watchers at changing nodes are
     /// told each once and in order.
     #[arg(long, value_name = "CHANGES", conflicts_with = "gaps")]
@@ -104,6 +107,7 @@ fn main() -> anyhow::Result<ExitCode> {
         leases: arguments.leases,
         raft: arguments.raft,
         way: Duration::from_millis(arguments.way_ms),
+        blocks_udp: arguments.block_udp,
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     if let Some(rounds) = arguments.gaps {

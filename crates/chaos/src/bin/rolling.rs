@@ -64,6 +64,7 @@ fn main() -> anyhow::Result<ExitCode> {
         leases: false,
         raft: false,
         way: Duration::ZERO,
+        blocks_udp: None,
     };
     let rolling = Rolling {
         old,

@@ -37,6 +37,7 @@ use world::World;
 
 pub use gaps::{Gaps, measure};
 pub use node::has_hooks;
+pub use relay::BlockUdp;
 pub use rolling::{Rolling, roll};
 pub use summary::Summary;
 pub use watch::{Watched, Watching, watch};
@@ -80,6 +81,8 @@ pub struct Options {
     pub raft: bool,
     /// How long a datagram takes from any node to any other.
     pub way: Duration,
+    /// Where UDP is blocked for the whole run.
+    pub blocks_udp: Option<BlockUdp>,
 }
 
 /// A fault that was, and how long it took.

@@ -279,9 +279,11 @@ fn free_tcp_port(seed: u64) -> u16 {
     free_port(seed, |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
 }
 
-/// A UDP port that was free a moment ago.
+/// A port that was free for UDP and TCP a moment ago.
 pub(super) fn free_udp_port(seed: u64) -> u16 {
-    free_port(seed, |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+    free_port(seed, |port| {
+        UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    })
 }
 
 fn free_port(seed: u64, is_free: impl Fn(u16) -> bool) -> u16 {

@@ -1,8 +1,9 @@
-//! The network between the nodes: a relay of UDP datagrams in front of every node's mesh, which can be cut and slowed
+//! The network between the nodes: a relay for UDP and TCP in front of every node's mesh, which can be cut and slowed
 //! down for each direction of each pair.
 //!
 //! Others dial the relay of a node, which is where the node says that it is reached. A relay has one socket for each that
-//! dials, so the node tells them apart; who dials is told by the port that it listens on, which is what it sends from.
+//! dials, so the node tells them apart; who dials is told by the port that it listens on, which is what it sends from
+//! and what it states at the start of a TCP connection.
 //! Peers know each other by certificate, so they do not notice.
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,10 +14,28 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bench::random::Random;
 use parking_lot::Mutex;
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::time::Instant;
 
 /// The longest datagram.
 const DATAGRAM_LEN_MAX: usize = 65_536;
+/// The preamble of a mesh tunnel, which ends with the dialler's UDP port.
+const PREAMBLE_LEN: usize = 10;
+/// Chunks in flight in one direction of a TCP connection.
+const CHUNKS_MAX: usize = 256;
+/// The delay of TCP data that was lost, or that met a cut, before it is sent again.
+const RETRANSMISSION_DELAY: Duration = Duration::from_millis(200);
+
+/// Where UDP is blocked for a whole run, so that the mesh has to use TCP.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum BlockUdp {
+    /// Between the first two nodes.
+    Pair,
+    /// Between all nodes, including those that are joining.
+    All,
+}
 
 /// What happens to datagrams of one direction of a pair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,23 +65,32 @@ struct Inner {
     rules: BTreeMap<(u32, u32), Rule>,
     /// How long the way takes between any two, whatever the rules say.
     way: Duration,
+    blocks_udp: Option<BlockUdp>,
     random: Random,
 }
 
 impl Network {
     /// Nodes that are so far from each other.
-    pub(super) fn new(seed: u64, way: Duration) -> Self {
-        let inner = Inner { ports: BTreeMap::new(), rules: BTreeMap::new(), way, random: Random::new(seed) };
+    pub(super) fn new(seed: u64, way: Duration, blocks_udp: Option<BlockUdp>) -> Self {
+        let inner =
+            Inner { ports: BTreeMap::new(), rules: BTreeMap::new(), way, blocks_udp, random: Random::new(seed) };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Opens the relay of a node that listens on `port`; gives the relay's own port. Ends with the runtime.
     pub(super) async fn relay(&self, node: u32, port: u16) -> anyhow::Result<u16> {
-        let front = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.context("a relay")?;
+        let (front, listener) = loop {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("a relay")?;
+            match UdpSocket::bind(listener.local_addr()?).await {
+                Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {}
+                bound => break (bound.context("a relay")?, listener),
+            }
+        };
         let own = front.local_addr()?.port();
         self.inner.lock().ports.insert(port, node);
         let target = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         tokio::spawn(forward(self.clone(), Arc::new(front), node, target));
+        tokio::spawn(forward_tcp(self.clone(), listener, node, target));
         Ok(own)
     }
 
@@ -94,7 +122,12 @@ impl Network {
 
     /// Sends a datagram on, if it is to arrive. What cannot be sent is lost, as datagrams are.
     async fn pass(&self, (from, to): (u32, u32), socket: &Arc<UdpSocket>, target: SocketAddr, data: &[u8]) {
-        match self.fate(from, to) {
+        let is_blocked = match self.inner.lock().blocks_udp {
+            Some(BlockUdp::All) => true,
+            Some(BlockUdp::Pair) => matches!((from, to), (1, 2) | (2, 1)),
+            None => false,
+        };
+        match self.fate(from, to).filter(|_| !is_blocked) {
             None => {}
             Some(Duration::ZERO) => drop(socket.send_to(data, target).await),
             Some(delay) => {
@@ -106,6 +139,65 @@ impl Network {
             }
         }
     }
+}
+
+/// Forwards the TCP connections to a node, under the same rules as its datagrams.
+async fn forward_tcp(network: Network, listener: TcpListener, node: u32, target: SocketAddr) {
+    loop {
+        let Ok((mut near, _)) = listener.accept().await else {
+            tokio::time::sleep(RETRANSMISSION_DELAY).await;
+            continue;
+        };
+        let network = network.clone();
+        tokio::spawn(async move {
+            let mut preamble = [0; PREAMBLE_LEN];
+            near.read_exact(&mut preamble).await?;
+            let [.., high, low] = preamble;
+            let from = network.node_at(u16::from_be_bytes([high, low]));
+            let mut far = TcpStream::connect(target).await?;
+            near.set_nodelay(true).and(far.set_nodelay(true))?;
+            let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
+            tokio::select! {
+                () = carry(&network, (from, node), &preamble, near_in, far_out) => {}
+                () = carry(&network, (node, from), &[], far_in, near_out) => {}
+            }
+            std::io::Result::Ok(())
+        });
+    }
+}
+
+/// Carries `first`, and then one direction of a TCP connection. Loss and cuts delay the bytes and all that follow them.
+async fn carry(
+    network: &Network,
+    (from, to): (u32, u32),
+    first: &[u8],
+    mut reader: ReadHalf<'_>,
+    mut writer: WriteHalf<'_>,
+) {
+    let (sender, mut chunks) = tokio::sync::mpsc::channel(CHUNKS_MAX);
+    let read = async move {
+        let (mut chunk, mut data) = (first.to_vec(), vec![0; DATAGRAM_LEN_MAX]);
+        loop {
+            let delay = loop {
+                match network.fate(from, to) {
+                    Some(delay) => break delay,
+                    None => tokio::time::sleep(RETRANSMISSION_DELAY).await,
+                }
+            };
+            let Ok(()) = sender.send((Instant::now() + delay, chunk)).await else { return };
+            let Ok(len @ 1..) = reader.read(&mut data).await else { return };
+            chunk = data[..len].to_vec();
+        }
+    };
+    let write = async move {
+        while let Some((due, chunk)) = chunks.recv().await {
+            if due > Instant::now() {
+                tokio::time::sleep_until(due).await;
+            }
+            let Ok(()) = writer.write_all(&chunk).await else { return };
+        }
+    };
+    tokio::join!(read, write);
 }
 
 /// From those who dial to the node.
@@ -158,7 +250,7 @@ mod tests {
     #[tokio::test]
     async fn datagrams_go_both_ways_until_they_are_cut() {
         let (one, two) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
-        let network = Network::new(1, Duration::ZERO);
+        let network = Network::new(1, Duration::ZERO, None);
         network.relay(1, one.local_addr().unwrap().port()).await.unwrap();
         let relay = network.relay(2, two.local_addr().unwrap().port()).await.unwrap();
         one.send_to(b"there", ("127.0.0.1", relay)).await.unwrap();

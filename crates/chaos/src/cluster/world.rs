@@ -41,7 +41,7 @@ pub(super) struct World {
 impl World {
     /// Founds a cluster, and lets nodes join until it is complete.
     pub(super) async fn found(options: &Options) -> anyhow::Result<Self> {
-        let network = Network::new(options.seed, options.way);
+        let network = Network::new(options.seed, options.way, options.blocks_udp);
         let mut random = Random::new(options.seed ^ 0x776f_726c_6400);
         let make = Make {
             binary: options.binary.clone(),
