@@ -12,6 +12,6 @@ RUN install -d -o 65532 -g 65532 /var/lib/entangle
 USER 65532:65532
 WORKDIR /var/lib/entangle
 ENV ENTANGLE_S3=0.0.0.0:9000
-EXPOSE 9000 9600 9700/udp
+EXPOSE 9000 9600 9700/udp 9700/tcp
 ENTRYPOINT ["entangle"]
 CMD ["serve"]

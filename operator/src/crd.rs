@@ -155,6 +155,9 @@ pub struct Expose {
     /// Annotations of each member's LoadBalancer Service. `{member}` is replaced in their values.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
+    /// Whether to expose the port for TCP as well as UDP. The load balancer must support mixed protocols.
+    #[serde(default)]
+    pub tcp: bool,
 }
 
 #[derive(JsonSchema, Clone, Debug, Default, Deserialize, Serialize)]

@@ -74,8 +74,11 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
 
 /// Gives each member a DNS name, also while it is not ready: it needs its peers to become ready.
 pub fn headless_service(site: &Site<'_>) -> Value {
-    let ports =
-        json!([{ "name": "admin", "port": ADMIN_PORT }, { "name": "mesh", "port": MESH_PORT, "protocol": "UDP" }]);
+    let ports = json!([
+        { "name": "admin", "port": ADMIN_PORT },
+        { "name": "mesh", "port": MESH_PORT, "protocol": "UDP" },
+        { "name": "mesh-tcp", "port": MESH_PORT, "protocol": "TCP" },
+    ]);
     json!({
         "metadata": metadata(site, &site.headless_service()),
         "spec": { "clusterIP": "None", "publishNotReadyAddresses": true, "selector": labels(site), "ports": ports },
@@ -95,13 +98,18 @@ pub fn mesh_load_balancer(site: &Site<'_>, member: &str, expose: &Expose) -> Val
     for (name, value) in &expose.annotations {
         metadata["annotations"][name] = json!(value.replace("{member}", member));
     }
+    let mut ports = vec![json!({ "name": "mesh", "port": port, "targetPort": MESH_PORT, "protocol": "UDP" })];
+    // Only on request: some providers create no load balancer at all for a Service with mixed protocols.
+    if expose.tcp {
+        ports.push(json!({ "name": "mesh-tcp", "port": port, "targetPort": MESH_PORT, "protocol": "TCP" }));
+    }
     json!({
         "metadata": metadata,
         "spec": {
             "type": "LoadBalancer",
             "publishNotReadyAddresses": true,
             "selector": { MEMBER_LABEL: member },
-            "ports": [{ "name": "mesh", "port": port, "targetPort": MESH_PORT, "protocol": "UDP" }],
+            "ports": ports,
         },
     })
 }
