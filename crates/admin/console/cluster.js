@@ -68,7 +68,8 @@ export function pairsOf(members) {
       if (!from.up || !to.up || links.some((link) => !link.connected)) return { from, to, state: "down" };
       const relayed = links.find((link) => link.via != null);
       const via = members.find(({ replica }) => replica === relayed?.via);
-      return { from, to, state: relayed ? "relayed" : "direct", via, link: relayed ?? links[0] };
+      const link = relayed ?? links.find(({ udp_fault }) => udp_fault === "small_mtu") ?? links[0];
+      return { from, to, state: relayed ? "relayed" : "direct", via, link };
     }),
   );
 }
@@ -110,10 +111,17 @@ export function problemsOf(status) {
       "Restart it, or check the network. If its disk is lost, add a new node and replace it under Members.",
     );
   }
-  for (const { from, to, via, state } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
-    const advice = "Check the network between them, including their UDP mesh ports.";
+  for (const { from, to, via, state, link } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
+    const advice = "Check the network between them, including their mesh ports (UDP and TCP).";
     if (state === "down") add("warn", `${from.name} and ${to.name} have no link`, advice);
     if (state === "relayed") add("warn", `${from.name} reaches ${to.name} through ${via?.name ?? "a relay"}`, advice);
+    if (state === "direct" && link?.transport === "tcp") {
+      const cause =
+        link.udp_fault === "small_mtu"
+          ? "The path drops UDP datagrams of 1,200 bytes. Raise its MTU to at least 1,280 bytes."
+          : "UDP is blocked. Open their mesh ports for UDP in both directions.";
+      add("warn", `${from.name} reaches ${to.name} over TCP`, cause);
+    }
   }
   if (space.disk_free < 2 * space.disk_reserve) {
     const advice = `Add space or delete objects. Writes are refused below ${bytes(space.disk_reserve)}.`;

@@ -61,6 +61,8 @@ interface MeshLink {
   via: number | null;
   round_trip_us: number | null;
   direct: { round_trip_us: number; loss: number } | null;
+  transport?: string;
+  udp_fault?: string;
   key_exchange: string | null;
   qkd: string;
 }

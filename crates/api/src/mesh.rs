@@ -23,6 +23,9 @@ pub struct Mesh {
     pub topology: Option<Topology>,
     /// What it has relayed for other nodes. Since 0.2.0.
     pub relay: Option<Relay>,
+    /// Its TCP fallback. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tcp: Option<TcpFallback>,
     /// The stateless gateways that are connected to it. Since 0.2.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateways: Option<Vec<ConnectedGateway>>,
@@ -45,6 +48,12 @@ pub struct PeerLink {
     pub relayed: Option<bool>,
     /// The relay.
     pub via: Option<u32>,
+    /// What carries the link. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transport: Option<Transport>,
+    /// Why UDP does not reach the peer. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub udp_fault: Option<UdpFault>,
     /// How often the route has changed. Since 0.2.0.
     pub route_changes: Option<u64>,
     /// How often the link was lost. Since 0.2.0.
@@ -162,6 +171,12 @@ pub struct AnnouncedLink {
     pub round_trip_us: Option<u64>,
     /// The direct path; `null` while it is down.
     pub direct: Option<DirectPath>,
+    /// What carries the link. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transport: Option<Transport>,
+    /// Why UDP does not reach the peer. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub udp_fault: Option<UdpFault>,
     /// Whether the node can forward packets to the peer.
     pub forwards: bool,
     /// The TLS key exchange.
@@ -199,6 +214,39 @@ open_enum! {
         /// No path works.
         NoPath = "no_path",
     }
+}
+
+open_enum! {
+    /// What carries a link's packets on its direct path.
+    Transport {
+        /// UDP datagrams.
+        Udp = "udp",
+        /// A TCP connection.
+        Tcp = "tcp",
+    }
+}
+
+open_enum! {
+    /// Why a link cannot use UDP.
+    UdpFault {
+        /// TCP passes, but QUIC over UDP does not.
+        Blocked = "blocked",
+        /// The path drops datagrams of 1,200 bytes.
+        SmallMtu = "small_mtu",
+    }
+}
+
+/// The TCP side of a node's mesh port.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TcpFallback {
+    /// Whether the node accepts TCP connections.
+    pub listening: bool,
+    /// Why the port cannot be bound.
+    pub error: Option<String>,
+    /// Open connections to peers and from gateways.
+    pub connections: u64,
+    /// Connections that were closed at once because a limit was reached.
+    pub rejected: u64,
 }
 
 /// What a node has relayed for other nodes.

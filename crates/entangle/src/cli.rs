@@ -189,12 +189,15 @@ pub(crate) struct ServeArgs {
     /// Node name for joining: 1 to 63 lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long)]
     name: Option<String>,
-    /// UDP listen address for links to other nodes [default: all addresses, on the advertised port or 9700]
+    /// UDP and TCP listen address for links to other nodes [default: all addresses, on the advertised port or 9700]
     #[arg(long, value_name = "ADDRESS")]
     mesh: Option<String>,
     /// Address at which other nodes reach this one [default: the address of --mesh]
     #[arg(long, value_name = "HOST:PORT")]
     mesh_advertise: Option<String>,
+    /// Whether to dial and accept TCP connections where UDP does not pass [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    mesh_tcp: Option<String>,
     /// Whether to reach a peer through another node when the direct path is down or clearly worse [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     mesh_relay: Option<String>,
@@ -207,6 +210,9 @@ pub(crate) struct ServeArgs {
     /// CA certificate (PEM) of the QKD server
     #[arg(long, value_name = "FILE")]
     qkd_ca: Option<String>,
+    /// The QKD server's own certificate (PEM), to accept exactly that one; instead of --qkd-ca
+    #[arg(long, value_name = "FILE")]
+    qkd_pin: Option<String>,
     /// Client certificate (PEM) for the QKD server
     #[arg(long, value_name = "FILE")]
     qkd_cert: Option<String>,
@@ -322,10 +328,12 @@ impl ServeArgs {
             ("buckets", &buckets),
             ("mesh.listen", &self.mesh),
             ("mesh.advertise", &self.mesh_advertise),
+            ("mesh.tcp", &self.mesh_tcp),
             ("mesh.relay", &self.mesh_relay),
             ("mesh.relay_limit", &self.mesh_relay_limit),
             ("qkd.url", &self.qkd_url),
             ("qkd.ca", &self.qkd_ca),
+            ("qkd.pin", &self.qkd_pin),
             ("qkd.cert", &self.qkd_cert),
             ("qkd.key", &self.qkd_key),
             ("qkd.sae_id", &self.qkd_sae_id),

@@ -110,7 +110,7 @@ function links(members) {
   const row = (/** @type {import("../cluster.js").Pair} */ { from, to, state, via, link }) => [
     [name(from.name), " – ", name(to.name)],
     {
-      direct: badge("good", "Direct"),
+      direct: link?.transport === "tcp" ? badge("warn", "Direct, TCP") : badge("good", "Direct"),
       relayed: badge("warn", `Via ${via?.name ?? "a relay"}`),
       down: badge("bad", "Down"),
     }[state],

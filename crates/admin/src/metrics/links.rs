@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use api::mesh::PeerLink;
+use api::mesh::{PeerLink, Transport};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -14,9 +14,15 @@ use crate::status::LinksReport;
 type Reader = fn(&PeerLink) -> Option<f64>;
 
 /// Name, type, value and help text.
-const PER_PEER: [(&str, MetricType, Reader, &str); 12] = [
+const PER_PEER: [(&str, MetricType, Reader, &str); 13] = [
     ("mesh_link_up", Gauge, |link| Some(link.up.into()), "Whether the link to the peer is up"),
     ("mesh_link_relayed", Gauge, |link| link.relayed.map(f64::from), "Whether packets to the peer take a relay"),
+    (
+        "mesh_link_tcp",
+        Gauge,
+        |link| Some((*link.transport.as_ref()? == Transport::Tcp).into()),
+        "Whether the link uses TCP",
+    ),
     (
         "mesh_round_trip_seconds",
         Gauge,
@@ -80,6 +86,26 @@ impl Collector for LinkCollector {
                     .encode_gauge(&1_i64)?;
             }
         }
+        let mut family = encoder.encode_descriptor(
+            "mesh_udp_fault",
+            "1 for the reason why UDP does not reach the peer",
+            None,
+            Gauge,
+        )?;
+        for (peer, [name, replica]) in &peers {
+            if let Some(fault) = &peer.udp_fault {
+                family
+                    .encode_family(&[name.clone(), replica.clone(), ("fault", fault.to_string())])?
+                    .encode_gauge(&1_i64)?;
+            }
+        }
+        let tcp = report.tcp.unwrap_or_default();
+        encoder
+            .encode_descriptor("mesh_tcp_listening", "Whether the mesh port accepts TCP connections", None, Gauge)?
+            .encode_gauge(&i64::from(tcp.listening))?;
+        encoder
+            .encode_descriptor("mesh_tcp_rejected", "TCP connections closed because of a limit", None, Counter)?
+            .encode_counter::<[(&str, &str); 0], _, u64>(&tcp.rejected, None)?;
         let relay = report.relay.unwrap_or_default();
         encoder
             .encode_descriptor("mesh_forwarded_bytes", "Bytes relayed for other nodes", None, Counter)?

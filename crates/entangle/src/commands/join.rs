@@ -95,7 +95,7 @@ fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
             Exit::Unavailable,
             format!(
                 "no node of the cluster responds ({tried}); check that `entangle serve` is running there, and that \
-                 no firewall blocks UDP"
+                 its mesh port is open for UDP or TCP"
             ),
         ),
         JoinError::Refused(Refusal { kind: RefusalKind::Busy, reason, .. }) => Failure::new(

@@ -1,6 +1,8 @@
 //! `entangle mesh status` and `entangle mesh explain`: the link matrix of a cluster, as one of its nodes sees it.
 
-use api::mesh::{AnnouncedLink, PeerLink, Relay, RouteReason, Topology, TopologyNode};
+use api::mesh::{
+    AnnouncedLink, PeerLink, Relay, RouteReason, TcpFallback, Topology, TopologyNode, Transport, UdpFault,
+};
 use api::status::Status;
 use client::Parsed;
 use serde::{Deserialize, Serialize};
@@ -23,6 +25,8 @@ pub(super) async fn run_status(
         topology: Value,
         peers: Value,
         relay: Value,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tcp: Option<Value>,
     }
     #[derive(Deserialize)]
     struct Envelope {
@@ -54,6 +58,7 @@ pub(super) struct Matrix<'a> {
     topology: &'a Topology,
     peers: &'a [PeerLink],
     relay: &'a Relay,
+    tcp: Option<&'a TcpFallback>,
 }
 
 impl<'a> Matrix<'a> {
@@ -64,7 +69,7 @@ impl<'a> Matrix<'a> {
         let (topology, relay) = mesh.topology.as_ref().zip(mesh.relay.as_ref()).ok_or_else(|| {
             Failure::failed("this node runs a release without mesh routing; upgrade it, or use `entangle status`")
         })?;
-        Ok(Self { topology, peers: &mesh.peers, relay })
+        Ok(Self { topology, peers: &mesh.peers, relay, tcp: mesh.tcp.as_ref() })
     }
 
     pub(super) fn nodes(self) -> impl Iterator<Item = &'a TopologyNode> {
@@ -91,6 +96,12 @@ impl<'a> Matrix<'a> {
     fn path(self, via: Option<u32>) -> String {
         via.map_or_else(|| "direct".to_owned(), |via| format!("via {}", self.name(via)))
     }
+
+    /// The path that a connected link uses, with its transport if that is not UDP.
+    fn route(self, link: &AnnouncedLink) -> String {
+        let is_tcp = link.via.is_none() && link.transport == Some(Transport::Tcp);
+        self.path(link.via) + if is_tcp { " (TCP)" } else { "" }
+    }
 }
 
 /// What `from` has announced about `to`.
@@ -114,10 +125,14 @@ fn status(matrix: Matrix<'_>, style: Style) -> String {
                 Some(fault) => format!("{} ({})", link.qkd, escaped(fault).replace('_', " ")),
                 None => link.qkd.to_string(),
             };
+            if let Some(fault) = &link.udp_fault {
+                let ends = style.bad(&format!("{from} to {}:", matrix.name(link.replica)));
+                notes.push_str(&format!("  {ends} {}\n", udp_problem(fault)));
+            }
             rows.push([
                 from.clone(),
                 matrix.name(link.replica),
-                if link.connected { matrix.path(link.via) } else { "no link".to_owned() },
+                if link.connected { matrix.route(link) } else { "no link".to_owned() },
                 milliseconds(link.round_trip_us),
                 direct.map_or_else(|| "down".to_owned(), |path| milliseconds(Some(path.round_trip_us))),
                 percent(direct.map(|path| path.loss)),
@@ -133,6 +148,9 @@ fn status(matrix: Matrix<'_>, style: Style) -> String {
             notes.push_str(&format!("  {ends} {}\n", escaped(problem)));
         }
     }
+    if let Some(error) = matrix.tcp.and_then(|tcp| tcp.error.as_ref()) {
+        notes.push_str(&format!("  {} {}\n", style.bad(&format!("{own} cannot listen on TCP:")), escaped(error)));
+    }
     let dropped = matrix.relay.dropped.iter().filter(|(_, number)| **number != 0);
     let dropped: Vec<String> =
         dropped.map(|(why, number)| format!("{} {}", count(*number), escaped(why).replace('_', " "))).collect();
@@ -144,6 +162,28 @@ fn status(matrix: Matrix<'_>, style: Style) -> String {
         bytes(matrix.relay.forwarded_bytes),
         if dropped.is_empty() { "none".to_owned() } else { dropped.join(", ") },
     )
+}
+
+fn udp_problem(fault: &UdpFault) -> &'static str {
+    match fault {
+        UdpFault::Blocked => "UDP is blocked",
+        UdpFault::SmallMtu => "the path's MTU is too small for UDP datagrams of 1,200 bytes",
+        UdpFault::Other(_) => "UDP does not work",
+    }
+}
+
+/// What is wrong with UDP on a link, what the link does about it, and what the operator can do.
+fn explain_udp(link: &AnnouncedLink, fault: &UdpFault) -> String {
+    let effect = if link.transport == Some(Transport::Tcp) {
+        "The link uses TCP, and returns to UDP by itself."
+    } else {
+        "TCP is turned off or does not pass either."
+    };
+    let advice = match fault {
+        UdpFault::SmallMtu => "Raise the MTU of the path to at least 1,280 bytes.",
+        _ => "Open the mesh port for UDP in both directions.",
+    };
+    format!("Between these nodes, {}. {effect} {advice}", udp_problem(fault))
 }
 
 /// One possible path between two nodes.
@@ -226,6 +266,10 @@ fn explain(matrix: Matrix<'_>, from: &str, to: &str, style: Style) -> Result<Rep
         }
         RouteReason::Other(_) => "This version does not know the reason that the node gives.",
     };
+    // Only an end that knows the other's address can tell a small MTU from a block.
+    let faults = [Some(chosen), link(to, from)].into_iter().flatten().filter_map(|link| link.udp_fault.as_ref());
+    let udp_fault = faults.max_by_key(|fault| **fault == UdpFault::SmallMtu);
+    let why = udp_fault.map_or_else(|| why.to_owned(), |fault| format!("{} {why}", explain_udp(chosen, fault)));
     let row = |path: &Candidate| match &path.usability {
         &Usability::Usable { round_trip_us, loss, cost_us } => {
             let note = if is_used && path.via == chosen.via { "in use" } else { "" };
@@ -237,13 +281,14 @@ fn explain(matrix: Matrix<'_>, from: &str, to: &str, style: Style) -> Result<Rep
         }
     };
     let rows = table(style, Align::Left, ["path", "round trip", "loss", "cost", ""], paths.iter().map(row).collect());
-    let route = if is_used { matrix.path(chosen.via) } else { "no link".to_owned() };
+    let route = if is_used { matrix.route(chosen) } else { "no link".to_owned() };
     let head = style.bold(&format!("{from_name} to {to_name}: {route}"));
     let document = json!({
         "from": from.replica, "to": to.replica, "connected": chosen.connected, "via": chosen.via,
         "reason": chosen.reason, "explanation": why, "paths": paths,
+        "transport": chosen.transport, "udp_fault": udp_fault,
     });
-    Ok(Report::done(document, format!("{head}\n\n  {}\n\n{rows}", wrap(why, 104, "  "))))
+    Ok(Report::done(document, format!("{head}\n\n  {}\n\n{rows}", wrap(&why, 104, "  "))))
 }
 
 fn milliseconds(us: Option<u64>) -> String {
@@ -291,7 +336,7 @@ mod tests {
     fn the_status_has_a_row_for_each_direction_and_names_problems() {
         let (topology, peers, relay) = &mesh();
         assert_eq!(
-            status(Matrix { topology, peers, relay }, Style::default()),
+            status(Matrix { topology, peers, relay, tcp: None }, Style::default()),
             "The mesh as a sees it
 
   from  to   path     round trip  direct path  loss   key exchange    QKD
@@ -308,9 +353,24 @@ mod tests {
     }
 
     #[test]
+    fn a_blocked_protocol_a_small_mtu_and_a_taken_port_are_named() {
+        for (fault, words) in [(UdpFault::Blocked, "UDP is blocked"), (UdpFault::SmallMtu, "MTU is too small")] {
+            let (mut topology, peers, relay) = mesh();
+            let link = &mut topology.nodes[0].links.as_mut().unwrap()[1];
+            (link.transport, link.udp_fault) = (Some(Transport::Tcp), Some(fault));
+            let tcp = TcpFallback { error: Some("in use".to_owned()), ..TcpFallback::default() };
+            let matrix = Matrix { topology: &topology, peers: &peers, relay: &relay, tcp: Some(&tcp) };
+            let text = explain(matrix, "a", "c", Style::default()).unwrap().text;
+            assert!(text.starts_with("a to c: direct (TCP)") && text.contains(words), "{text}");
+            let text = status(matrix, Style::default());
+            assert!(text.contains(words) && text.contains("a cannot listen on TCP: in use"), "{text}");
+        }
+    }
+
+    #[test]
     fn an_explanation_lists_every_path_with_its_cost_or_its_obstacle() {
         let (topology, peers, relay) = &mesh();
-        let explain = |from, to| explain(Matrix { topology, peers, relay }, from, to, Style::default());
+        let explain = |from, to| explain(Matrix { topology, peers, relay, tcp: None }, from, to, Style::default());
         let text = explain("a", "r2").unwrap().text;
         assert!(text.starts_with("a to b: via c\n\n  The direct path is down."), "{text}");
         let paths = "

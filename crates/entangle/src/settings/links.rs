@@ -1,11 +1,11 @@
-//! The settings of relaying and of quantum key distribution (QKD).
+//! The settings of mesh paths and of quantum key distribution (QKD).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh::links::Routing;
 use mesh::links::keying::{Policy, Qkd};
-use qkd::client::Options;
+use qkd::client::{Options, Trust};
 use server::QkdConfig;
 use types::limits::QKD_ID_LEN_MAX;
 
@@ -15,10 +15,13 @@ use crate::exit::Failure;
 /// The range of `qkd.renew`.
 const RENEW_MIN: Duration = Duration::from_secs(1);
 const RENEW_MAX: Duration = Duration::from_secs(3600);
+/// Well below the mesh's limit for fetching a key, so that a key that never arrives is reported as missing.
+const LATE_KEY_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) fn routing(layers: &Layers<'_>) -> Result<Routing, Failure> {
     Ok(Routing {
         uses_relays: parse::boolean(&layers.find("mesh.relay"))?,
+        uses_tcp: parse::boolean(&layers.find("mesh.tcp"))?,
         relay_rate: parse::size(&layers.find("mesh.relay_limit"))?,
         ..Routing::default()
     })
@@ -45,13 +48,21 @@ pub(super) fn qkd(layers: &Layers<'_>) -> Result<QkdConfig, Failure> {
 }
 
 fn server(layers: &Layers<'_>) -> Result<Option<Options>, Failure> {
-    match ["qkd.url", "qkd.ca", "qkd.cert", "qkd.key"].map(|key| layers.optional(key).map(|found| found.text)) {
-        [None, None, None, None] => Ok(None),
-        [Some(url), Some(ca), Some(certificate), Some(key)] => {
-            let timeout = Qkd::default().fetch_timeout;
-            Ok(Some(Options { url, ca: ca.into(), certificate: certificate.into(), key: key.into(), timeout }))
+    let text = |key| layers.optional(key).map(|found| found.text);
+    let trust = match (text("qkd.ca"), text("qkd.pin")) {
+        (Some(_), Some(_)) => return Err(Failure::usage("--qkd-ca and --qkd-pin exclude each other; set one of them")),
+        (Some(ca), None) => Some(Trust::Ca(ca.into())),
+        (None, pin) => pin.map(|pin| Trust::Pinned(pin.into())),
+    };
+    match (text("qkd.url"), trust, text("qkd.cert"), text("qkd.key")) {
+        (None, None, None, None) => Ok(None),
+        (Some(url), Some(trust), Some(certificate), Some(key)) => {
+            let (certificate, key, timeout) = (certificate.into(), key.into(), Qkd::default().fetch_timeout);
+            Ok(Some(Options { url, trust, certificate, key, timeout, late_key_wait: LATE_KEY_WAIT }))
         }
-        _ => Err(Failure::usage("a key server needs all of --qkd-url, --qkd-ca, --qkd-cert and --qkd-key")),
+        _ => Err(Failure::usage(
+            "a key server needs all of --qkd-url, --qkd-ca (or --qkd-pin), --qkd-cert and --qkd-key",
+        )),
     }
 }
 
@@ -98,6 +109,14 @@ mod tests {
         assert_eq!(read(&[]).unwrap(), (Routing::default(), QkdConfig::default()));
         let (_, qkd) = read(&[&SERVER[..], &[("qkd.peers", "a=require, b-2=off")]].concat()).unwrap();
         assert_eq!(qkd.peers, [("a".into(), Policy::Require), ("b-2".into(), Policy::Off)].into());
+    }
+
+    #[test]
+    fn a_pin_replaces_the_ca() {
+        let (_, qkd) = read(&[SERVER[0], ("qkd.pin", "p"), SERVER[2], SERVER[3]]).unwrap();
+        assert_eq!(qkd.server.unwrap().trust, Trust::Pinned("p".into()));
+        let both = read(&[&SERVER[..], &[("qkd.pin", "p")]].concat()).unwrap_err();
+        assert!(both.sentence.contains("exclude each other"), "{both}");
     }
 
     #[test]

@@ -28,5 +28,6 @@ mod responses;
 mod restore_bucket;
 mod rotation;
 mod serving;
+mod tcp_fallback;
 mod watch;
 mod witness;

@@ -122,7 +122,7 @@ pub enum ClusterError {
     #[error("{}", explain_bind(.0))]
     Bind(#[from] BindError),
     /// The settings of the QKD key server cannot be used.
-    #[error("{0}; check --qkd-url, --qkd-ca, --qkd-cert and --qkd-key")]
+    #[error("{0}; check --qkd-url, --qkd-ca or --qkd-pin, --qkd-cert and --qkd-key")]
     KeyServer(#[from] qkd::client::OptionsError),
     /// The source of a rescue belongs to no cluster.
     #[error(

@@ -212,7 +212,11 @@ fn note_address(record: &mut Record, own: ReplicaId, reached: Option<String>, ke
 /// An expired certificate opens no link. Who keeps the authority renews its own; others would need a link for that.
 fn warn_of_expiry(identity: &Identity, keeps_authority: bool) {
     let now_s = now_s();
-    if now_s < identity.valid_from_s() {
+    if now_s < identity.valid_from_s() && keeps_authority {
+        tracing::warn!(
+            "this node's certificate is not valid yet, so its clock is or was wrong; issuing a new certificate"
+        );
+    } else if now_s < identity.valid_from_s() {
         tracing::warn!("this node's certificate is not valid yet by the clock of this machine: correct the clock");
     } else if now_s > identity.expires_s() && !keeps_authority {
         tracing::warn!(
@@ -244,6 +248,7 @@ fn report(endpoint: &Endpoint, record: &Record, departed: &BTreeSet<ReplicaId>) 
         peers: peers.iter().filter(is_shown).map(|peer| link(peer, record)).collect(),
         topology: Some(topology::topology(endpoint, record, is_listed)),
         relay: Some(topology::relay(endpoint)),
+        tcp: Some(topology::tcp(endpoint)),
         gateways: None,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::mesh::{AnnouncedLink, DirectPath, LinkKeys, PeerLink, Relay, Topology, TopologyNode};
+use api::mesh::{AnnouncedLink, DirectPath, LinkKeys, PeerLink, Relay, TcpFallback, Topology, TopologyNode};
 use mesh::links::keying::KeyStatus;
 use mesh::links::{Endpoint, PeerStatus};
 use mesh::routing::{LinkReport, RELAY_COST_US};
@@ -42,11 +42,19 @@ pub(super) fn relay(endpoint: &Endpoint) -> Relay {
     }
 }
 
+pub(super) fn tcp(endpoint: &Endpoint) -> TcpFallback {
+    let status = endpoint.tcp_status();
+    let connections = status.connections as u64;
+    TcpFallback { listening: status.is_listening, error: status.error, connections, rejected: status.rejected }
+}
+
 /// Adds the route and the QKD state to the document of one peer.
 pub(super) fn add_route(document: &mut PeerLink, status: &PeerStatus) {
     let relay = status.route.relay().filter(|_| status.keys.is_some());
     document.relayed = Some(relay.is_some());
     document.via = relay.map(|relay| relay.0);
+    document.transport = status.link.as_ref().map(|link| link.transport().name().into());
+    document.udp_fault = status.udp_fault.map(|fault| fault.name().into());
     document.route_changes = Some(status.route_changes);
     document.links_lost = Some(status.links_lost);
     document.qkd = status.keys.as_ref().map(keys);
@@ -78,6 +86,8 @@ fn link(peer: ReplicaId, report: &LinkReport) -> AnnouncedLink {
         reason: report.reason.name().into(),
         round_trip_us: Some(u64::from(report.round_trip_us)).filter(|us| *us > 0),
         direct,
+        transport: report.is_linked.then(|| report.transport.name().into()),
+        udp_fault: report.udp_fault.map(|fault| fault.name().into()),
         forwards: report.forwards,
         key_exchange: report.is_linked.then(|| mesh::links::identity::key_exchange_name().to_owned()),
         qkd: report.keys.name().into(),

@@ -10,6 +10,7 @@ use gateway::{Duplex, MemberStatus, Members};
 use mesh::links::gateway::{GatewayLink, LinkError};
 use mesh::links::identity::Token;
 use mesh::links::{Clock, Refusal, RefusalKind};
+use mesh::routing::Transport;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -124,22 +125,37 @@ impl MemberPool {
         if self.links.lock().contains_key(&address) {
             return None;
         }
-        let (link, mut control) = match GatewayLink::dial(&self.token, address, &Clock::system()).await {
+        let clock = Clock::system();
+        let (mut link, mut control) = match GatewayLink::dial(&self.token, address, &clock).await {
             Ok(connected) => connected,
             Err(error) => return Some(error),
         };
         let mut is_first = true;
-        while let Ok(heartbeat) = Heartbeat::read(&mut control).await {
-            let mut links = self.links.lock();
-            if std::mem::take(&mut is_first) && links.contains_key(&address) {
-                return None;
+        loop {
+            if link.transport() == Transport::Tcp {
+                tracing::warn!(member = %address, "UDP to a member does not pass; the gateway uses TCP");
             }
-            if heartbeat.ready && *self.directory.lock() != heartbeat.members {
-                self.directory.lock().clone_from(&heartbeat.members);
-                self.directory_changed.notify_one();
-            }
-            links.insert(address, (link.clone(), heartbeat));
-            self.is_ready.send_replace(links.values().any(|(_, heartbeat)| heartbeat.ready));
+            let listen = async {
+                while let Ok(heartbeat) = Heartbeat::read(&mut control).await {
+                    let mut links = self.links.lock();
+                    if std::mem::take(&mut is_first) && links.contains_key(&address) {
+                        return None;
+                    }
+                    if heartbeat.ready && *self.directory.lock() != heartbeat.members {
+                        self.directory.lock().clone_from(&heartbeat.members);
+                        self.directory_changed.notify_one();
+                    }
+                    links.insert(address, (link.clone(), heartbeat));
+                    self.is_ready.send_replace(links.values().any(|(_, heartbeat)| heartbeat.ready));
+                }
+                Some(())
+            };
+            // The old link closes by itself when its last request has ended.
+            (link, control) = tokio::select! {
+                replacement = link.replacement(&self.token, &clock) => replacement,
+                ended = listen => break ended?,
+            };
+            tracing::info!(member = %address, transport = link.transport().name(), "changed the transport to a member");
         }
         if !is_first {
             let mut links = self.links.lock();
@@ -156,7 +172,7 @@ impl MemberPool {
         if *self.is_ready.borrow() {
             tracing::debug!(member, %error, "no connection to a member");
         } else {
-            tracing::warn!(member, %error, "no connection to any member; check that UDP reaches the mesh port");
+            tracing::warn!(member, %error, "no connection to any member; check that UDP or TCP reaches the mesh port");
         }
     }
 
