@@ -42,7 +42,7 @@ async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {
     for (number, name) in [(1, "n1"), (2, "n2"), (3, "n3")] {
         sea.set(DIALLER, number, Path { udp_len_max: Some(0), ..Path::default() });
         let listen = free_address();
-        let advertised = sea.route(DIALLER, number, listen.parse().unwrap()).await.unwrap().to_string();
+        let advertised = sea.shared_route(DIALLER, number, listen.parse().unwrap()).await.unwrap().to_string();
         let common = ["--name", name, "--mesh", &listen, "--mesh-advertise", &advertised];
         let node = if number == 1 {
             place.serve(&[&common[..], &["--bootstrap", "--bucket", "photos"]].concat())

@@ -23,6 +23,8 @@ const BUFFER_MAX: Duration = Duration::from_millis(100);
 const DATAGRAM_LEN_MAX: usize = 65_535;
 /// Chunks in flight in one direction of a TCP connection.
 const STREAM_CHUNKS_MAX: usize = 256;
+/// Diallers of one shared route.
+const SOURCES_MAX: usize = 256;
 const CUT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What happens to datagrams from one node to another.
@@ -82,13 +84,29 @@ impl Sea {
     /// # Errors
     /// When a socket cannot be had.
     pub async fn route(&self, from: u32, to: u32, target: SocketAddr) -> std::io::Result<SocketAddr> {
+        let (route, address) = self.open(from, to, target).await?;
+        let mapping = route.map().await?;
+        self.routes.lock().push((route, mapping));
+        Ok(address)
+    }
+
+    /// Like [`Sea::route`], for an address that several nodes dial. All of them take the paths of `from`.
+    ///
+    /// # Errors
+    /// When no socket can be bound.
+    pub async fn shared_route(&self, from: u32, to: u32, target: SocketAddr) -> std::io::Result<SocketAddr> {
+        let (route, address) = self.open(from, to, target).await?;
+        tokio::spawn(self.shared.end.clone().run_until_cancelled_owned(route.forward_udp_by_source()));
+        Ok(address)
+    }
+
+    /// Binds the port of a route, and starts forwarding TCP.
+    async fn open(&self, from: u32, to: u32, target: SocketAddr) -> std::io::Result<(Route, SocketAddr)> {
         let (near, listener) = bind_both().await?;
         let address = near.local_addr()?;
         let route = Route { there: Current { shared: self.shared.clone(), from, to }, near: Arc::new(near), target };
         tokio::spawn(self.shared.end.clone().run_until_cancelled_owned(route.clone().forward_tcp(listener)));
-        let mapping = route.map().await?;
-        self.routes.lock().push((route, mapping));
-        Ok(address)
+        Ok((route, address))
     }
 
     /// Makes the routes from one node to another forget their UDP mapping, as a NAT does. `to` then sees `from` at a new
@@ -157,6 +175,27 @@ impl Route {
         self.there.clone().flow(self.near.clone(), far.clone(), ends, &end);
         self.there.reversed().flow(far.clone(), self.near.clone(), Ends { seen: None, target: dialler }, &end);
         Ok(Mapping { socket: far, flows: end.drop_guard() })
+    }
+
+    /// Forwards datagrams through one socket for each source, as a NAT does.
+    async fn forward_udp_by_source(self) {
+        let (end, mut buffer) = (&self.there.shared.end, vec![0; DATAGRAM_LEN_MAX]);
+        let mut sources = HashMap::new();
+        loop {
+            let Ok((len, source)) = self.near.recv_from(&mut buffer).await else { continue };
+            let Some(due) = self.there.enter(&buffer[..len]) else { continue };
+            if !sources.contains_key(&source) && sources.len() < SOURCES_MAX {
+                let Ok(far) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.map(Arc::new) else { continue };
+                let fixed = |address: SocketAddr| Arc::new(Mutex::new(Some(address)));
+                let (sender, receiver) = mpsc::channel(MESH_EMULATED_MAX);
+                tokio::spawn(end.clone().run_until_cancelled_owned(deliver(receiver, far.clone(), fixed(self.target))));
+                self.there.reversed().flow(far, self.near.clone(), Ends { seen: None, target: fixed(source) }, end);
+                sources.insert(source, sender);
+            }
+            if let Some(sender) = sources.get(&source) {
+                let _ = sender.try_send(Afloat { due, bytes: buffer[..len].to_vec() });
+            }
+        }
     }
 
     async fn forward_tcp(self, listener: TcpListener) {
