@@ -24,6 +24,17 @@ pub(crate) enum Stream {
     /// The writer lost its disk, or contradicts itself: nothing more is read of it. Never left; a restart of this
     /// replica forgets it.
     Refused,
+    /// A process claimed the incarnation that is read here with a shorter journal, and was refused. It is either the
+    /// writer on a rolled-back disk, or a copy beside an intact writer. Nothing is read until the intact writer shows
+    /// itself, which the shorter journal cannot imitate.
+    Contested,
+}
+
+impl Stream {
+    /// Whether nothing that the writer says may count.
+    pub(crate) fn is_distrusted(self) -> bool {
+        matches!(self, Self::Refused | Self::Contested)
+    }
 }
 
 /// The `Open` of an incarnation: where it stands, and its timestamp.
@@ -77,6 +88,13 @@ impl Journal {
             blocks: SlotIndex::new(),
             stored: Timestamp::ZERO,
         }
+    }
+
+    /// Whether an incarnation that opened at `position` can come after all that was counted here.
+    pub(crate) fn is_continued_by(&self, incarnation: Incarnation, position: u64) -> bool {
+        // A journal that is too short opens its next incarnation too early, but could grow until a later one passes.
+        let skips = incarnation.0.saturating_sub(self.incarnation.0) > 1;
+        incarnation > self.incarnation && position > self.durable && !(skips && self.stream == Stream::Contested)
     }
 
     /// The next record that became durable and was not acted on.

@@ -10,7 +10,6 @@ use crate::check::are_slots;
 use crate::command::Stage;
 use crate::core::Core;
 use crate::index::Place;
-use crate::journal::Stream;
 use crate::lease::Zone;
 use crate::output::{Output, Record};
 use crate::reconfig::check_body;
@@ -90,7 +89,7 @@ impl Core {
     /// A message of a peer. One that makes no sense is passed over.
     pub fn handle_message(&mut self, now: Now, from: ReplicaId, message: Message) {
         let peer = self.config.member(from).is_some_and(|member| member != self.me);
-        let refused = |member: usize| self.journals[member].stream == Stream::Refused;
+        let refused = |member: usize| self.journals[member].stream.is_distrusted();
         if !peer || self.config.member(from).is_some_and(refused) {
             return;
         }

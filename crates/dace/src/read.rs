@@ -21,7 +21,7 @@ use crate::command::Stage;
 use crate::config::Member;
 use crate::core::Core;
 use crate::index::Place;
-use crate::journal::{Opened, Stream};
+use crate::journal::Opened;
 use crate::lease::Zone;
 use crate::message::{Message, Watermark};
 use crate::mutant::Mutant;
@@ -246,7 +246,7 @@ impl Core {
         let journal = &self.journals[member];
         let is_known =
             journal.incarnation == by.incarnation && journal.opened == Opened { position: by.opened, at: by.opened_at };
-        is_known && journal.stream != Stream::Refused
+        is_known && !journal.stream.is_distrusted()
     }
 
     pub(crate) fn handle_answer(

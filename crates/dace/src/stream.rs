@@ -156,7 +156,7 @@ impl Core {
         let (known, durable) = (self.journals[member].incarnation, self.journals[member].durable);
         let opened = Opened { position: hello.opened, at: hello.opened_at };
         let same = hello.incarnation == known && opened == self.journals[member].opened;
-        let later = hello.incarnation > known && hello.opened > durable;
+        let later = self.journals[member].is_continued_by(hello.incarnation, hello.opened);
         // Opened after what is read here, but in the very journal that is read here.
         let trusted = self.mutates(Mutant::RolledBackAccepted);
         if hello.incarnation <= self.journals[member].over {

@@ -85,16 +85,24 @@ impl Core {
         let named = self.last_named(from);
         let journal = &mut self.journals[member];
         let opened = Opened { position: last.opened, at: last.opened_at };
-        let same = last.incarnation == journal.incarnation && opened == journal.opened && position >= journal.durable;
-        let later = last.incarnation > journal.incarnation && last.opened > journal.durable;
+        let is_read_here = last.incarnation == journal.incarnation && opened == journal.opened;
+        let same = is_read_here && position >= journal.durable;
+        let later = journal.is_continued_by(last.incarnation, last.opened);
         let has_forgotten = last.incarnation < named;
         let holds = (same || later) && !has_forgotten;
         if journal.stream == Stream::Refused || !(holds || trusted) {
             // Of an earlier life than the one that is read, or than one that has proposed something: rolled back behind that, or made for
             // that and overtaken by it. What says hello shows which.
             let known = journal.incarnation.max(named);
-            let stale = last.incarnation < known && journal.stream != Stream::Refused;
-            journal.stream = if stale { Stream::Closed } else { Stream::Refused };
+            let stale = last.incarnation < known;
+            journal.stream = match journal.stream {
+                Stream::Refused => Stream::Refused,
+                Stream::Contested if stale => Stream::Contested,
+                _ if stale => Stream::Closed,
+                // Refusing the replica for good would let a copy of its disk lock out the intact original.
+                _ if is_read_here => Stream::Contested,
+                _ => Stream::Refused,
+            };
             // Of a life of which nothing was counted here.
             let durable = if known > journal.incarnation { 0 } else { journal.durable };
             return Err(Refused { ends: Some(position), known, durable, ..Refused::stranger(from, last) });

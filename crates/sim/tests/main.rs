@@ -4,6 +4,7 @@
 mod attacks;
 mod autopilot;
 mod clocks;
+mod clones;
 mod group;
 mod latency;
 mod leases;

@@ -8,6 +8,7 @@
 //! none with it in place.
 
 mod check;
+mod clone;
 mod draw;
 mod echo;
 mod node;

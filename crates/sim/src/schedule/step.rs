@@ -62,6 +62,8 @@ pub enum Step {
     Echo(usize, Vec<usize>),
     /// `rollback 1 5`: the disk of replica 1, which is down, loses its last five items though they were durable.
     RollBack(usize, usize),
+    /// `clone 1 5`: a copy of the disk of replica 1 that lacks its last five durable items is started beside it.
+    Clone(usize, usize),
     /// `settle`, `settle without 1,2`: everything is mended but those named, which are gone for good; then what a live
     /// replica knows is decided and executed everywhere.
     Settle(Vec<usize>),
@@ -126,6 +128,7 @@ impl FromStr for Step {
             ["prefer", at, order] => Self::Prefer(replica(at)?, replicas(order)?),
             ["echo", at, others] => Self::Echo(replica(at)?, replicas(others)?),
             ["rollback", at, count] => Self::RollBack(replica(at)?, number(count)?),
+            ["clone", at, count] => Self::Clone(replica(at)?, number(count)?),
             ["settle"] => Self::Settle(Vec::new()),
             ["settle", "without", gone] => Self::Settle(replicas(gone)?),
             ["settle", "deaf", at] => Self::SettleDeaf(replica(at)?),
@@ -165,6 +168,7 @@ impl fmt::Display for Step {
             Self::Prefer(at, order) => write!(f, "prefer {} {}", at + 1, List(order)),
             Self::Echo(at, others) => write!(f, "echo {} {}", at + 1, List(others)),
             Self::RollBack(at, count) => write!(f, "rollback {} {count}", at + 1),
+            Self::Clone(at, count) => write!(f, "clone {} {count}", at + 1),
             Self::Settle(gone) if gone.is_empty() => write!(f, "settle"),
             Self::Settle(gone) => write!(f, "settle without {}", List(gone)),
             Self::SettleDeaf(at) => write!(f, "settle deaf {}", at + 1),
@@ -253,7 +257,7 @@ mod tests {
     fn steps_are_read_back_as_they_are_written() {
         let text = "submit 1 0,5\nsubmit 2 *\nflush 1\nflush 1 but 2\nread 1>2\nread 1>2 3\nbeat 3\ntick 2\nadvance 100ms\n\
                     advance 2 1500us\ncrash 1\ncrash 1 keep 2\nstart 1\ngive 1>2\ndrop 3>1\nget 2 5\nget 2 *\nlist 2 0,1\nwant 3\nunwant 3\nleased 3 0\nstore 1\ntrim 1\n\
-                    snapshot 2>3\nsuspect 1 2\ntrust 1 2\nprefer 1 3,2\necho 1 2,3\nrollback 1 5\nsettle\nsettle without 1,2\nsettle deaf 3\n";
+                    snapshot 2>3\nsuspect 1 2\ntrust 1 2\nprefer 1 3,2\necho 1 2,3\nrollback 1 5\nclone 1 5\nsettle\nsettle without 1,2\nsettle deaf 3\n";
         let steps = parse(text).unwrap();
         let written: String = steps.iter().map(|step| format!("{step}\n")).collect();
         assert_eq!(written, text);

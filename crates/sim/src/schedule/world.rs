@@ -53,7 +53,7 @@ pub(super) struct World {
     /// From, to, and what.
     pub(super) messages: VecDeque<(usize, usize, Message)>,
     /// Streams that are open: writer and reader.
-    open: BTreeSet<(usize, usize)>,
+    pub(super) open: BTreeSet<(usize, usize)>,
     pub(super) judge: Judge,
     applied: usize,
     decided: [u64; 8],
@@ -130,6 +130,7 @@ impl World {
             Step::Prefer(at, order) => self.is_up(*at) && self.prefer(*at, order),
             Step::Echo(at, others) => self.is_up(*at) && self.prefer_echo(*at, others),
             Step::RollBack(at, items) => self.is_member(*at) && self.roll_back(*at, *items),
+            Step::Clone(at, items) => self.is_member(*at) && self.start_clone(*at, *items)?,
             Step::Settle(gone) => self.settle(gone, None).map(|()| true)?,
             Step::SettleDeaf(at) => self.is_member(*at) && self.settle(&[], Some(*at)).map(|()| true)?,
         };
