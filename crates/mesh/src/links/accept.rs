@@ -11,6 +11,7 @@ use types::ReplicaId;
 use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_WELCOME_LEN_MAX};
 
 use super::config::{Admitted, Config, Newcomer};
+use super::conflict::{self, Conflict};
 use super::event::Event;
 use super::frame::Kind;
 use super::greeting::{Hello, Welcome};
@@ -106,7 +107,13 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
             incoming.accept()
         };
         let connection = match accepted {
-            Ok(connecting) => connecting.await,
+            Ok(mut connecting) => {
+                let cluster = shared.credentials.identity().cluster();
+                if let Some(call) = conflict::foreign_call(&mut connecting, address, cluster).await {
+                    shared.report(Conflict::OtherCluster(call));
+                }
+                connecting.await
+            }
             Err(error) => Err(error),
         };
         match connection {
@@ -189,6 +196,14 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
     }
     let theirs = Terms::decode(version, &bytes[Hello::LEN..])
         .ok_or_else(|| refuse(RefusalKind::Garbage, "a greeting with invalid QKD terms".to_owned()))?;
+    // A restarted peer replaces its old link. A clone of a running peer must not.
+    if let Some(current) = shared.peers.link_to_other(peer, hello.instance) {
+        let is_running = conflict::is_peer_running(&current.inner).await;
+        if is_running != Some(false) {
+            let kind = if is_running.is_some() { RefusalKind::AlreadyRunning } else { RefusalKind::Duplicate };
+            return Err(refuse(kind, kind.to_string()));
+        }
+    }
     let keys = Session::new(peer, &terms, theirs);
     let (state, queue) = LinkState::new(connection.clone(), member, (hello.link, version), keys, &shared.config);
     let link = Link::new(state);

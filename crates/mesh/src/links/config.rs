@@ -122,6 +122,9 @@ pub struct Config {
     pub porter: Option<Porter>,
     /// Receives the connections of gateways. Without it, gateways are refused.
     pub gateways: Option<tokio::sync::mpsc::Sender<super::gateway::Accepted>>,
+    /// Receives signs that this endpoint is not the node that others take it for. They repeat, and are dropped when the
+    /// channel is full.
+    pub conflicts: Option<tokio::sync::mpsc::Sender<super::conflict::Conflict>>,
     /// Path selection and relaying.
     pub routing: Routing,
     /// Keys from quantum key distribution.
@@ -146,6 +149,7 @@ impl Config {
             authority: None,
             porter: None,
             gateways: None,
+            conflicts: None,
             routing: Routing::default(),
             qkd: Qkd::default(),
         }

@@ -27,6 +27,7 @@ pub mod probe;
 mod accept;
 mod clock;
 mod config;
+mod conflict;
 mod congestion;
 mod connect;
 mod credentials;
@@ -61,6 +62,7 @@ mod version;
 
 pub use clock::Clock;
 pub use config::{Admitted, Config, Newcomer, Porter, Routing};
+pub use conflict::{Conflict, ForeignCall, listen_for_members};
 pub use endpoint::{BindError, Endpoint};
 pub use event::{Event, Events, Received};
 #[doc(hidden)]

@@ -143,6 +143,11 @@ impl PeerTable {
         self.peers.lock().get(&peer)?.link.clone()
     }
 
+    /// The link to a peer, if it goes to another process than `instance`.
+    pub(super) fn link_to_other(&self, peer: ReplicaId, instance: u64) -> Option<Link> {
+        self.peers.lock().get(&peer).filter(|peer| peer.pair.is_linked_to_other(instance))?.link.clone()
+    }
+
     pub(super) fn links(&self) -> Vec<Link> {
         self.peers.lock().values().filter_map(|peer| peer.link.clone()).collect()
     }

@@ -41,13 +41,15 @@ pub enum RefusalKind {
     Closing,
     /// The link requires a QKD key, and its last one has expired.
     NoKey,
+    /// Another process with the same identity has a working link.
+    AlreadyRunning,
     /// Anything else, among it what a newer version may say.
     Other,
 }
 
 impl RefusalKind {
     /// All kinds, and their codes on the wire; the rest is [`RefusalKind::Other`].
-    const CODES: [(Self, u32); 14] = [
+    const CODES: [(Self, u32); 15] = [
         (Self::Closing, 1),
         (Self::Duplicate, 2),
         (Self::Version, 3),
@@ -62,6 +64,7 @@ impl RefusalKind {
         (Self::TokenUsed, 12),
         (Self::TokenExpired, 13),
         (Self::NoKey, 14),
+        (Self::AlreadyRunning, 15),
     ];
     /// The code of what has no code of its own.
     const OTHER: u32 = 63;
@@ -113,6 +116,7 @@ impl fmt::Display for RefusalKind {
             Self::Busy => "too many requests; try again later",
             Self::Closing => "the node is stopping",
             Self::NoKey => "the link requires a QKD key, and its last one has expired",
+            Self::AlreadyRunning => "another process is already running as this replica",
             Self::Other => "for another reason",
         })
     }

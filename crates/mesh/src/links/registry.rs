@@ -59,6 +59,11 @@ impl Pair {
         Some(self.ended)
     }
 
+    /// Whether the link that is up goes to another process than `instance`.
+    pub(super) fn is_linked_to_other(&self, instance: u64) -> bool {
+        self.current.is_some_and(|up| up.instance != instance)
+    }
+
     /// Our greeting came to nothing.
     pub(super) fn greeting_failed(&mut self) {
         self.greeting = false;

@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 use types::ReplicaId;
 
 use super::config::Config;
+use super::conflict::Conflict;
 use super::connect::{Connector, Target};
 use super::credentials::Credentials;
 use super::event::Event;
@@ -67,6 +68,9 @@ impl Shared {
 
     /// Records a refusal by either side. Emits an event if the refusal is new and the queue has space.
     pub(super) fn refused(&self, peer: Option<ReplicaId>, address: SocketAddr, refusal: Refusal) {
+        if let (Some(peer), RefusalKind::AlreadyRunning, true) = (peer, refusal.kind, refusal.by_peer) {
+            self.report(Conflict::AlreadyRunning(peer));
+        }
         let is_routine = matches!(refusal.kind, RefusalKind::Duplicate | RefusalKind::Closing);
         if is_routine || peer.is_some_and(|peer| !self.peers.record_refusal(peer, &refusal)) {
             return;
@@ -74,6 +78,12 @@ impl Shared {
         tracing::debug!(?peer, %address, %refusal, "no link");
         if let Some(events) = self.events.lock().as_ref() {
             let _ = events.try_send(Event::Refused { peer, address, refusal });
+        }
+    }
+
+    pub(super) fn report(&self, conflict: Conflict) {
+        if let Some(conflicts) = &self.config.conflicts {
+            let _ = conflicts.try_send(conflict);
         }
     }
 

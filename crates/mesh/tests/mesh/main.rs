@@ -1,6 +1,7 @@
 //! The mesh through its public API, over real loopback sockets.
 #![allow(clippy::unwrap_used)]
 
+mod conflicts;
 mod flow;
 mod identity;
 mod keying;

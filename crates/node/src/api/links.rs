@@ -168,6 +168,9 @@ fn advice(kind: RefusalKind) -> &'static str {
              advertises the address of another (`entangle cluster nodes` lists addresses, `--mesh-advertise` sets \
              them)"
         }
+        RefusalKind::AlreadyRunning => {
+            "two processes were started from copies of one node's directories; stop the copy"
+        }
         RefusalKind::Version => "run the newer build of `entangle` on both nodes",
         RefusalKind::Garbage => "identify the peer: it does not speak the mesh protocol, or its packets were altered",
         _ => "the node will try again; `entangle status` shows the link",

@@ -32,8 +32,10 @@ pub use validity::validity;
 pub(super) use certificate::{Member, key_of, read_certificate};
 pub(super) use join::{JoinAnswer, JoinRequest, newcomer_key};
 pub(super) use keypair::{PublicKey, random};
-pub(super) use names::replica_name;
-pub(super) use tls::{GATEWAY_PROTOCOL, JOIN_PROTOCOL, MESH_PROTOCOL, client, gateway, member, member_of_link, server};
+pub(super) use names::{dialled_replica, replica_name};
+pub(super) use tls::{
+    GATEWAY_PROTOCOL, JOIN_PROTOCOL, MESH_PROTOCOL, client, gateway, listener, member, member_of_link, server,
+};
 pub(super) use token::Ticket;
 #[cfg(test)]
 pub(super) use token::example as example_token;

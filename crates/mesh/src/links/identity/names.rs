@@ -13,6 +13,12 @@ pub(in crate::links) fn replica_name(cluster: ClusterId, replica: ReplicaId) -> 
     format!("r{replica}.{cluster}{DOMAIN}")
 }
 
+/// The inverse of [`replica_name`].
+pub(in crate::links) fn dialled_replica(name: &str) -> Option<(ClusterId, ReplicaId)> {
+    let (replica, of) = name.strip_suffix(DOMAIN)?.strip_prefix('r')?.split_once('.')?;
+    Some((cluster(of)?, number(replica)?))
+}
+
 /// The DNS name that carries the node's own name.
 pub(super) fn node_name(cluster: ClusterId, name: &str) -> String {
     format!("{name}.node.{cluster}{DOMAIN}")

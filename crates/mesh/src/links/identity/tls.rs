@@ -66,6 +66,18 @@ pub(in crate::links) fn server(
     QuicServerConfig::with_initial(Arc::new(config), initial_suite()).map_err(|_| no_initial_suite())
 }
 
+/// For a node without an identity, which only wants to learn what it is dialled as.
+pub(in crate::links) fn listener(
+    resolver: Arc<dyn rustls::server::ResolvesServerCert>,
+) -> Result<QuicServerConfig, TlsError> {
+    let mut config = rustls::ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_no_client_auth()
+        .with_cert_resolver(resolver);
+    config.alpn_protocols = vec![MESH_PROTOCOL.to_vec()];
+    QuicServerConfig::with_initial(Arc::new(config), initial_suite()).map_err(|_| no_initial_suite())
+}
+
 /// For members: dials members.
 pub(in crate::links) fn client(identity: &Identity, clock: &Clock) -> Result<QuicClientConfig, TlsError> {
     let verifier = Arc::new(MemberVerifier::new(identity, clock, false)?);

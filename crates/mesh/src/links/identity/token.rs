@@ -179,6 +179,13 @@ impl Token {
         &self.addresses
     }
 
+    /// The same token without an address, unless that is its only one.
+    #[must_use]
+    pub fn without_address(&self, address: &str) -> Self {
+        let others: Vec<String> = self.addresses.iter().filter(|other| *other != address).cloned().collect();
+        if others.is_empty() { self.clone() } else { Self { addresses: others, ..self.clone() } }
+    }
+
     /// When it expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires_s(&self) -> u64 {

@@ -22,6 +22,10 @@ pub(in crate::links) struct Record {
     /// Whether each of the last probes was echoed.
     fates: VecDeque<bool>,
     suspicion: Suspicion,
+    /// When the newest probe that has an echo was sent.
+    last_echoed: Duration,
+    /// When the peer's last probe arrived.
+    last_heard: Duration,
 }
 
 impl Record {
@@ -32,6 +36,8 @@ impl Record {
             round_trips: VecDeque::new(),
             fates: VecDeque::new(),
             suspicion: Suspicion::new(interval, now),
+            last_echoed: now,
+            last_heard: now,
         }
     }
 
@@ -56,6 +62,7 @@ impl Record {
         if let Some((_, sent)) = self.open.remove(at) {
             remember(&mut self.round_trips, now.saturating_sub(sent));
             remember(&mut self.fates, true);
+            self.last_echoed = self.last_echoed.max(sent);
         }
     }
 
@@ -69,6 +76,12 @@ impl Record {
     /// A probe of the peer came.
     pub(in crate::links) fn heard(&mut self, now: Duration) {
         self.suspicion.arrived(now);
+        self.last_heard = now;
+    }
+
+    /// When the newest echoed probe was sent, and when the peer's last probe arrived.
+    pub(in crate::links) fn signs_of_life(&self) -> (Duration, Duration) {
+        (self.last_echoed, self.last_heard)
     }
 
     pub(in crate::links) fn phi(&self, now: Duration) -> f64 {
