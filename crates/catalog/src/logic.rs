@@ -32,6 +32,8 @@ pub const LOGIC_WITH_BATCHES: u32 = 5;
 pub const LOGIC_WITH_PACKED_ROWS: u32 = 5;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
+/// The version in which a joining node may take over the name of another.
+pub const LOGIC_WITH_REUSED_NAMES: u32 = 6;
 /// The version that knows the maintenance permit and revoked gateway tokens.
 const LOGIC_WITH_OPERATIONS: u32 = 5;
 /// The version that orders listings.
@@ -70,6 +72,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     let plain = |attributes: &Attributes| *attributes == Attributes::default();
     let unversioned = |condition: &Condition| condition.if_version.is_none();
     let is_old = match op {
+        Op::AdmitNode(admit) if admit.succeeds.is_some() => return LOGIC_WITH_REUSED_NAMES,
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(_) => return LOGIC_WITH_BATCHES,

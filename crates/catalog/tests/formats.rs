@@ -317,6 +317,7 @@ fn computed(name: &str) -> Option<String> {
             region: "us-east4".to_owned(),
             mesh: "a.example:9700".to_owned(),
             label: "node-a".to_owned(),
+            succeeds: None,
         })),
         "create-bucket" => encoded(ops::create_bucket("photos")),
         "delete-objects" => encoded(ops::delete("photos", "key", Some(VersionSelector::Id(order(4))))),

@@ -534,8 +534,16 @@ fn only_a_majority_of_the_members_hands_over() {
     assert!(matches!(refusal(Handover { receipts: good.receipts[..1].to_vec() }), HandoverError::Key(ReplicaId(4))));
     // An admission that is repeated with another key stands in an honest log.
     let (region, mesh, label) = Default::default();
-    let again =
-        AdmitNode { token: [1; 32], expires_s: 1, identity: [2; 32], key: other_key(4).key, region, mesh, label };
+    let again = AdmitNode {
+        token: [1; 32],
+        expires_s: 1,
+        identity: [2; 32],
+        key: other_key(4).key,
+        region,
+        mesh,
+        label,
+        succeeds: None,
+    };
     assert!(matches!(
         refusal(handover_by(Op::AdmitNode(again), FactOutcome::Applied, &[1, 2])),
         HandoverError::Misplaced(2)

@@ -3,7 +3,7 @@
 use access::RequestContext;
 use api::cluster::{ChangeMembers, MemberChange};
 use http::StatusCode;
-use node::{Change, ChangeError};
+use node::{Change, ChangeError, WriteError};
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
 use serde::Serialize;
@@ -78,39 +78,57 @@ impl NativeRoutes {
         let change = match change {
             MemberChange::Add(node) => Change::Add(self.node_named(&node)?),
             MemberChange::Remove(node) => Change::Remove(self.node_named(&node)?),
-            MemberChange::Replace(old, new) => Change::Replace(self.node_named(&old)?, self.node_named(&new)?),
+            MemberChange::Replace(old, new) => Change::Replace(self.node_named(&old)?, self.newest_named(&new)?),
             MemberChange::Faults(faults) => Change::Faults(faults),
             MemberChange::Upgrade(true) => Change::Upgrade,
             MemberChange::Upgrade(false) => return self.list_members(),
         };
         let node = &self.node;
         let changed = if force { node.force_change(change).await } else { node.change(change).await };
-        changed.map_err(|error| refused(&error))?;
+        // A request ID means nothing here, so the advice for a write that has timed out does not apply.
+        changed.map_err(|error| match error {
+            ChangeError::Refused(WriteError::TimedOut) => refused(&ChangeError::Pending),
+            error => refused(&error),
+        })?;
         self.list_members()
     }
 
+    /// The node with a replica number or a name. A reused name means the member, or else the newest node.
     pub(super) fn node_named(&self, name: &str) -> S3Result<ReplicaId> {
-        if let Ok(number) = name.parse() {
-            return Ok(ReplicaId(number));
-        }
-        let rows = self.node.nodes().map_err(|error| error::read(&error))?;
-        let mut named = rows.iter().filter(|row| row.node.label == name).map(|row| row.node.member.replica);
-        match (named.next(), named.next()) {
-            (Some(node), None) => Ok(node),
+        let (named, membership) = (self.nodes_named(name)?, self.node.membership());
+        let mut members = named.iter().copied().filter(|node| membership.has(*node));
+        match (members.next(), members.next()) {
+            (Some(member), None) => Ok(member),
             (Some(_), Some(_)) => {
-                Err(s3_error!(InvalidArgument, "Several nodes are called {name}: give the node's number instead."))
+                Err(s3_error!(InvalidArgument, "Several members are called {name}: give the node's number instead."))
             }
-            (None, _) => Err(error::custom(
-                "NoSuchNode",
-                StatusCode::NOT_FOUND,
-                format!("The cluster has no such node: {}; `entangle cluster nodes` lists them.", name.escape_debug()),
-            )),
+            (None, _) => self.newest_named(name),
+        }
+    }
+
+    fn newest_named(&self, name: &str) -> S3Result<ReplicaId> {
+        self.nodes_named(name)?.pop().ok_or_else(|| {
+            let message =
+                format!("The cluster has no such node: {}; `entangle cluster nodes` lists them.", name.escape_debug());
+            error::custom("NoSuchNode", StatusCode::NOT_FOUND, message)
+        })
+    }
+
+    fn nodes_named(&self, name: &str) -> S3Result<Vec<ReplicaId>> {
+        match name.parse() {
+            Ok(number) => Ok(vec![ReplicaId(number)]),
+            Err(_) => self.node.nodes_named(name).map_err(|error| error::read(&error)),
         }
     }
 }
 
 pub(super) fn refused(reason: &ChangeError) -> s3s::S3Error {
     match reason {
+        ChangeError::Pending => {
+            let mut response = error::write(&WriteError::TimedOut);
+            response.set_message(error::sentence(&reason.to_string()));
+            response
+        }
         ChangeError::Refused(reason) => error::write(reason),
         ChangeError::Read(reason) => error::read(reason),
         ChangeError::Unsecured(_) => {
@@ -119,5 +137,18 @@ pub(super) fn refused(reason: &ChangeError) -> s3s::S3Error {
         other => {
             error::custom("MembersNotChanged", StatusCode::CONFLICT, format!("The members were not changed: {other}."))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undecided_change_is_not_reported_as_refused() {
+        let response = refused(&ChangeError::Pending);
+        assert_eq!(response.code().as_str(), "ServiceUnavailable");
+        assert!(response.message().is_some_and(|message| message.contains("may still take effect")));
+        assert!(response.headers().is_some_and(|headers| headers["x-entangle-outcome"] == "unknown"));
     }
 }

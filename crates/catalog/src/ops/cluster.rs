@@ -111,8 +111,9 @@ pub(super) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> 
     if nodes.len() >= NODES_MAX {
         return Err(Refusal::Invalid(format!("a cluster has at most {NODES_MAX} nodes")).into());
     }
-    if let Some((_, other)) = nodes.iter().find(|(_, row)| row.node.label == op.label) {
-        return Err(Refusal::NameTaken(other.node.member.replica).into());
+    let namesakes = nodes.iter().filter(|(_, row)| row.node.label == op.label).map(|(_, row)| row.node.member.replica);
+    if let Some(newest) = namesakes.max().filter(|newest| Some(*newest) != op.succeeds) {
+        return Err(Refusal::NameTaken(newest).into());
     }
     let ever = run.draft.row::<EpochRow>(&key::epoch())?.map(|row| row.ever).unwrap_or_default();
     let known = nodes.iter().map(|(_, row)| row.node.member.replica);

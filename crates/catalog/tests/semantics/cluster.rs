@@ -78,7 +78,24 @@ fn admit(token: u8, identity: u8, label: &str) -> AdmitNode {
         region: "us-east4".to_owned(),
         mesh: String::new(),
         label: label.to_owned(),
+        succeeds: None,
     }
+}
+
+#[test]
+fn a_name_passes_only_from_its_newest_holder() {
+    let mut world = World::empty();
+    world.run(Op::Genesis(genesis()));
+    assert_eq!(world.run(Op::AdmitNode(admit(1, 1, "a"))), Outcome::Admitted(ReplicaId(2)));
+    let successor =
+        |token, old| Op::AdmitNode(AdmitNode { succeeds: Some(ReplicaId(old)), ..admit(token, token, "a") });
+    assert_eq!(catalog::logic_needed(&successor(2, 2)), 6);
+    assert_eq!(world.refused(successor(2, 1)), Refusal::NameTaken(ReplicaId(2)));
+    assert_eq!(world.run(successor(2, 2)), Outcome::Admitted(ReplicaId(3)));
+    assert_eq!(world.refused(successor(3, 2)), Refusal::NameTaken(ReplicaId(3)), "two nodes race for one name");
+    assert_eq!(world.run(successor(3, 3)), Outcome::Admitted(ReplicaId(4)));
+    let keys: Vec<u8> = query::nodes(&world.state).unwrap().iter().map(|row| row.node.member.key[0]).collect();
+    assert_eq!(keys, [1, 2, 3], "the earlier holders keep their keys");
 }
 
 #[test]

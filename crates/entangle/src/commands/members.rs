@@ -7,6 +7,7 @@ use client::Parsed;
 
 use crate::cli::{ClusterChangeArgs, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs, RemoteArgs};
 use crate::console::{Console, Report, Style, columns};
+use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
 
@@ -72,7 +73,17 @@ async fn change(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let remote = Remote::open_for(args, environment, CHANGE_PATIENCE)?;
-    Ok(report(remote.request(|api| api.change_members(request)).await?, console.style))
+    let members = remote.client.api().change_members(request).await.map_err(|error| match error {
+        // The node may have proposed the change before the connection broke.
+        client::Error::TimedOut { .. } | client::Error::Http { .. } => Failure::new(
+            Exit::Unavailable,
+            format!(
+                "{error}; the change may still take effect, so check `entangle cluster nodes` before you try again"
+            ),
+        ),
+        error => remote.failure(&error),
+    })?;
+    Ok(report(members, console.style))
 }
 
 fn report(members: Parsed<Members>, style: Style) -> Report {

@@ -1,6 +1,7 @@
 //! The cluster methods of [`Node`]: members, the node directory and key ranges (zones).
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use catalog::query;
@@ -14,7 +15,7 @@ use types::{Op, Outcome, ReplicaId};
 use super::Node;
 use crate::config::Engine;
 use crate::error::{ChangeError, WriteError};
-use crate::group::reconfig::Change;
+use crate::group::reconfig::{Change, succession};
 
 /// What is said of a zone, and how it is with this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +55,35 @@ impl Node {
         self.group().members.departed()
     }
 
+    /// The nodes that have or had a name, oldest first. A node that replaces a failed one may take over its name.
+    pub fn nodes_named(&self, name: &str) -> Result<Vec<ReplicaId>, ReadError> {
+        let named = self.nodes()?.into_iter().filter(|row| row.node.label == name);
+        let mut named: Vec<ReplicaId> = named.map(|row| row.node.member.replica).collect();
+        named.sort_unstable();
+        Ok(named)
+    }
+
+    /// Whether a node responds to a request now.
+    pub async fn is_responding(&self, node: ReplicaId) -> bool {
+        succession::responds(self.group(), node).await
+    }
+
+    /// Whether any bucket holds an object, a version or an uploaded part.
+    pub fn has_objects(&self) -> Result<bool, ReadError> {
+        self.group().state.read(|rows| {
+            let mut is_found = false;
+            query::each_object(rows, |_, _| {
+                is_found = true;
+                ControlFlow::Break(())
+            })?;
+            query::each_part(rows, |_, _, _| {
+                is_found = true;
+                ControlFlow::Break(())
+            })?;
+            Ok(is_found)
+        })
+    }
+
     /// Adds a node to the directory, or replaces what stands there of it; durable when it returns.
     pub async fn put_node(&self, principal: &str, node: PutNode) -> Result<Outcome, WriteError> {
         self.group().writes.execute(principal, Op::PutNode(node)).await
@@ -88,12 +118,13 @@ impl Node {
     /// Takes a node in that shows a join token: [`Outcome::Admitted`] with its number, whichever members are asked how often.
     pub async fn admit_node(&self, admit: AdmitNode) -> Result<Outcome, ChangeError> {
         let membership = self.membership();
-        let (has, needed) = (membership.logic, catalog::LOGIC_WITH_TOKENS);
+        let admit = Op::AdmitNode(admit);
+        let (has, needed) = (membership.logic, catalog::logic_needed(&admit));
         // A group begins with the first version, and while it has one member nobody has an older build.
         if has < needed && membership.members != [self.replica()] {
             return Err(ChangeError::Unready { has, needed });
         }
-        Ok(self.group().writes.execute("", Op::AdmitNode(admit)).await?)
+        Ok(self.group().writes.execute("", admit).await?)
     }
 
     /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of

@@ -114,7 +114,8 @@ impl Node {
         let is_taken = self.take_permit_to_remove(leaving).await?;
         let changed = reconfig::change(self.group(), change, force).await;
         // After a timeout the removal may still take effect.
-        let is_over = !matches!(changed, Ok(_) | Err(ChangeError::Refused(WriteError::TimedOut)));
+        let is_over =
+            !matches!(changed, Ok(_) | Err(ChangeError::Pending | ChangeError::Refused(WriteError::TimedOut)));
         if is_taken
             && is_over
             && let Err(error) = self.end_maintenance("", leaving).await

@@ -11,8 +11,7 @@ use crate::error::ChangeError;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
-use crate::group::reconfig::secure;
-use crate::group::reconfig::{self, Change};
+use crate::group::reconfig::{secure, succession};
 use crate::group::repair::peers;
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
@@ -102,7 +101,7 @@ pub(super) async fn serve(
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
         Request::Promote => {
-            Box::pin(reconfig::change(group, Change::Add(peer), false)).await?;
+            Box::pin(succession::promote(group, peer)).await?;
             Bytes::new()
         }
         Request::Nodes => directory::answer(&group.members)?,

@@ -139,6 +139,18 @@ pub enum ChangeError {
          change is still needed"
     )]
     Overtaken(u32),
+    /// The change was proposed, and its outcome is unknown.
+    #[error(
+        "the membership change was not decided in time, and may still take effect: keep all nodes \
+         running, check `entangle cluster nodes`, and repeat the command only if the members are unchanged"
+    )]
+    Pending,
+    /// A node has joined under the name of a member that has come back since.
+    #[error(
+        "member {0} has the same name and is running: stop the node that is not wanted, or replace the member with \
+         `entangle cluster replace`"
+    )]
+    Running(ReplicaId),
     /// The node takes no work.
     #[error(transparent)]
     Refused(#[from] WriteError),

@@ -108,6 +108,9 @@ pub struct AdmitNode {
     /// What people call it.
     #[n(6)]
     pub label: String,
+    /// The node whose name it takes over, which must be the newest node of that name. From cluster version 6.
+    #[n(7)]
+    pub succeeds: Option<ReplicaId>,
 }
 
 /// See [`Op::BeginEpoch`](super::Op::BeginEpoch).

@@ -3,6 +3,7 @@
 pub(crate) mod bodies;
 mod learner;
 pub(crate) mod secure;
+pub(crate) mod succession;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -194,8 +195,9 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     let proposed = propose(group, next);
     let (epoch, id) = proposed.await?;
     let begun = memberships.wait_for(|membership| membership.epoch > epoch);
-    let begun = tokio::time::timeout(CHANGE_TIMEOUT, begun).await.map_err(|_| WriteError::TimedOut)?;
-    let membership = begun.map_err(|_| WriteError::Stopping)?.clone();
+    // The proposal is in the journal now, and the members decide it whenever enough of them are connected.
+    let begun = tokio::time::timeout(CHANGE_TIMEOUT, begun).await.map_err(|_| ChangeError::Pending)?;
+    let membership = begun.map_err(|_| ChangeError::Pending)?.clone();
     match membership.entry {
         Some(entry) if entry.reconfig == id => {
             // Those that were written meanwhile, and by more members than before where more may fail.

@@ -1,0 +1,48 @@
+//! A node that has joined under the name of a member takes that member's place, unless the member is running.
+
+use std::time::Duration;
+
+use types::ReplicaId;
+use types::state::ReadError;
+
+use super::{Change, change, learner};
+use crate::error::ChangeError;
+use crate::group::handle::Group;
+use crate::net::requests::{Request, ask_peer};
+
+/// How long a node with a link may take to show that it runs.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Makes a joined node a member at its own request: in place of the member whose name it has, or else in addition.
+pub(crate) async fn promote(group: &Group, node: ReplicaId) -> Result<(), ChangeError> {
+    let Some(old) = predecessor(group, node)? else { return change(group, Change::Add(node), false).await.map(drop) };
+    let check_down = || if has_link(group, old) { Err(ChangeError::Running(old)) } else { Ok(()) };
+    check_down()?;
+    // The snapshot may take minutes, in which a member that was only restarting comes back.
+    learner::await_learned(&group.host, &group.links, node).await?;
+    check_down()?;
+    tracing::info!(%old, new = %node, "replacing a member with the node that has joined under its name");
+    change(group, Change::Replace(old, node), false).await.map(drop)
+}
+
+/// Whether a node is this one, or is connected to it.
+fn has_link(group: &Group, node: ReplicaId) -> bool {
+    node == group.identity.replica || group.links.link_to(node).is_some()
+}
+
+/// Whether a node responds now. The link to a killed process stays up for a few seconds.
+pub(crate) async fn responds(group: &Group, node: ReplicaId) -> bool {
+    match group.links.link_to(node) {
+        Some(link) => ask_peer::<u32>(link.as_ref(), &Request::Logic, 64, RESPONSE_TIMEOUT).await.is_ok(),
+        None => node == group.identity.replica,
+    }
+}
+
+/// The member that has the same name as a node that is not a member.
+fn predecessor(group: &Group, node: ReplicaId) -> Result<Option<ReplicaId>, ReadError> {
+    let (rows, membership) = (group.members.nodes()?, group.members.current());
+    let own = rows.iter().find(|row| row.node.member.replica == node).filter(|_| !membership.has(node));
+    let Some(own) = own else { return Ok(None) };
+    let namesakes = rows.iter().filter(|row| row.node.label == own.node.label).map(|row| row.node.member.replica);
+    Ok(namesakes.filter(|other| membership.has(*other)).min())
+}
