@@ -29,13 +29,20 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How long a request to a member may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member whose link was lost during a rotation is waited for.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long all members may take to apply a stage.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the keys were not rotated.
 #[derive(Debug, thiserror::Error)]
 pub enum RotationError {
-    /// A member is down, or cannot store the keys.
+    /// A member does not respond. Nothing was changed.
+    #[error(
+        "member {0} is down or unreachable, and every member has to take part; start or remove that member, then run the command again"
+    )]
+    Down(ReplicaId),
+    /// A member failed during the rotation, or cannot store the keys.
     #[error(
         "member {0} did not confirm, and every member has to take part; start or remove that member, then run the command again"
     )]
@@ -71,10 +78,7 @@ enum FollowError {
 
 /// Runs a whole rotation, and returns the members that have the new keys.
 pub(crate) async fn rotate(group: &Group, principal: &str) -> Result<Vec<ReplicaId>, RotationError> {
-    let is_away = |member: &&ReplicaId| **member != group.identity.replica && group.links.link_to(**member).is_none();
-    if let Some(away) = group.members.current().members.iter().find(is_away) {
-        return Err(RotationError::Unconfirmed(*away));
-    }
+    check_members(group).await?;
     if RotatedKeys::read(&group.host.config.keys).map_err(Box::new)?.len() >= ROTATIONS_MAX {
         return Err(RotationError::TooMany);
     }
@@ -93,6 +97,18 @@ pub(crate) async fn rotate(group: &Group, principal: &str) -> Result<Vec<Replica
     Ok(group.members.current().members.clone())
 }
 
+/// Asks every member before anything is changed. A link does not suffice: that of a killed process stays up for seconds.
+async fn check_members(group: &Group) -> Result<(), RotationError> {
+    let membership = group.members.current();
+    let others = membership.members.iter().copied().filter(|member| *member != group.identity.replica);
+    let ask = |member| async move {
+        let link = group.links.link_to(member).ok_or(RotationError::Down(member))?;
+        let asked = ask_peer::<u32>(link.as_ref(), &Request::Logic, 64, REQUEST_TIMEOUT).await;
+        asked.map_err(|_| RotationError::Down(member))
+    };
+    futures::future::try_join_all(others.map(ask)).await.map(drop)
+}
+
 async fn advance(group: &Group, principal: &str, rotation: Rotation) -> Result<(), RotationError> {
     match group.writes.execute(principal, Op::ChangeIdentity(Box::new(IdentityChange::Rotate(rotation)))).await? {
         Outcome::Refused(_) => Err(RotationError::Concurrent),
@@ -103,6 +119,7 @@ async fn advance(group: &Group, principal: &str, rotation: Rotation) -> Result<(
 /// Waits until every member has applied a stage.
 async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError> {
     let (deadline, mut confirmed) = (Instant::now() + STAGE_TIMEOUT, Vec::new());
+    let mut last_linked = Instant::now();
     while let Some(member) = group.members.current().members.iter().copied().find(|member| !confirmed.contains(member))
     {
         let applied = match group.links.link_to(member) {
@@ -110,11 +127,14 @@ async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError>
             Some(link) => ask_peer(link.as_ref(), &Request::Rotation, 256, REQUEST_TIMEOUT).await.unwrap_or(None),
             None => None,
         };
+        if member == group.identity.replica || group.links.link_to(member).is_some() {
+            last_linked = Instant::now();
+        }
         if applied == Some(rotation) {
             confirmed.push(member);
         } else if newest(group)? != Some(rotation) {
             return Err(RotationError::Concurrent);
-        } else if Instant::now() > deadline {
+        } else if Instant::now() > deadline || last_linked.elapsed() > RECONNECT_TIMEOUT {
             return Err(RotationError::Unconfirmed(member));
         } else {
             group.host.running()?;
