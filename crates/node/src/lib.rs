@@ -89,5 +89,5 @@ pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::rotation::RotationError;
 pub use net::repair::Report as RepairReport;
-pub use offline::{backup, progress, rescue, verify};
+pub use offline::{backup, progress, rescue, salvage, verify};
 pub use replica::usage::Usage;

@@ -30,7 +30,7 @@ pub enum StopReason {
     /// A quorum signed a different ledger root than this node.
     #[error(
         "at ledger size {size}, a majority of the members signed a different root than this node, so its state has \
-         diverged; keep its data directory for examination and replace this node"
+         diverged from theirs"
     )]
     Diverged {
         /// The ledger size at which the roots differ.

@@ -3,4 +3,5 @@
 pub mod backup;
 pub mod progress;
 pub mod rescue;
+pub mod salvage;
 pub mod verify;

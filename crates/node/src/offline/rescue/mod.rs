@@ -186,47 +186,22 @@ fn fill(
     (target, new_keys): (&DataFolder, &Keys),
     report: Report<'_>,
 ) -> Result<Rescued, RescueError> {
-    let cluster = cluster_id(source, false, Some(rescue.group.cluster))?;
-    let path = target.root().join("cluster");
-    write_durably(&path, format!("{cluster}\n").as_bytes()).map_err(io_at(&path))?;
-    copy(&source.state(), &target.state())?;
-    copy(&source.ledger(), &target.ledger())?;
-    let unusable = |reason: &dyn core::fmt::Display| RescueError::Unusable(rescue.from.clone(), reason.to_string());
-    let mut places = places_of(source)?;
-    let old_log = LogFiles::open(places.ledger).map_err(|error| unusable(&error))?;
-    (places.state, places.ledger) = (target.state(), crate::group::runtime::start::open_disk(target.ledger())?);
-    let recovered = recover(places, CACHE_LEN, true, keys, rescue.group.clone())?;
-    if recovered.has_started {
-        return Err(RescueError::Alone(rescue.from.clone()));
-    }
-    let own = recovered.group.replica;
-    if !recovered.membership.has(own) {
-        return Err(RescueError::NoMember(rescue.from.clone()));
-    }
-    let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
-    let signed = recovered.kept_head();
-    // What was sealed and not made durable in the state says best where commands were ordered.
-    let sealed =
-        sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO).map_err(|error| unusable(&error))?;
-    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
+    let cluster = rescue.group.cluster;
     let node = |replica: ReplicaId| PutNode {
         member: Member { replica, name: Member::name_of(cluster, replica), key: new_keys.node.public_key() },
         region: rescue.region.clone(),
         mesh: rescue.mesh.clone(),
         label: rescue.label.clone(),
     };
-    let begun = left.go_on(sealed, node).map_err(|error| match error {
-        Stuck::Name(taken) => RescueError::Name(taken, rescue.label.clone()),
-        error => unusable(&error),
-    })?;
+    let Replay { recovered, begun, members_before, signed } = replay((source, keys), &rescue.group, target, node)?;
     let Begun { replica, epoch, taken_up } = begun;
-    let head = left.recovered.sealer.head();
-    let is_continuous = signed.is_none_or(|signed| {
-        let root = (signed.size <= head.size).then(|| root_at(&left.recovered, signed.size)).flatten();
-        root == Some(signed.root)
+    let head = recovered.sealer.head();
+    let is_continuous = signed.is_none_or(|(size, signed_root)| {
+        let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
+        root == Some(signed_root)
     });
-    let gathered = bodies::gather(&left.recovered.state, source, &rescue.also, target, report)?;
-    drop(left);
+    let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
+    drop(recovered);
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
         return Err(RescueError::Bodies { count: gathered.missing.len(), first: first.to_string() });
     }
@@ -243,12 +218,59 @@ fn fill(
         taken_up,
         tree_size: head.size,
         root: hex(&head.root),
-        signed_size: signed.map_or(0, |signed| signed.size),
+        signed_size: signed.map_or(0, |(size, _)| size),
         is_continuous,
         bodies: verified.bodies,
         body_bytes: verified.body_bytes,
         missing: gathered.missing,
     })
+}
+
+/// A copy of a member's state and ledger, with every command of its journals executed.
+pub(super) struct Replay {
+    pub(super) recovered: Recovered,
+    begun: Begun,
+    members_before: Vec<u32>,
+    /// The size and the root of the last ledger head that the member signed.
+    signed: Option<(u64, [u8; 32])>,
+}
+
+/// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone.
+pub(super) fn replay(
+    (source, keys): (&DataFolder, &Keys),
+    group: &GroupConfig,
+    target: &DataFolder,
+    node: impl FnOnce(ReplicaId) -> PutNode,
+) -> Result<Replay, RescueError> {
+    let from = source.root();
+    let cluster = cluster_id(source, false, Some(group.cluster))?;
+    let path = target.root().join("cluster");
+    write_durably(&path, format!("{cluster}\n").as_bytes()).map_err(io_at(&path))?;
+    copy(&source.state(), &target.state())?;
+    copy(&source.ledger(), &target.ledger())?;
+    let unusable = |reason: &dyn core::fmt::Display| RescueError::Unusable(from.to_owned(), reason.to_string());
+    let mut places = places_of(source)?;
+    let old_log = LogFiles::open(places.ledger).map_err(|error| unusable(&error))?;
+    (places.state, places.ledger) = (target.state(), crate::group::runtime::start::open_disk(target.ledger())?);
+    let recovered = recover(places, CACHE_LEN, true, keys, group.clone())?;
+    if recovered.has_started {
+        return Err(RescueError::Alone(from.to_owned()));
+    }
+    let own = recovered.group.replica;
+    if !recovered.membership.has(own) {
+        return Err(RescueError::NoMember(from.to_owned()));
+    }
+    let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
+    let signed = recovered.kept_head().map(|head| (head.size, head.root));
+    // What was sealed and not made durable in the state says best where commands were ordered.
+    let sealed =
+        sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO).map_err(|error| unusable(&error))?;
+    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
+    let begun = left.go_on(sealed, node).map_err(|error| match error {
+        Stuck::Name(taken, name) => RescueError::Name(taken, name),
+        error => unusable(&error),
+    })?;
+    Ok(Replay { recovered: left.recovered, begun, members_before, signed })
 }
 
 fn root_at(recovered: &Recovered, size: u64) -> Option<[u8; 32]> {
@@ -291,8 +313,8 @@ enum Stuck {
     Write(#[from] crate::error::WriteError),
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("node {0} had that name")]
-    Name(ReplicaId),
+    #[error("node {0} had the name {1}")]
+    Name(ReplicaId, String),
     #[error("{0}")]
     Other(&'static str),
 }
@@ -350,7 +372,7 @@ impl Left {
         let node = node(replica);
         let known = query::nodes(&self.recovered.layered())?;
         if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
-            return Err(Stuck::Name(taken.node.member.replica));
+            return Err(Stuck::Name(taken.node.member.replica, node.label));
         }
         let op = Op::PutNode(node);
         let (principal, judged) = (String::new(), Vec::new());
