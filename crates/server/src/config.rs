@@ -1,6 +1,6 @@
 //! What a server is started with.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use client::Credentials;
@@ -8,7 +8,7 @@ use frontend::PortsConfig;
 use mesh::links::Routing;
 use node::NodeConfig;
 
-use crate::cluster::QkdConfig;
+use crate::cluster::{DEFAULT_PORT, QkdConfig};
 
 /// Configuration of a node, its HTTP ports and its mesh endpoint.
 #[derive(Clone, Debug)]
@@ -53,4 +53,17 @@ pub struct MeshConfig {
     pub qkd: QkdConfig,
     /// Whether a node that has joined asks to become a member, instead of waiting to be added.
     pub requests_membership: bool,
+}
+
+impl MeshConfig {
+    /// The address to bind: `listen`, or else every interface, at the port that is advertised or was `advertised_before`.
+    pub(crate) fn bind_address(&self, advertised_before: Option<&str>) -> SocketAddr {
+        let advertised = self.advertise.as_deref().or(advertised_before).and_then(|address| address.rsplit_once(':'));
+        let port = advertised.and_then(|(_, port)| port.parse().ok()).unwrap_or(DEFAULT_PORT);
+        // An IPv6 socket serves IPv4 peers too. Machines without IPv6 cannot bind one.
+        self.listen.unwrap_or_else(|| match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
+            Ok(_) => (Ipv6Addr::UNSPECIFIED, port).into(),
+            Err(_) => (Ipv4Addr::UNSPECIFIED, port).into(),
+        })
+    }
 }

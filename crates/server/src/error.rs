@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use frontend::BindError;
+use mesh::links::ForeignCall;
 use node::{StartError, StopReason, WriteError};
-use types::Refusal;
 use types::state::ReadError;
+use types::{Refusal, ReplicaId};
 
 use crate::cluster::ClusterError;
 use crate::credentials::CredentialsError;
@@ -50,6 +51,9 @@ pub enum ServerError {
         /// The configured S3 address; any other address is the admin port.
         s3: SocketAddr,
     },
+    /// The node must not serve.
+    #[error("{0}; {advice}", advice = .0.advice(true))]
+    Conflict(Stopped),
     /// The stored access keys could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -76,12 +80,52 @@ pub enum Stopped {
     /// The node stopped, for this reason.
     #[error("{0}")]
     Node(StopReason),
+    /// The cluster is new and empty, and its address is that of another cluster's node.
+    #[error("another cluster is using this address: {0}")]
+    OtherCluster(ForeignCall),
+    /// The node is a clone: this peer is connected to the original.
+    #[error("replica {0} is connected to another process that runs as this node")]
+    AlreadyRunning(ReplicaId),
     /// The task that serves the HTTP ports returned.
     #[error("the HTTP server exited")]
     PortsExited,
     /// The task that serves the HTTP ports panicked.
     #[error("the HTTP server panicked")]
     PortsPanicked,
+}
+
+impl Stopped {
+    /// What the operator should do. A node cannot know what the other members hold, so this makes no promise about it.
+    #[must_use]
+    pub fn advice(&self, is_in_cluster: bool) -> &'static str {
+        match self {
+            Self::OtherCluster(_) => {
+                "this node's new cluster holds no objects. To bring the node back into the other cluster, empty both of \
+                 its directories and start it with --join and a token (`entangle cluster token`). For a separate \
+                 cluster, choose another address with --mesh"
+            }
+            Self::AlreadyRunning(_) => {
+                "these directories are a copy of a running node's, and must not be started; a further node joins with \
+                 empty directories and a token (`entangle cluster token`)"
+            }
+            Self::Node(StopReason::Refused { .. }) => {
+                "if these directories are a clone or an old snapshot, start the original instead. Otherwise keep them \
+                 until `entangle cluster salvage` shows that they hold no writes that the cluster lacks; then join with \
+                 empty directories under the same name, or use `entangle cluster replace`"
+            }
+            Self::Node(StopReason::Diverged { .. }) => {
+                "if another member was rolled back to a disk snapshot, this directory may hold the only copy of \
+                 acknowledged writes. Keep it and do not start it again: `entangle cluster salvage` lists and saves \
+                 those writes. Then join with empty directories under the same name, or use `entangle cluster replace`"
+            }
+            _ if is_in_cluster => {
+                "see its log, and restart it once the cause is fixed. If it cannot be restarted, replace it \
+                 (`entangle cluster replace`), and keep its directories until `entangle cluster salvage` shows that \
+                 they hold no writes that the cluster lacks"
+            }
+            _ => "see its log; restart it once the cause is fixed; acknowledged writes are safe",
+        }
+    }
 }
 
 /// Most of the node's errors include advice. For damaged data, the advice depends on whether other members exist.

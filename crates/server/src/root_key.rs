@@ -8,11 +8,14 @@ use node::{Node, Secret};
 use tokio::task::JoinSet;
 use types::Outcome;
 
+use crate::cluster::{self, ClusterError};
 use crate::credentials;
 use crate::error::ServerError;
 
 /// The description of the key that a store generated. Stored data has this text, and new members find the key by it.
 const GENERATED: &str = "made on the first start";
+/// An empty file in the keys directory of a node that has joined and has not written its credentials file yet.
+const PENDING: &str = "credentials.pending";
 
 /// The first access key, and how it came about.
 #[derive(Clone, Debug)]
@@ -51,23 +54,33 @@ pub(crate) async fn provide(
             tasks.spawn(give_root_key(node.clone(), given.clone()));
             Ok(RootKey::Given(given))
         }
-        None if !is_member || (node.membership().members.len() > 1 && node.access_keys()?.is_empty()) => {
+        None if !is_member
+            || keys.join(PENDING).exists()
+            || (node.membership().members.len() > 1 && node.access_keys()?.is_empty()) =>
+        {
             // A new member receives the cluster's access keys with its first snapshot.
-            tasks.spawn(save_when_ready(node.clone(), credentials::path_in(keys)));
+            tasks.spawn(save_when_ready(node.clone(), keys.to_owned()));
             Ok(RootKey::Unknown)
         }
         given => ensure_root_key(node, keys, given).await,
     }
 }
 
+/// Records that a joining node is owed a credentials file, however often it restarts before it can write one.
+pub(crate) fn expect_credentials(keys: &Path) -> Result<(), ClusterError> {
+    cluster::write_privately(&keys.join(PENDING), "")
+}
+
 /// Writes the credentials file of a joined node once it is a member. Later starts do not, so that an operator can delete
 /// the file.
-async fn save_when_ready(node: Node, path: PathBuf) {
+async fn save_when_ready(node: Node, keys: PathBuf) {
     while node.ready().is_err() {
         tokio::time::sleep(GIVE_EVERY).await;
     }
-    if let Err(error) = save_generated(&node, &path) {
-        tracing::warn!("the first access key was not saved at this node: {error}");
+    match save_generated(&node, &credentials::path_in(&keys)) {
+        // If the marker stays, the next start finds the file and tries again.
+        Ok(()) => _ = std::fs::remove_file(keys.join(PENDING)),
+        Err(error) => tracing::warn!("the first access key was not saved at this node: {error}"),
     }
 }
 

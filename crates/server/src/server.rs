@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use frontend::{LinksReport, Ports};
-use node::{Node, NodeConfig};
+use node::{Node, NodeConfig, StopReason};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -70,6 +70,7 @@ impl Server {
     ) -> Result<(Self, RootKey), ServerError> {
         if let Some(links) = &mut links {
             links.carry(node)?;
+            links.conflicts.check_before_serving(node).await.map_err(ServerError::Conflict)?;
             config.ports.tokens = Some(cluster::issuer(config.node.keys.clone()));
             config.ports.links = Some(LinksReport::from_fn(links.report()));
         }
@@ -139,13 +140,24 @@ impl Server {
 
     /// Waits until the node or its HTTP server stops by itself.
     pub async fn failed(&mut self) -> Stopped {
-        tokio::select! {
+        let conflict = async {
+            match &mut self.links {
+                Some(links) => links.conflicts.fatal(&self.node).await,
+                None => std::future::pending().await,
+            }
+        };
+        let reason = tokio::select! {
             reason = self.node.failed() => Stopped::Node(reason),
+            reason = conflict => reason,
             ended = &mut self.serving => match ended {
                 Ok(()) => Stopped::PortsExited,
                 Err(_) => Stopped::PortsPanicked,
             },
+        };
+        if let (Stopped::Node(StopReason::Diverged { .. }), Some(links)) = (&reason, &self.links) {
+            links.conflicts.record_divergence();
         }
+        reason
     }
 
     /// Stops accepting requests, finishes those in flight, and makes everything durable.

@@ -13,6 +13,7 @@ use crate::settings::{Settings, Sourced};
 /// for membership.
 pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> {
     let is_in_cluster = cluster::is_in_cluster(&settings.keys).map_err(|error| Failure::from(&error))?;
+    let requests_membership = || cluster::requests_membership(&settings.keys).map_err(|error| Failure::from(&error));
     match &settings.join {
         Some(_) if settings.bootstrap => {
             Err(Failure::usage("--bootstrap and --join exclude each other; give one of them"))
@@ -20,10 +21,10 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
         Some(given) => {
             let token = read_token(given)?;
             join_once(settings, &token, given).await?;
-            Ok(token.role() == Role::Member)
+            Ok(token.role() == Role::Member || requests_membership()?)
         }
-        None if is_in_cluster => Ok(false),
-        None if settings.bootstrap => bootstrap(settings).map(|()| false),
+        None if is_in_cluster => requests_membership(),
+        None if settings.bootstrap => bootstrap(settings).await.map(|()| false),
         None if settings.standalone => Ok(false),
         None => Err(Failure::new(
             Exit::NotFound,
@@ -35,13 +36,14 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
     }
 }
 
-fn bootstrap(settings: &Settings) -> Result<(), Failure> {
+async fn bootstrap(settings: &Settings) -> Result<(), Failure> {
     let listen = settings.mesh.filter(|listen| !listen.ip().is_unspecified() && listen.port() != 0);
     let mesh = settings.mesh_advertise.clone().or(listen.map(|listen| listen.to_string())).ok_or_else(|| {
         Failure::usage(
             "--bootstrap needs the address at which other nodes reach this one; give --mesh-advertise HOST:PORT",
         )
     })?;
+    cluster::check_address_unused(&settings.server_config(None)).await.map_err(|error| Failure::from(&error))?;
     let (data, keys, region) = (&settings.data, &settings.keys, &settings.region);
     let first = cluster::Bootstrap { data, keys, name: settings.name.as_deref(), region, mesh: &mesh };
     let identity = cluster::bootstrap(&first).map_err(|error| Failure::from(&error))?;

@@ -62,15 +62,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
             return Ok(Report::done(json!({ "removed": true }), reason.to_string()));
         }
         tracing::error!("the node stopped working: {reason}");
-        let advice = if matches!(reason, Stopped::Node(node::StopReason::Refused { .. })) {
-            "join a new node with empty directories, and replace this one with it (`entangle cluster replace`); \
-             acknowledged writes are safe on the other members"
-        } else if is_of_cluster {
-            "see its log; restart it once the cause is fixed, or replace it with a new node (`entangle cluster replace`); \
-             acknowledged writes are safe"
-        } else {
-            "see its log; restart it once the cause is fixed; acknowledged writes are safe"
-        };
+        let advice = reason.advice(is_of_cluster);
         return Err(Failure::failed(format!("the node stopped working: {reason}; {advice}")).into());
     }
     stopped?;

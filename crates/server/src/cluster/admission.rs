@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use mesh::links::identity::Authority;
 use mesh::links::{Admitted, Newcomer, Porter, RefusalKind};
-use node::Node;
 use node::keys::{RotatedKeys, read_cluster_key};
+use node::{ChangeError, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -19,6 +19,7 @@ use types::{Outcome, Refusal, ReplicaId};
 use super::ClusterError;
 use super::handshake::{Introduction, Welcome};
 use super::record::{KnownNode, Record, Standing};
+use super::succession::{Downtime, Holder};
 
 /// How long the group is asked: less than a newcomer waits for its answer.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -32,6 +33,7 @@ pub(super) struct Admission {
     pub(super) record: Arc<Mutex<Record>>,
     /// Set once the node runs.
     pub(super) node: Arc<OnceLock<Node>>,
+    pub(super) downtime: Arc<Downtime>,
     /// Told of every newcomer.
     pub(super) news: watch::Sender<()>,
 }
@@ -44,12 +46,9 @@ impl Admission {
     fn admit(&self, newcomer: &Newcomer, runtime: &Handle) -> Result<Admitted, Rejection> {
         let introduction = Introduction::parse(&newcomer.introduction)
             .map_err(|reason| other(format!("the join request {reason}; use the same version on all nodes")))?;
-        let named = |node: &&KnownNode| node.founder && node.name == newcomer.name;
-        if let Some(founder) = self.record.lock().nodes.iter().find(named) {
-            return Err(name_taken(&newcomer.name, founder.replica));
-        }
         let node = self.node.get().ok_or_else(|| busy("the contacted node is starting"))?;
         node.ready().map_err(busy)?;
+        let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
             token: newcomer.token,
             expires_s: newcomer.expires_s,
@@ -58,10 +57,18 @@ impl Admission {
             region: introduction.region.clone(),
             mesh: introduction.mesh.clone().unwrap_or_default(),
             label: newcomer.name.clone(),
+            succeeds,
         };
         let asked = async { tokio::time::timeout(ADMIT_TIMEOUT, node.admit_node(admit)).await };
         let outcome = runtime.block_on(asked).map_err(|_| busy("its members did not agree in time"))?;
-        let replica = match outcome.map_err(busy)? {
+        let outcome = outcome.map_err(|error| match (error, succeeds) {
+            (error @ ChangeError::Unready { .. }, Some(old)) => other(format!(
+                "replica {old} is called {}: choose another name with --name. To reuse a name, {error}",
+                newcomer.name
+            )),
+            (error, _) => busy(error),
+        });
+        let replica = match outcome? {
             Outcome::Admitted(replica) => replica,
             Outcome::Refused(Refusal::TokenUsed) => {
                 return Err((RefusalKind::TokenUsed, RefusalKind::TokenUsed.to_string()));
@@ -90,10 +97,27 @@ impl Admission {
         Ok(Admitted { replica, welcome })
     }
 
+    /// The node whose name the newcomer takes over. With `None`, the admission is refused if the name is taken.
+    fn predecessor(&self, node: &Node, name: &str, runtime: &Handle) -> Result<Option<ReplicaId>, Rejection> {
+        match runtime.block_on(self.downtime.holder(node, name)).map_err(busy)? {
+            Holder::Gone(newest) => Ok(Some(newest)),
+            Holder::Silent(holder) => Err(busy(format!(
+                "replica {holder} is called {name}, and has not been down for long enough to be replaced"
+            ))),
+            Holder::Running(_) => Ok(None),
+            // A founder enters the directory a moment after its first start.
+            Holder::Nobody => match self.record.lock().nodes.iter().find(|known| known.founder && known.name == name) {
+                Some(founder) => Err(name_taken(name, founder.replica)),
+                None => Ok(None),
+            },
+        }
+    }
+
     /// Remembers the newcomer, durably; gives it the keys of the cluster and the nodes that it must know. `None` if a rotation has
     /// replaced the CA that made its token, `token_pin`, since the token was verified.
     fn welcome(&self, node: &Node, newcomer: KnownNode, token_pin: [u8; 32]) -> Result<Option<Bytes>, ClusterError> {
         let (group, replica) = (Standing::of(node)?, newcomer.replica);
+        let replaces_member = node.nodes_named(&newcomer.name)?.iter().any(|named| group.members.contains(named));
         let cluster_key = read_cluster_key(&self.keys)?;
         let rotated_keys = RotatedKeys::read(&self.keys)?.in_use();
         let authority = Authority::open(&self.keys)?;
@@ -107,8 +131,13 @@ impl Admission {
         updated.write(&self.keys)?;
         known.clone_from(&updated);
         drop(known);
-        let welcome =
-            Welcome { cluster_key, authority_key, rotated_keys, nodes: updated.for_newcomer(replica, &group) };
+        let welcome = Welcome {
+            cluster_key,
+            authority_key,
+            rotated_keys,
+            replaces_member,
+            nodes: updated.for_newcomer(replica, &group),
+        };
         Ok(Some(Bytes::from(welcome.to_text().as_bytes().to_vec())))
     }
 }
@@ -122,5 +151,7 @@ fn busy(reason: impl std::fmt::Display) -> Rejection {
 }
 
 fn name_taken(name: &str, replica: ReplicaId) -> Rejection {
-    other(format!("replica {replica} is called {name}: choose another name with --name"))
+    other(format!(
+        "replica {replica} is called {name}: choose another name with --name, or stop that node to replace it"
+    ))
 }

@@ -67,7 +67,7 @@ pub fn bootstrap(first: &Bootstrap<'_>) -> Result<Identity, ClusterError> {
         mesh: Some(mesh.to_owned()),
         founder: true,
     };
-    let record = Record { region: Some(region.to_owned()), served: false, nodes: vec![own] };
+    let record = Record::new(Some(region.to_owned()), vec![own]);
     record.write(keys)?;
     Ok(identity)
 }

@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use mesh::links::BindError;
 use mesh::links::identity::{IdentityError, JoinError};
+use mesh::links::{BindError, ForeignCall};
 use node::StartError;
 use node::repository::RepositoryError;
 use node::rescue::RescueError;
@@ -60,6 +60,20 @@ pub enum ClusterError {
         /// The keys directory.
         keys: PathBuf,
     },
+    /// Bootstrap was asked of an empty node at the address of an existing cluster's node.
+    #[error(
+        "another cluster is using this address: {0}, so no new cluster was created. To bring this node back into that \
+         cluster, start it with --join and a token (`entangle cluster token`) instead of --bootstrap. For a separate \
+         cluster, choose another address with --mesh"
+    )]
+    AddressInUse(ForeignCall),
+    /// The node stopped earlier because a majority had signed a different ledger. Holds the file that records this.
+    #[error(
+        "this node's ledger has diverged from the cluster's, and its directory may hold the only copy of acknowledged \
+         writes: list and save them with `entangle cluster salvage`, then replace the node. To start it regardless, \
+         delete {0}"
+    )]
+    Diverged(PathBuf),
     /// The data and the CA belong to different clusters.
     #[error("{data} belongs to another cluster than the CA in {keys}; give --data and --keys that belong together")]
     Mismatched {
@@ -114,8 +128,9 @@ pub enum ClusterError {
     /// The node has run before, but its data directory is empty. It would have forgotten its votes, and members that
     /// have restarted since could not detect that.
     #[error(
-        "{0} is empty, but this node stored its data there before: mount or restore that directory. If it is lost, join a new \
-         node and let it replace this one (`entangle cluster replace`)"
+        "{0} is empty, but this node stored its data there before: mount or restore that directory. If it is lost, empty \
+         the keys directory too and start the node under the same --name with --join and a new token, or replace it with \
+         another node (`entangle cluster replace`)"
     )]
     DataMissing(PathBuf),
     /// The mesh endpoint cannot be bound.

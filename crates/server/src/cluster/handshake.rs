@@ -41,6 +41,8 @@ pub(super) struct Welcome {
     pub(super) authority_key: Zeroizing<[u8; 32]>,
     /// The keys that rotations have added.
     pub(super) rotated_keys: RotatedKeys,
+    /// Whether the newcomer has the name of a member, whose place it is to take.
+    pub(super) replaces_member: bool,
     /// All nodes, the newcomer among them.
     pub(super) nodes: Vec<KnownNode>,
 }
@@ -56,6 +58,9 @@ impl Welcome {
         if !self.rotated_keys.is_empty() {
             text.extend(["rotated_keys = '''\n", &self.rotated_keys.to_text(), "'''\n"]);
         }
+        if self.replaces_member {
+            text.push_str("replaces_member = true\n");
+        }
         text.push_str(&nodes);
         text
     }
@@ -68,6 +73,7 @@ impl Welcome {
         };
         Ok(Self {
             rotated_keys,
+            replaces_member: table.get("replaces_member").and_then(toml::Value::as_bool).unwrap_or(false),
             cluster_key: Zeroizing::new(key_of(&table, "cluster_key")?),
             authority_key: Zeroizing::new(key_of(&table, "authority_key")?),
             nodes: nodes_of(&table)?,
@@ -100,9 +106,15 @@ mod tests {
             founder: true,
         };
         let (cluster_key, authority_key) = (Zeroizing::new([9; 32]), Zeroizing::new([8; 32]));
-        let welcome =
-            Welcome { cluster_key, authority_key, rotated_keys: RotatedKeys::default(), nodes: vec![node.clone()] };
+        let welcome = Welcome {
+            cluster_key,
+            authority_key,
+            rotated_keys: RotatedKeys::default(),
+            replaces_member: true,
+            nodes: vec![node.clone()],
+        };
         let heard = Welcome::parse(welcome.to_text().as_bytes()).unwrap();
+        assert!(heard.replaces_member);
         assert_eq!((*heard.cluster_key, *heard.authority_key, heard.nodes), ([9; 32], [8; 32], vec![node]));
     }
 

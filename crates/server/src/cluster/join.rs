@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use mesh::links::Clock;
-use mesh::links::identity::{self, Authority, Identity, Token};
+use mesh::links::identity::{self, Authority, Identity, Role, Token};
 use node::keys::{open_node_key, write_cluster_key};
 use types::sign::Signer as _;
 
@@ -29,6 +29,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     }
     let key = open_node_key(keys, true)?.public_key();
     let mesh = config.mesh.advertise.clone().or_else(|| config.mesh.listen.and_then(reachable));
+    // After a failed disk, the token names this node's own address, where nothing responds yet.
+    let token = &mesh.as_deref().map_or_else(|| token.clone(), |own| token.without_address(own));
     let introduction = Bytes::from(Introduction { key, region: region.clone(), mesh }.to_text());
     let name = name.map_or_else(|| name_in(region), str::to_owned);
     let joined = identity::join(token, &name, introduction, &Clock::system()).await?;
@@ -38,8 +40,10 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     welcome.rotated_keys.write(keys)?;
     identity.save(keys)?;
     Authority::adopt(keys, &welcome.authority_key, &identity)?;
+    crate::root_key::expect_credentials(keys)?;
+    let requests_membership = token.role() == Role::Member || welcome.replaces_member;
     // Written last: what is there is complete.
-    Record { region: Some(region.clone()), served: false, nodes: welcome.nodes }.write(keys)?;
+    Record { requests_membership, ..Record::new(Some(region.clone()), welcome.nodes) }.write(keys)?;
     tracing::info!(cluster = %identity.cluster(), replica = %identity.replica(), name, at = %joined.address, "joined");
     Ok(())
 }

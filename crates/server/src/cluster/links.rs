@@ -1,7 +1,7 @@
 //! The mesh of a node that is served: its endpoint, the nodes that it links with, newcomers, and what `status` shows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -16,12 +16,14 @@ use tokio::task::JoinSet;
 use types::ReplicaId;
 
 use super::admission::Admission;
+use super::conflicts::{self, Conflicts};
 use super::directory::Directory;
 use super::join::reachable;
 use super::record::{KnownNode, Record};
+use super::succession::Downtime;
 use super::threads::MeshThreads;
-use super::{ClusterError, DEFAULT_PORT, now_s, qkd_policies, rotation, topology};
-use crate::config::{MeshConfig, ServerConfig};
+use super::{ClusterError, now_s, qkd_policies, rotation, topology};
+use crate::config::ServerConfig;
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
@@ -33,6 +35,8 @@ pub(crate) struct Links {
     keys: PathBuf,
     /// The node, once it runs: it asks the others about newcomers.
     node: Arc<OnceLock<Node>>,
+    downtime: Arc<Downtime>,
+    pub(crate) conflicts: Conflicts,
     /// Told when a node has joined.
     heard: watch::Receiver<()>,
     /// The connections of gateways, until the node serves them.
@@ -55,13 +59,14 @@ impl Links {
             return Err(ClusterError::DataMissing(data.clone()));
         }
         check_complete(&keys)?;
+        conflicts::check_not_diverged(&keys)?;
         let identity = rotation::open_identity(&keys)?;
         let own = identity.replica();
         let keeps_authority = keys.join("authority.key").exists();
         let authority = if keeps_authority { Some(Authority::open(&keys)?) } else { None };
         warn_of_expiry(&identity, keeps_authority);
         let known = record.node(own).and_then(|own| own.mesh.clone());
-        let mut config = Config::new(listen(mesh, known.as_deref()));
+        let mut config = Config::new(mesh.bind_address(known.as_deref()));
         config.clock = mesh::links::Clock::from_fn(|| node::clock::now().wall_ns / 1_000_000_000);
         config.authority = authority.map(Arc::new);
         config.routing = mesh.routing;
@@ -70,10 +75,19 @@ impl Links {
         let record = Arc::new(Mutex::new(record));
         let (news, heard) = watch::channel(());
         let node = Arc::new(OnceLock::new());
-        let admission = Admission { keys: keys.clone(), record: record.clone(), node: node.clone(), news };
+        let downtime = Arc::new(Downtime::default());
+        let admission = Admission {
+            keys: keys.clone(),
+            record: record.clone(),
+            node: node.clone(),
+            downtime: downtime.clone(),
+            news,
+        };
         config.porter = Some(admission.porter(Handle::current()));
         let (connecting, accepted) = mpsc::channel(ACCEPT_QUEUE_MAX);
         config.gateways = Some(connecting);
+        let (reporter, conflicts) = Conflicts::new(&keys);
+        config.conflicts = Some(reporter);
         let threads = MeshThreads::start().map_err(ClusterError::Threads)?;
         let (endpoint, events) = {
             let _inside = threads.handle().enter();
@@ -90,6 +104,8 @@ impl Links {
             record,
             keys,
             node,
+            downtime,
+            conflicts,
             heard,
             accepted,
             gateways,
@@ -129,6 +145,7 @@ impl Links {
                 keys: self.keys.clone(),
                 node: node.clone(),
             };
+            self.tasks.spawn(self.downtime.clone().follow(Endpoint::clone(&self.endpoint)));
             self.tasks.spawn(directory.follow(self.heard.clone()));
         }
         Ok(())
@@ -172,7 +189,7 @@ pub fn links_report(endpoint: Endpoint, node: Node) -> frontend::LinksReport {
             mesh: None,
             founder: false,
         });
-        let record = Record { region: None, served: true, nodes: nodes.collect() };
+        let record = Record::new(None, nodes.collect());
         report(&endpoint, &record, &node.departed().unwrap_or_default())
     })
 }
@@ -187,17 +204,6 @@ fn check_complete(keys: &Path) -> Result<(), ClusterError> {
         return Err(ClusterError::AuthorityCertificateMissing(keys.join("authority.crt")));
     }
     Ok(())
-}
-
-/// Where the mesh listens: as was said, else on all addresses, at the port at which others reach it.
-fn listen(mesh: &MeshConfig, known: Option<&str>) -> SocketAddr {
-    let said = mesh.advertise.as_deref().or(known).and_then(|address| address.rsplit_once(':'));
-    let port = said.and_then(|(_, port)| port.parse().ok()).unwrap_or(DEFAULT_PORT);
-    // An IPv6 socket serves IPv4 peers too. Machines without IPv6 cannot bind one.
-    mesh.listen.unwrap_or_else(|| match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
-        Ok(_) => (Ipv6Addr::UNSPECIFIED, port).into(),
-        Err(_) => (Ipv4Addr::UNSPECIFIED, port).into(),
-    })
 }
 
 /// Writes down how this node is reached, for tokens and newcomers, if that is known and has changed.

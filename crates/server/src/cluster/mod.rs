@@ -8,7 +8,9 @@
 //! | join and gateway tokens | `tokens.rs` |
 //! | the joining node's side of a join | `join.rs` |
 //! | the cluster's side of a join | `admission.rs` |
+//! | a join under the name of a failed node | `succession.rs` |
 //! | the messages of a join | `handshake.rs` |
+//! | clones, and addresses of other clusters | `conflicts.rs` |
 //! | the replicated directory of nodes | `directory.rs` |
 //! | the local copy of the QKD policies | `qkd_policies.rs` |
 //! | a new cluster from one member's data | `rescue.rs` |
@@ -18,6 +20,7 @@
 
 mod admission;
 mod bootstrap;
+mod conflicts;
 mod directory;
 mod error;
 mod handshake;
@@ -29,6 +32,7 @@ mod record;
 mod rescue;
 mod restore;
 mod rotation;
+mod succession;
 mod threads;
 mod tokens;
 mod topology;
@@ -37,6 +41,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use bootstrap::{Bootstrap, bootstrap};
+pub use conflicts::check_address_unused;
 pub use error::{ClusterError, FormatError};
 pub use join::join;
 pub(crate) use join::request_membership;
@@ -44,7 +49,8 @@ pub use key_server::QkdConfig;
 pub(crate) use links::Links;
 pub use links::links_report;
 pub use mesh::links::identity::{Role, Token};
-pub use rescue::{RescueConfig, rescue};
+pub(crate) use record::write_privately;
+pub use rescue::{RescueConfig, rescue, stored_group};
 pub use restore::restore;
 pub(crate) use tokens::issuer;
 pub use tokens::{issue_token, issue_token_for, token_document};
@@ -55,6 +61,11 @@ pub const DEFAULT_PORT: u16 = 9700;
 /// Whether a keys directory belongs to a node of a cluster.
 pub fn is_in_cluster(keys: &Path) -> Result<bool, ClusterError> {
     Ok(record::Record::read(keys)?.is_some())
+}
+
+/// Whether a node joined with the intent to become a member without `cluster add`.
+pub fn requests_membership(keys: &Path) -> Result<bool, ClusterError> {
+    Ok(record::Record::read(keys)?.is_some_and(|record| record.requests_membership))
 }
 
 /// The region that a node was given when it bootstrapped or joined its cluster. `None` for a single node.

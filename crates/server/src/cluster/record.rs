@@ -33,6 +33,8 @@ pub(crate) struct Record {
     pub(crate) region: Option<String>,
     /// Whether the node has been served, and so has a data folder that is not empty.
     pub(crate) served: bool,
+    /// Whether the node asks to be made a member, as long as it is none.
+    pub(crate) requests_membership: bool,
     /// All nodes that are known, this one among them, in rising replica order.
     pub(crate) nodes: Vec<KnownNode>,
 }
@@ -66,6 +68,11 @@ pub(crate) struct KnownNode {
 }
 
 impl Record {
+    /// The record of a node that has not been served yet.
+    pub(crate) fn new(region: Option<String>, nodes: Vec<KnownNode>) -> Self {
+        Self { region, served: false, requests_membership: false, nodes }
+    }
+
     /// Reads that of a keys folder; `None` if there is none: the node is of no cluster that has others.
     pub(crate) fn read(keys: &Path) -> Result<Option<Self>, ClusterError> {
         let path = path_in(keys);
@@ -82,6 +89,7 @@ impl Record {
         Ok(Self {
             region: table.get("region").and_then(Value::as_str).map(str::to_owned),
             served: table.get("served").and_then(Value::as_bool).unwrap_or(false),
+            requests_membership: table.get("requests_membership").and_then(Value::as_bool).unwrap_or(false),
             nodes: nodes_of(&table)?,
         })
     }
@@ -96,6 +104,9 @@ impl Record {
         }
         if self.served {
             text.push_str("served = true\n");
+        }
+        if self.requests_membership {
+            text.push_str("requests_membership = true\n");
         }
         text.push_str(&nodes_text(&self.nodes));
         write_privately(&path_in(keys), &text)
@@ -162,7 +173,7 @@ fn path_in(keys: &Path) -> PathBuf {
 }
 
 /// Writes a file whole or not at all, readable by its owner only.
-pub(super) fn write_privately(path: &Path, text: &str) -> Result<(), ClusterError> {
+pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), ClusterError> {
     let partial = path.with_extension("partial");
     let written = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
@@ -279,7 +290,7 @@ mod tests {
     fn it_is_private_and_reads_back() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Record::read(folder.path()).unwrap(), None);
-        let mut record = Record { region: None, served: false, nodes: vec![node(1)] };
+        let mut record = Record { requests_membership: true, ..Record::new(None, vec![node(1)]) };
         let moved = KnownNode { mesh: Some("moved.example:1".to_owned()), ..node(2) };
         record.update(ReplicaId(1), [node(3), node(2), moved], &Standing::default());
         record.write(folder.path()).unwrap();
@@ -313,7 +324,7 @@ mod tests {
             mesh: Some("m".repeat(TEXT_LEN_MAX)),
             ..node(replica)
         };
-        let mut record = Record { region: None, served: false, nodes: vec![long(1)] };
+        let mut record = Record::new(None, vec![long(1)]);
         record.update(ReplicaId(EVER - 9), (2..=EVER).map(long), &group);
         let known: Vec<u32> = record.nodes.iter().map(|node| node.replica.0).collect();
         assert_eq!(known.len(), 1 + DEPARTED_MAX + 32 + 9 - 1, "{known:?}");

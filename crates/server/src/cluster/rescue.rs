@@ -55,6 +55,13 @@ pub fn rescue(config: &RescueConfig, report: Report<'_>) -> Result<(Rescued, Str
     made.map(|made| (made, name))
 }
 
+/// The group of the cluster node that has this keys directory, for tools that read its data directory.
+pub fn stored_group(keys: &Path) -> Result<node::GroupConfig, ClusterError> {
+    let record = Record::read(keys)?.ok_or_else(|| ClusterError::RescueSource(keys.to_owned()))?;
+    let identity = Identity::open(keys)?;
+    Ok(record.group(identity.cluster(), identity.replica()))
+}
+
 /// The new keys folder is empty, or not there.
 pub(super) fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
     match files::is_empty(keys, &[]) {
@@ -130,6 +137,6 @@ fn fill(
     };
     let nodes = founders.chain([own]).collect();
     // Written last: what is there is complete.
-    Record { region: Some(region.clone()), served: false, nodes }.write(keys)?;
+    Record::new(Some(region.clone()), nodes).write(keys)?;
     Ok(made)
 }

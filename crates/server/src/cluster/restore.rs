@@ -35,7 +35,7 @@ pub fn restore(
     if let Some((access_key, secret)) = &restored.administrator {
         credentials::write(&credentials::path_in(keys), &Credentials::new(access_key, secret.expose()))?;
     }
-    Record { region: Some(wanted.region.clone()), served: false, nodes: known_nodes(restored) }.write(keys)?;
+    Record::new(Some(wanted.region.clone()), known_nodes(restored)).write(keys)?;
     // Last, so that no node starts with only some of its keys.
     Ok(prepared.finish()?)
 }
