@@ -23,7 +23,7 @@ pub(crate) use backup::{BackupArgs, BucketRestoreArgs, RepositoryArgs, RestoreAr
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
-    ClusterRescueArgs, ClusterRevokeArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
+    ClusterRescueArgs, ClusterRevokeArgs, ClusterSalvageArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
 };
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};

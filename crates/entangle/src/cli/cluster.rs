@@ -38,6 +38,31 @@ pub(crate) enum ClusterCommand {
     RotateKeys(super::ClusterRotateKeysArgs),
     /// Build a new one-node cluster from a surviving member after the permanent loss of a quorum
     Rescue(ClusterRescueArgs),
+    /// List the object writes that a stopped member has and the cluster lacks, and save them to files
+    Salvage(ClusterSalvageArgs),
+}
+
+/// `entangle cluster salvage`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterSalvageArgs {
+    /// Data directory of the stopped member; its data is not modified
+    #[arg(long, value_name = "DIR")]
+    pub(crate) from: PathBuf,
+    /// Its keys directory [default: FROM-keys]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) from_keys: Option<PathBuf>,
+    /// Save the objects and `manifest.json` in this new directory [default: only list them]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) to: Option<PathBuf>,
+    /// Data directory of another member, as a source of large objects; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) also: Vec<PathBuf>,
+    /// Directory for a temporary copy of the member's state and ledger [default: the system's temporary directory]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) scratch: Option<PathBuf>,
+    /// A running member
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// `entangle cluster rescue`

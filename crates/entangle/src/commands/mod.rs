@@ -28,6 +28,7 @@ mod rescue;
 mod restore_bucket;
 mod rights;
 mod roles;
+mod salvage;
 mod serve;
 mod status;
 mod storage;
@@ -59,6 +60,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Zone(args)) => zones::run_zone(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,
+        Command::Cluster(ClusterCommand::Salvage(args)) => salvage::run(args, console, environment).await,
         Command::Status(args) => status::run(&args, console, environment).await,
         Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,
