@@ -8,6 +8,7 @@
 //! `faults` also slows its own flushes down, jumps with its clock, and does without a rule whose absence must be noticed.
 
 mod check;
+mod clone;
 mod gaps;
 mod history;
 mod node;

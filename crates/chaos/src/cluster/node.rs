@@ -67,6 +67,16 @@ impl Node {
         format!("n{}", self.number)
     }
 
+    /// The directory that holds its data and keys directories.
+    pub(super) fn folder(&self) -> &Path {
+        &self.make.folder
+    }
+
+    /// A node with the same name and advertised address, in another directory and on other ports.
+    pub(super) fn twin(&self, folder: &Path, mesh_port: u16) -> Self {
+        Self::new(Make { folder: folder.to_owned(), ..self.make.clone() }, self.number, (mesh_port, self.relay_port))
+    }
+
     pub(super) fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.s3_port)
     }
@@ -190,6 +200,16 @@ impl Node {
     pub(super) async fn left(&mut self) -> anyhow::Result<()> {
         let status = self.ended_within(END_WITHIN).await?;
         ensure!(status.success(), "{} was removed and ended with {status}:\n{}", self.name(), self.last_words());
+        Ok(())
+    }
+
+    /// Waits for the exit of a clone that its cluster refuses.
+    pub(super) async fn refused(&mut self) -> anyhow::Result<()> {
+        let status = self.ended_within(END_WITHIN).await.context("a clone was not refused")?;
+        let words = self.last_words();
+        let is_refused =
+            words.contains("refuses this node") || words.contains("another process that runs as this node");
+        ensure!(status.code() == Some(1) && is_refused, "the clone of {} ended with {status}:\n{words}", self.name());
         Ok(())
     }
 

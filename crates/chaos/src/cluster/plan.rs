@@ -34,6 +34,8 @@ pub(super) enum Fault {
     /// All others are killed and start again, and some tenths of a second later nobody hears it any more: they have to remember what they
     /// granted to it. Cut off first, it could not vouch for their journals, and they would wait for longer than a lease lasts.
     Besiege(usize),
+    /// An older copy of a node's directories is started, beside the node or while it is down.
+    Clone(usize, bool),
     /// Every flush of a node takes so many ms longer.
     SlowFlush(usize, u64),
     /// The wall clock of a node is off by so many seconds, and right again when it is over.
@@ -62,6 +64,7 @@ impl Fault {
             Self::Slow(..) => "slow and lossy links",
             Self::KillAll => "all killed",
             Self::Besiege(_) => "all others killed, then isolated",
+            Self::Clone(..) => "clone",
             Self::SlowFlush(..) => "slow flushes",
             Self::ClockJump(..) => "clock jump",
             Self::ClockStep(..) => "all clocks step",
@@ -76,7 +79,7 @@ impl Fault {
         match self {
             Self::Kill(places) | Self::Pause(places) | Self::Partition(places) => places.clone(),
             Self::KillAtStart(place) | Self::Isolate(place) | Self::Mute(place) => vec![*place],
-            Self::Replace(place, _) | Self::Slow(place, ..) => vec![*place],
+            Self::Replace(place, _) | Self::Slow(place, ..) | Self::Clone(place, _) => vec![*place],
             Self::SlowFlush(place, _) | Self::ClockJump(place, _) | Self::DieAt(place, _) => vec![*place],
             Self::CutPair(one, other) | Self::CutOneWay(one, other) => vec![*one, *other],
             Self::Shatter | Self::KillAll | Self::Besiege(_) | Self::DyingRelay(..) | Self::ClockStep(..) => {
@@ -94,6 +97,8 @@ impl fmt::Display for Fault {
             Self::Kill(places) | Self::Pause(places) | Self::Partition(places) => write!(f, "{kind}: {}", list(places)),
             Self::KillAtStart(place) | Self::Isolate(place) | Self::Mute(place) => write!(f, "{kind}: {}", place + 1),
             Self::Besiege(place) | Self::Replace(place, _) => write!(f, "{kind}: {}", place + 1),
+            Self::Clone(place, true) => write!(f, "{kind}: {}, while it is down", place + 1),
+            Self::Clone(place, false) => write!(f, "{kind}: {}, beside it", place + 1),
             Self::CutPair(one, other) => write!(f, "{kind}: {} and {}", one + 1, other + 1),
             Self::DyingRelay(place, relay) => write!(f, "{kind}: {} for {}", relay + 1, place + 1),
             Self::CutOneWay(from, to) => write!(f, "{kind}: from {} to {}", from + 1, to + 1),
@@ -156,9 +161,9 @@ pub(super) struct Plan {
 }
 
 /// How many kinds any build can suffer.
-const KINDS: u64 = 15;
+const KINDS: u64 = 16;
 /// How many a build with faults of its own can suffer.
-const KINDS_WITH_HOOKS: u64 = 19;
+const KINDS_WITH_HOOKS: u64 = 20;
 
 impl Plan {
     /// Of a cluster with so many members, of which `faults` may fail. `has_hooks`: their build has faults of its own.
@@ -196,9 +201,10 @@ impl Plan {
             12 => Fault::Replace(one.max(1), true),
             13 => Fault::Besiege(one),
             14 => Fault::DyingRelay(one, other),
-            15 => Fault::SlowFlush(one, 20 + self.random.below(400)),
-            16 => Fault::DieAt(one, self.point()),
-            17 => self.clock_step(),
+            15 => Fault::Clone(one, self.random.chance(50)),
+            16 => Fault::SlowFlush(one, 20 + self.random.below(400)),
+            17 => Fault::DieAt(one, self.point()),
+            18 => self.clock_step(),
             _ => Fault::ClockJump(one, if self.random.chance(50) { 3_600 } else { -3_600 }),
         }
     }

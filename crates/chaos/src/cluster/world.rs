@@ -144,6 +144,11 @@ impl World {
                 tokio::time::sleep(Duration::from_millis(100 + self.random.below(600))).await;
                 self.part(std::slice::from_ref(place));
             }
+            Fault::Clone(place, is_down) => {
+                // Raft has no rollback check, so only a running original keeps a clone out.
+                let (is_down, port) = (*is_down && !self.make.raft, free_udp_port(self.random.word()));
+                super::clone::start_clone(&mut self.nodes[*place], is_down, lasts, port).await?;
+            }
             Fault::SlowFlush(place, ms) => self.nodes[*place].ask(&format!("flush_delay_ms = {ms}"))?,
             Fault::ClockJump(place, seconds) => {
                 self.nodes[*place].ask(&format!("clock_offset_s = {}", self.make.clock_offset_s + seconds))?;
