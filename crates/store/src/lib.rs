@@ -5,6 +5,7 @@
 //! - [`state`]: the rows of the replicated state, which the journal can rebuild;
 //! - [`vault`]: bodies too large to travel inside commands;
 //! - [`external`]: the same in cloud buckets and shared directories;
+//! - [`marker`]: the file by which a store is recognised;
 //! - [`log`]: the flat files of the ledger.
 //!
 //! Every byte written here is described in `docs/formats/`.
@@ -15,6 +16,7 @@ pub mod external;
 pub mod faults;
 pub mod journal;
 pub mod log;
+pub mod marker;
 pub mod state;
 pub mod vault;
 

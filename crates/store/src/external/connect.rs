@@ -12,7 +12,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{BackoffConfig, ClientConfigKey, ObjectStore, RetryConfig};
 
-use super::{External, ExternalError, describe};
+use super::progress::Connector;
+use super::{DIRECTORY_THREADS_MAX, External, ExternalError, Settings, describe};
 
 /// Throttling and server errors are retried with exponential back-off. Few retries, because another vault can step in.
 const RETRY: RetryConfig = RetryConfig {
@@ -36,74 +37,6 @@ pub struct Location(Target);
 enum Target {
     Directory(PathBuf),
     Cloud { provider: Provider, bucket: String, prefix: String, endpoint: Option<String> },
-}
-
-/// Credentials and client options, under the names of the provider's environment variables. Never printed.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub struct Settings {
-    pairs: Vec<(String, String)>,
-    /// They come from a vault's own file, where an unknown name is a mistake.
-    is_strict: bool,
-}
-
-impl Settings {
-    /// The providers' variables in the environment. Endpoints are left out: `AWS_ENDPOINT_URL` often points at Entangle
-    /// itself, and all members must use the endpoint in the catalog.
-    #[must_use]
-    pub fn from_environment() -> Self {
-        let text =
-            std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let is_used = |name: &str| {
-            ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|prefix| name.starts_with(prefix)) || name == "IDENTITY_ENDPOINT"
-        };
-        let pairs = text.filter(|(name, _)| is_used(name)).map(|(name, value)| (name.to_ascii_lowercase(), value));
-        Self { pairs: pairs.collect(), is_strict: false }
-    }
-
-    /// Parses lines of `NAME=value`. Comments, `export`, quotes, a BOM and CRLF are accepted.
-    pub fn parse(text: &str) -> Result<Self, ExternalError> {
-        let mut pairs = Vec::new();
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let pair = line.strip_prefix("export ").unwrap_or(line).split_once('=');
-            let (name, value) = pair.ok_or_else(|| config(format!("line {number} is not of the form NAME=value")))?;
-            let value = value.trim();
-            let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-            pairs.push((name.trim().to_ascii_lowercase(), unquoted.unwrap_or(value).to_owned()));
-        }
-        Ok(Self { pairs, is_strict: true })
-    }
-
-    fn known<K: std::str::FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, ExternalError> {
-        let mut known = Vec::new();
-        for (number, (name, value)) in (1..).zip(&self.pairs) {
-            match name.parse() {
-                Ok(key) if self.is_strict || name.starts_with(prefix) || name == "identity_endpoint" => {
-                    known.push((key, value.as_str()));
-                }
-                // The name is not shown: a key pasted on a line of its own may end in `=`.
-                Err(_) if self.is_strict => {
-                    return Err(config(format!(
-                        "setting {number} of its credentials file is unknown to this provider"
-                    )));
-                }
-                _ => {}
-            }
-        }
-        Ok(known)
-    }
-
-    fn allows_http(&self) -> bool {
-        self.pairs.iter().any(|(name, value)| name.ends_with("allow_http") && value == "true")
-    }
-
-    fn secrets(&self) -> Arc<[String]> {
-        let is_secret = |name: &str| ["key", "secret", "token"].iter().any(|word| name.contains(word));
-        let secrets = self.pairs.iter().filter(|(name, value)| is_secret(name) && value.len() >= 6);
-        secrets.map(|(_, value)| value.clone()).collect()
-    }
 }
 
 impl Location {
@@ -164,7 +97,8 @@ impl Location {
         };
         let prefix = Path::parse(prefix).map_err(|_| config("the prefix in the URL is not a valid path"))?;
         let folder = prefix.parts().chain(Path::from(folder).parts()).collect();
-        Ok(External { store, folder, directory, secrets })
+        let threads = Arc::new(tokio::sync::Semaphore::new(DIRECTORY_THREADS_MAX));
+        Ok(External { store, folder, directory, threads, secrets })
     }
 }
 
@@ -193,7 +127,7 @@ fn cloud(
                 builder = builder.with_endpoint(endpoint);
             }
             let builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
-            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+            builder.with_http_connector(Connector).with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
         }
         Provider::Gcs => {
             let mut builder = GoogleCloudStorageBuilder::new().with_retry(RETRY);
@@ -206,7 +140,7 @@ fn cloud(
                 builder = builder.with_config(GoogleConfigKey::BaseUrl, endpoint);
             }
             let builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
-            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+            builder.with_http_connector(Connector).with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
         }
         Provider::Azure => {
             let mut builder = MicrosoftAzureBuilder::new().with_retry(RETRY);
@@ -219,7 +153,7 @@ fn cloud(
                 builder = builder.with_endpoint(endpoint.to_owned());
             }
             let builder = builder.with_config(AzureConfigKey::Client(ClientConfigKey::AllowHttp), allow_http);
-            builder.with_container_name(bucket).build().map(|store| Arc::new(store) as _)
+            builder.with_http_connector(Connector).with_container_name(bucket).build().map(|store| Arc::new(store) as _)
         }
     })
 }
@@ -256,17 +190,5 @@ mod tests {
     fn loopback_is_recognised_by_the_whole_host() {
         assert!(["http://127.0.0.1:1/x", "http://localhost", "http://[::1]:9"].into_iter().all(is_loopback));
         assert!(!["http://127.0.0.1.invalid", "http://localhost.invalid:1"].into_iter().any(is_loopback));
-    }
-
-    #[test]
-    fn a_credentials_file_may_come_from_any_editor() {
-        let settings =
-            Settings::parse("\u{feff}# a\r\nexport AWS_ACCESS_KEY_ID = \"id\"\r\nAWS_SECRET_ACCESS_KEY=a=b\r\n");
-        let settings = settings.unwrap();
-        let known = settings.known::<AmazonS3ConfigKey>("aws_").unwrap();
-        assert_eq!(known, [(AmazonS3ConfigKey::AccessKeyId, "id"), (AmazonS3ConfigKey::SecretAccessKey, "a=b")]);
-        let refused = Settings::parse("c2VjcmV0=").unwrap().known::<AmazonS3ConfigKey>("aws_").unwrap_err();
-        assert!(!refused.to_string().to_lowercase().contains("c2vj"), "{refused}");
-        assert!(Settings::parse("nonsense").is_err());
     }
 }

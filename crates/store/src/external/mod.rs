@@ -3,8 +3,11 @@
 
 pub mod code;
 mod connect;
+mod identity;
 mod name;
 mod objects;
+mod progress;
+mod settings;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -16,12 +19,18 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
 use types::object::PlacementId;
 
-pub use connect::{Location, Settings};
+pub use connect::Location;
 pub use name::{PieceName, Shape};
 pub use objects::Listed;
+pub use progress::Progress;
+pub use settings::Settings;
+
+use crate::marker::MarkerError;
 
 /// Characters of a provider's error text that are kept.
 const REASON_CHARS_MAX: usize = 400;
+/// Threads that may wait for one directory to respond.
+const DIRECTORY_THREADS_MAX: usize = 16;
 
 /// One cluster's folder in an external vault. Cheap to clone.
 #[derive(Clone)]
@@ -30,6 +39,8 @@ pub struct External {
     folder: Path,
     /// The root, if the vault is a directory.
     directory: Option<Arc<PathBuf>>,
+    /// Permits for blocking work in that directory.
+    threads: Arc<tokio::sync::Semaphore>,
     /// Values that must not appear in an error.
     secrets: Arc<[String]>,
 }
@@ -49,13 +60,19 @@ pub enum ExternalError {
     /// The provider rejected the credentials.
     #[error("access was denied; check the credentials and their permissions ({0})")]
     Denied(String),
+    /// The storage at the vault's location is not known to be the vault.
+    #[error("{0}; restore it, or run `entangle vault adopt` to use it as it is")]
+    Unrecognised(MarkerError),
+    /// The vault responds to small requests, and a transfer to it made no progress for so many seconds.
+    #[error("a transfer made no progress for {0} s")]
+    Stalled(u64),
     /// The service is down, full or throttling, or the request was otherwise refused.
     #[error("{0}")]
     Failed(String),
 }
 
 /// Which pieces to list.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listing {
     /// All of them.
     All,
@@ -74,6 +91,16 @@ impl External {
     /// Reads a piece that must have `len` bytes, or a range of it.
     pub async fn get(&self, name: &PieceName, len: usize, range: Option<Range<usize>>) -> Result<Bytes, ExternalError> {
         self.get_at(&self.path(&name.to_string()), len, range).await
+    }
+
+    /// Whether a piece exists with `len` bytes. Transfers none of them.
+    pub async fn has(&self, name: &PieceName, len: usize) -> Result<bool, ExternalError> {
+        self.check_mounted().await?;
+        match self.store.head(&self.path(&name.to_string())).await {
+            Ok(meta) => Ok(meta.size == len as u64),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(self.failed(&error)),
+        }
     }
 
     /// Streams names and lengths of pieces, in no particular order. Foreign objects are skipped.
@@ -135,6 +162,9 @@ impl External {
 
     async fn put_at(&self, path: &Path, bytes: Bytes) -> Result<(), ExternalError> {
         self.check_mounted().await?;
+        if self.is_directory() {
+            progress::note_file_transfer(bytes.len());
+        }
         match self.store.put(path, PutPayload::from_bytes(bytes)).await {
             Ok(_) => Ok(()),
             Err(object_store::Error::NotFound { .. }) => {
@@ -153,7 +183,8 @@ impl External {
         if got.meta.size != len as u64 {
             return Err(ExternalError::Damaged);
         }
-        if self.directory.is_some() {
+        if self.is_directory() {
+            progress::note_file_transfer(expected);
             return got.bytes().await.map_err(|error| self.failed(&error));
         }
         // The provider is not trusted to send only what it announced.
@@ -170,9 +201,7 @@ impl External {
 
     /// Without this check a directory that is gone would look empty, and the next write would create it again.
     async fn check_mounted(&self) -> Result<(), ExternalError> {
-        let Some(root) = &self.directory else { return Ok(()) };
-        let found = tokio::fs::metadata(root.as_ref()).await;
-        found.map(drop).map_err(|error| ExternalError::Failed(format!("{}: {error}", root.display())))
+        if self.is_directory() { self.in_directory(|_, _| Ok(())).await } else { Ok(()) }
     }
 
     fn failed(&self, error: &object_store::Error) -> ExternalError {

@@ -104,6 +104,7 @@ impl Vault {
         let vault = self.clone();
         let hashed = bytes.clone();
         let digest = blocking(&self.folder, move || {
+            prepare::check_mounted(&vault.folder)?;
             vault.check_room(u64::from(len))?;
             Ok(*blake3::hash(&hashed).as_bytes())
         });
@@ -111,6 +112,9 @@ impl Vault {
         let name = ChunkName { placement, placed_at, index, digest: chunk.digest };
         let put = self.store.put(&name.path(), PutPayload::from_bytes(bytes)).await;
         put.map_err(|error| failed(&self.file(&name), &error))?;
+        // The disk may have gone since the first check, and the chunk then lies under its mount point.
+        let folder = self.folder.clone();
+        blocking(&self.folder, move || prepare::check_mounted(&folder)).await?;
         Ok(chunk)
     }
 

@@ -35,6 +35,14 @@ pub(super) fn check(folder: &Path) -> Result<(), VaultError> {
     }
 }
 
+/// The version file is the marker of this store. Without it, a write would create its directory in an empty mount point.
+pub(super) fn check_mounted(folder: &Path) -> Result<(), VaultError> {
+    check(folder).map_err(|error| match error {
+        VaultError::Missing(file) => VaultError::Io { file, reason: "it is missing; is the disk mounted?".to_owned() },
+        other => other,
+    })
+}
+
 /// Makes all folders first and the version last, so that a vault with a version is a whole one.
 fn make(folder: &Path, version: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
