@@ -34,6 +34,7 @@ pub use check::is_bucket_name;
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
 pub use logic::LOGIC_WITH_IDENTITIES;
+pub use logic::LOGIC_WITH_VAULT_REPORTS;
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_BATCHES, LOGIC_WITH_COSIGNATURES,
     LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_FORWARD_IDS, LOGIC_WITH_PACKED_ROWS,

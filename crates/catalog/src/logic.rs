@@ -26,6 +26,8 @@ pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 pub const LOGIC_WITH_IDENTITIES: u32 = 5;
 /// The version that knows external vaults, and whose members push chunks and remove surplus copies.
 pub const LOGIC_WITH_VAULTS: u32 = 5;
+/// The version whose members report on their vaults, and read pieces for each other's scrubs.
+pub const LOGIC_WITH_VAULT_REPORTS: u32 = 6;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.

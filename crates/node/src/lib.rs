@@ -66,6 +66,7 @@ pub mod grant {
 
 pub use api::MemberHealth;
 pub use api::operate::OperateError;
+pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{AutopilotError, RecordedDecision};
 pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
 pub use api::{LogPage, LogQuery};
@@ -88,6 +89,6 @@ pub use host::keys::Secret;
 pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::rotation::RotationError;
-pub use net::repair::Report as RepairReport;
+pub use net::repair::{Report as RepairReport, VaultLoad};
 pub use offline::{backup, progress, rescue, salvage, verify};
 pub use replica::usage::Usage;

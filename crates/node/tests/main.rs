@@ -3,6 +3,7 @@
 #![recursion_limit = "256"]
 
 // Test support.
+mod cloud;
 mod cluster;
 mod common;
 mod filled;
@@ -37,5 +38,8 @@ mod rollback;
 mod storage;
 mod tamper;
 mod transactions;
+mod vault_links;
+mod vault_markers;
+mod vault_upkeep;
 mod verify;
 mod watch;

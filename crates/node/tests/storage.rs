@@ -17,11 +17,11 @@ use crate::cluster::{Group, within};
 use crate::common::{self, bytes, create_bucket, put};
 use crate::filled::files;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const LEN: usize = 140_000;
-const CLOUDS: [&str; 3] = ["a", "b", "c"];
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const LEN: usize = 140_000;
+pub(crate) const CLOUDS: [&str; 3] = ["a", "b", "c"];
 
-fn eager() -> StorageConfig {
+pub(crate) fn eager() -> StorageConfig {
     let (often, soon) = (Duration::from_millis(400), Duration::from_secs(1));
     StorageConfig { repair_every: often, repair_after: soon, grace: 2 * soon, ..StorageConfig::default() }
 }
@@ -86,13 +86,18 @@ pub(crate) fn rot(path: &Path) {
     fs::OpenOptions::new().write(true).open(path).unwrap().write_all_at(&[byte], 99).unwrap();
 }
 
-async fn range(node: &Node, bucket: &str, key: &str, range: std::ops::Range<u64>) -> Result<Vec<u8>, BodyError> {
+pub(crate) async fn range(
+    node: &Node,
+    bucket: &str,
+    key: &str,
+    range: std::ops::Range<u64>,
+) -> Result<Vec<u8>, BodyError> {
     within(TIMEOUT, async || node.catch_up(bucket, key).await.ok()).await;
     let object = node.object(bucket, key, None).unwrap().unwrap();
     Ok(node.body(&object, range).try_collect::<Vec<_>>().await?.concat())
 }
 
-async fn reads_all(node: &Node, objects: u64) {
+pub(crate) async fn reads_all(node: &Node, objects: u64) {
     for seed in 0..objects {
         assert!(
             range(node, "photos", &format!("o{seed}"), 0..LEN as u64).await.unwrap() == bytes(seed, LEN),
@@ -101,7 +106,7 @@ async fn reads_all(node: &Node, objects: u64) {
     }
 }
 
-async fn scrub(node: &Node) -> ScrubStatus {
+pub(crate) async fn scrub(node: &Node) -> ScrubStatus {
     within(TIMEOUT, async || {
         node.start_scrub(None).await.ok()?;
         Some(within(TIMEOUT, async || node.scrub_status().filter(|scrub| scrub.done)).await)
@@ -110,18 +115,18 @@ async fn scrub(node: &Node) -> ScrubStatus {
     .await
 }
 
-async fn reports(node: &Node, holds: impl Fn(&RepairReport) -> bool) {
+pub(crate) async fn reports(node: &Node, holds: impl Fn(&RepairReport) -> bool) {
     within(TIMEOUT, async || Some(node.health()).filter(|health| health.repair_is_current)?.repair.filter(&holds))
         .await;
 }
 
-fn spec(root: &Path, name: &str) -> VaultSpec {
+pub(crate) fn spec(root: &Path, name: &str) -> VaultSpec {
     let directory = root.join(format!("cloud-{name}"));
     fs::create_dir_all(&directory).unwrap();
     VaultSpec { name: name.to_owned(), url: directory.display().to_string(), region: name.to_owned(), endpoint: None }
 }
 
-fn rule(vaults: &[&str], data: u8, parity: u8) -> Option<Rule> {
+pub(crate) fn rule(vaults: &[&str], data: u8, parity: u8) -> Option<Rule> {
     Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity })
 }
 
@@ -270,6 +275,7 @@ async fn coded_bodies_move_in_survive_any_vault_and_move_out() {
     scrub(node).await;
     fs::remove_dir_all(cloud("b")).and_then(|()| fs::create_dir(cloud("b"))).unwrap();
     reads_all(group.node(3), 3).await;
+    within(TIMEOUT, async || node.adopt_vault("b").await.ok()).await;
     within(TIMEOUT, async || is_coded(3)).await;
 
     // With one vault down, a write becomes two copies; with two down, it is refused.

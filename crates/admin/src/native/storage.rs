@@ -71,7 +71,7 @@ fn refused(reason: &StorageError) -> S3Error {
         StorageError::NoSuchBucket => s3_error!(NoSuchBucket),
         StorageError::Invalid(_) => custom("InvalidStorageChange", StatusCode::BAD_REQUEST),
         StorageError::NoSuchVault(_) => custom("NoSuchVault", StatusCode::NOT_FOUND),
-        StorageError::Unusable(..) => custom("VaultUnusable", StatusCode::CONFLICT),
+        StorageError::Unusable(..) | StorageError::NotAdopted(..) => custom("VaultUnusable", StatusCode::CONFLICT),
         StorageError::InUse(..) => custom("VaultInUse", StatusCode::CONFLICT),
         StorageError::Busy => custom("ScrubRunning", StatusCode::CONFLICT),
     }

@@ -34,6 +34,12 @@ pub fn newest_reference(state: &dyn StateRead, placement: PlacementId) -> Result
     Ok(newest)
 }
 
+/// The body that a row of the catalog refers to, if it is a reference.
+#[must_use]
+pub fn body_of_reference(place: &[u8]) -> Option<PlacementId> {
+    place.strip_prefix(&key::all_references())?.first_chunk().copied().map(PlacementId)
+}
+
 /// An object version, or a multipart upload in progress, that refers to a body.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BodyOwner {

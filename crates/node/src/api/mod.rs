@@ -13,6 +13,7 @@ mod peers;
 mod requests;
 mod status;
 mod storage;
+pub(crate) mod upkeep;
 
 use std::sync::Arc;
 

@@ -77,6 +77,7 @@ pub(super) async fn serve(
         | Request::Publish(_)
         | Request::Scrubbed(_)
         | Request::PauseCollection(..)
+        | Request::Vaults(_)
         | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
         Request::Backup(request) => Box::pin(exports.serve_peer(group, &request)).await?,
         Request::Hold => encode(&hold_all(group).await?),

@@ -13,10 +13,11 @@ use types::storage::{ConfigureStorage, Rule, VaultSpec, VaultState, is_vault_nam
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
+use super::upkeep::{ScrubPace, VaultUpkeep};
 use crate::blobs::health::StorageCounters;
-use crate::blobs::vaults::VaultTraffic;
+use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
-use crate::group::repair::{self, Findings, PassError, Purpose, peers};
+use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
 use crate::host::clock;
 use crate::host::keys::pieces::StorageKey;
 use crate::host::keys::random;
@@ -39,6 +40,8 @@ pub struct HealthStatus {
     pub repair_is_current: bool,
     /// Every copy has been read since this time, in Unix milliseconds; absent before the first complete scrub.
     pub scrubbed_ms: Option<u64>,
+    /// Whether the background scrub meets its period.
+    pub scrub: ScrubPace,
     /// The external vaults.
     pub vaults: Vec<VaultStatus>,
     /// Bytes in the disk cache of remote chunks.
@@ -64,6 +67,10 @@ pub struct VaultStatus {
     pub state: &'static str,
     /// Why requests fail, while they do.
     pub trouble: Option<String>,
+    /// It fails because its marker is missing or wrong.
+    pub unrecognised: bool,
+    /// What scrub and repair ask of it in 30 days; absent until a repair pass has seen it.
+    pub monthly: Option<VaultUpkeep>,
     /// Referenced bytes at the last repair pass.
     pub stored_bytes: Option<u64>,
     /// What this node has asked of it.
@@ -94,6 +101,24 @@ pub(super) struct Scrub {
     ended: Mutex<Option<Result<(), String>>>,
 }
 
+/// An object that shows whether all members see the same storage.
+struct TestObject {
+    vault: Handle,
+    token: [u8; 16],
+}
+
+impl TestObject {
+    async fn remove(&self) {
+        let removed = self.vault.call(|client| async move {
+            client.delete_probe(&self.token).await?;
+            client.remove_probe_folder().await;
+            Ok(())
+        });
+        // What is left is harmless.
+        let _ = removed.await;
+    }
+}
+
 /// Why a storage request was not carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -109,6 +134,9 @@ pub enum StorageError {
     /// A member cannot use the vault.
     #[error("the vault {0} was not added: {1}")]
     Unusable(String, String),
+    /// A member cannot use the storage at the vault's location.
+    #[error("the vault {0} was not adopted: {1}")]
+    NotAdopted(String, String),
     /// Objects depend on the vault.
     #[error("the vault {0} is draining and was not removed, because of {1}; try again, or use --force")]
     InUse(String, String),
@@ -132,6 +160,8 @@ impl Node {
         let unreachable: Vec<u32> = membership.members.iter().filter(is_absent).map(|member| member.0).collect();
         let (health, vaults) = (&group.blobs.health, group.blobs.vaults().unwrap_or_default());
         let repair = health.report.lock().clone();
+        let config = &group.host.config.storage;
+        let scrub = ScrubPace::new(config, repair.as_ref(), crate::jobs::scrub::age(group));
         let statuses = vaults.handles.iter().map(|vault| VaultStatus {
             name: vault.name().to_owned(),
             url: vault.row.spec.url.clone(),
@@ -144,6 +174,8 @@ impl Node {
                 VaultState::Inherited => "inherited",
             },
             trouble: vault.trouble().map(|(_, reason)| reason),
+            unrecognised: vault.is_unrecognised(),
+            monthly: repair.as_ref().and_then(|report| VaultUpkeep::new(config, &scrub, report, vault.name())),
             stored_bytes: repair.as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied()),
             traffic: vault.traffic(),
         });
@@ -157,6 +189,7 @@ impl Node {
                 .is_some_and(|report| report.checked_ms > 0 && report.generation == vaults.row.generation),
             repair,
             scrubbed_ms: health.scrubbed_ms.lock().iter().min().copied().filter(|at| *at > 0),
+            scrub,
             cache_bytes: group.blobs.cache.len(),
             counters: health.counters(),
         }
@@ -211,15 +244,64 @@ impl Node {
         }
         Location::parse(&spec.url, spec.endpoint.as_deref())
             .map_err(|error| StorageError::Invalid(error.to_string()))?;
-        let (group, membership, token) = (self.group(), self.membership(), random());
+        let (group, membership) = (self.group(), self.membership());
         if membership.logic < catalog::LOGIC_WITH_VAULTS && membership.members != [self.replica()] {
             return Err(WriteError::Outdated { has: membership.logic, needed: catalog::LOGIC_WITH_VAULTS }.into());
         }
         let unusable = |reason: String| StorageError::Unusable(spec.name.clone(), reason);
-        let vault = peers::candidate(group, spec.clone())
-            .ok_or_else(|| unusable("the cluster key does not work".to_owned()))?;
+        self.catch_up_shared().await?;
+        let known = group.blobs.vaults()?.named(&spec.name).cloned();
+        // Adding a vault again must not mark the empty mount point of a vault that holds data.
+        if let Some(known) = known.as_ref().filter(|known| known.row.spec == spec) {
+            known.recognise().await.map_err(|failure| unusable(failure.source.to_string()))?;
+        }
+        let test = self.test_vault(&spec).await.map_err(unusable)?;
+        let sealed_key = StorageKey::draw(&group.host.keys.cluster);
+        let added = async {
+            self.configure_storage(principal, ConfigureStorage::AddVault { vault: spec.clone(), sealed_key }).await?;
+            self.catch_up_shared().await.map_err(StorageError::from)
+        };
+        let added = Box::pin(added).await;
+        // If the vault is added and not marked, the test folder stays as the evidence on which members mark it.
+        if added.is_ok()
+            && let Some(vault) = group.blobs.vaults()?.named(&spec.name).filter(|_| known.is_none())
+            && let Err(failure) = vault.mark().await
+        {
+            tracing::warn!(%failure, "a new vault has no marker yet");
+        } else if !matches!(added, Err(StorageError::Write(_))) {
+            test.remove().await;
+        }
+        added
+    }
+
+    /// Takes the storage at a vault's location into use although it lacks the vault's marker, because it was emptied or
+    /// replaced. Every reachable member must see the same storage. Repair then writes what is missing.
+    pub async fn adopt_vault(&self, name: &str) -> Result<(), StorageError> {
+        self.catch_up_shared().await?;
+        let vault = self.group().blobs.vaults()?.named(name).cloned();
+        let vault = vault.ok_or_else(|| StorageError::NoSuchVault(name.to_owned()))?;
+        let refused = |reason: String| StorageError::NotAdopted(name.to_owned(), reason);
+        if !vault.is_own() {
+            return Err(refused("it is inherited, and only read".to_owned()));
+        }
+        self.test_vault(&vault.row.spec).await.map_err(refused)?.remove().await;
+        let adopted = async {
+            vault.reload().await?;
+            vault.mark().await?;
+            vault.probe(None).await
+        };
+        Box::pin(adopted).await.map_err(|failure| refused(failure.source.to_string()))?;
+        tracing::warn!(vault = name, "an operator has adopted the storage at a vault's location");
+        reports::relist(self.group(), (0..=u8::MAX).collect()).await;
+        Ok(())
+    }
+
+    /// Has every reachable member use a location, and read an object that this one wrote. The error names the members.
+    async fn test_vault(&self, spec: &VaultSpec) -> Result<TestObject, String> {
+        let (group, membership, token) = (self.group(), self.membership(), random());
+        let vault = peers::candidate(group, spec.clone()).ok_or("the cluster key does not work")?;
         let written = vault.call(|client| async move { client.put_probe(&token).await }).await;
-        written.map_err(|failure| unusable(format!("{}: {}", self.label(self.replica()), failure.source)))?;
+        written.map_err(|failure| format!("{}: {}", self.label(self.replica()), failure.source))?;
         let request = Request::TestVault(spec.clone(), PlacementId(token));
         let is_up = |member: &ReplicaId| *member == self.replica() || group.links.is_up(*member);
         let members: Vec<ReplicaId> = membership.members.iter().copied().filter(is_up).collect();
@@ -230,12 +312,12 @@ impl Node {
             let problem = tested.unwrap_or_else(|error| Some(error.to_string()));
             problems.extend(problem.map(|problem| format!("{}: {problem}", self.label(*member))));
         }
-        let _ = vault.call(|client| async move { client.delete_probe(&token).await }).await;
-        if !problems.is_empty() {
-            return Err(unusable(problems.join("; ")));
+        let test = TestObject { vault, token };
+        if problems.is_empty() {
+            return Ok(test);
         }
-        let sealed_key = StorageKey::draw(&group.host.keys.cluster);
-        self.configure_storage(principal, ConfigureStorage::AddVault { vault: spec, sealed_key }).await
+        test.remove().await;
+        Err(problems.join("; "))
     }
 
     /// Takes a vault out of all placement rules. Its contents then move in the background.

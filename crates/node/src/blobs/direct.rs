@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::{FutureExt as _, join_all};
+use futures::future::{FutureExt as _, try_join_all};
 use parking_lot::Mutex;
-use store::external::{External, ExternalError, Location, Shape, code};
-use tokio::sync::OnceCell;
+use store::external::{External, ExternalError, Shape, code};
 use tokio::time::timeout;
 use types::object::Chunk;
 
+use super::connection::{Connection, hung};
 use super::fetch::hedged;
 use super::grant::{ChunkGrant, PieceGrant, VaultAddress};
-use super::vaults::{REQUEST_TIMEOUT, credentials_file, read_credentials, stored_len, timed_out};
+use super::vaults::stored_len;
 use crate::host::keys::pieces::{PieceKey, sealed_len, whole_blocks};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
@@ -27,6 +27,8 @@ use crate::net::requests::WireChunk;
 const PAUSE: Duration = Duration::from_secs(30);
 /// Time after which a slow read is hedged with another piece.
 const HEDGE: Duration = Duration::from_secs(1);
+/// A chunk whose vault takes longer for its first probe is left to the member. The next chunk probes again.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients that are kept. A cluster has fewer vaults at any one time.
 const VAULTS_MAX: usize = 256;
 
@@ -51,7 +53,7 @@ pub struct DirectVaults {
 
 #[derive(Default)]
 struct Known {
-    client: Arc<OnceCell<External>>,
+    connection: Option<Arc<Connection>>,
     /// A member has found what this gateway wrote, so both mean the same storage.
     is_shared: bool,
     failed_at: Option<Instant>,
@@ -81,7 +83,12 @@ impl DirectVaults {
     /// Writes a test object, and returns the token under which a member should find it.
     pub async fn put_probe(&self, vault: &VaultAddress) -> Option<[u8; 16]> {
         let token = random();
-        self.call(vault, |client| async move { client.put_probe(&token).await }).await.map(|()| token)
+        let connection = &self.connection(vault)?;
+        let write = |client: External| async move {
+            connection.recognise(&client, Duration::ZERO).await?;
+            client.put_probe(&token).await
+        };
+        timeout(PROBE_TIMEOUT, self.call(vault, write)).await.ok()?.map(|()| token)
     }
 
     /// Records whether a member has found the test object.
@@ -107,9 +114,8 @@ impl DirectVaults {
             pieces.iter().map(seal).collect::<Option<Vec<Bytes>>>()
         });
         let Ok(Some(sealed)) = sealed.await else { return false };
-        let puts: Vec<_> =
-            grant.pieces.iter().zip(sealed).map(|(to, bytes)| self.put(grant.chunk, to, bytes)).collect();
-        join_all(puts).await.iter().all(Option::is_some)
+        let puts: Vec<_> = grant.pieces.iter().zip(sealed).map(|(to, bytes)| self.put(grant, to, bytes)).collect();
+        try_join_all(puts).await.is_ok()
     }
 
     /// Reads and verifies a range of a chunk.
@@ -145,11 +151,18 @@ impl DirectVaults {
         Some(bytes.into())
     }
 
-    async fn put(&self, chunk: WireChunk, piece: &PieceGrant, sealed: Bytes) -> Option<()> {
-        let (name, len) = (chunk.piece(piece.shape()), sealed.len());
-        self.call(&piece.vault, |client| async move { client.put(&name, sealed).await }).await?;
+    async fn put(&self, grant: &ChunkGrant, piece: &PieceGrant, sealed: Bytes) -> Result<(), ()> {
+        let (connection, len) = (self.connection(&piece.vault).ok_or(())?, sealed.len());
+        let others = grant.pieces.iter().filter(|other| other.vault != piece.vault);
+        let others: Vec<_> = others.filter_map(|other| self.connection(&other.vault)).collect();
+        let progress = connection.progress();
+        let stored = tokio::select! {
+            stored = connection.put(grant.chunk.piece(piece.shape()), sealed, &progress) => stored,
+            () = connection.hangs(&progress, &others) => Err(hung()),
+        };
+        stored.map_err(|error| self.pause(&piece.vault, &error))?;
         self.traffic.lock().written_bytes += len as u64;
-        Some(())
+        Ok(())
     }
 
     async fn get(&self, chunk: WireChunk, piece: &PieceGrant, blocks: Option<Range<usize>>) -> Option<(Shape, Bytes)> {
@@ -168,9 +181,7 @@ impl DirectVaults {
         vault: &VaultAddress,
         request: impl FnOnce(External) -> F,
     ) -> Option<T> {
-        let client = self.client(vault)?;
-        let called = async { request(client.get_or_try_init(|| self.connect(vault)).await?.clone()).await };
-        match timeout(REQUEST_TIMEOUT, called).await.unwrap_or_else(|_| Err(timed_out())) {
+        match self.connection(vault)?.call(request).await {
             Ok(value) => Some(value),
             // The body may not have moved here yet. Only a member can look elsewhere, and repair.
             Err(ExternalError::Missing | ExternalError::Damaged) => None,
@@ -182,23 +193,17 @@ impl DirectVaults {
     }
 
     /// `None` while the vault is left to the members.
-    fn client(&self, vault: &VaultAddress) -> Option<Arc<OnceCell<External>>> {
+    fn connection(&self, vault: &VaultAddress) -> Option<Arc<Connection>> {
         let mut all = self.known.lock();
         if all.len() > VAULTS_MAX {
             all.clear();
         }
         let known = all.entry(vault.clone()).or_default();
-        known.failed_at.is_none_or(|at| at.elapsed() > PAUSE).then(|| Arc::clone(&known.client))
-    }
-
-    async fn connect(&self, vault: &VaultAddress) -> Result<External, ExternalError> {
-        let file = self.credentials.as_ref().map(|directory| credentials_file(directory, &vault.name));
-        let vault = vault.clone();
-        let connected = blocking(move || {
-            let settings = read_credentials(file.as_deref())?;
-            Location::parse(&vault.url, vault.endpoint.as_deref())?.connect(&vault.folder, &settings)
-        });
-        connected.await.unwrap_or_else(|error| Err(ExternalError::Failed(error.to_string())))
+        let connect = || Connection::new(vault.clone(), self.credentials.as_deref());
+        known
+            .failed_at
+            .is_none_or(|at| at.elapsed() > PAUSE)
+            .then(|| known.connection.get_or_insert_with(connect).clone())
     }
 
     /// Forgets the client too, so that the credentials are read again.

@@ -297,7 +297,8 @@ impl Blobs {
 /// The pieces of a chunk that a vault lists.
 async fn listed(vault: Arc<Handle>, chunk: WireChunk, failures: &Failures) -> Vec<Piece> {
     let mut found = Vec::new();
-    let listing = vault.list(Listing::Body(chunk.placement), |name, _| {
+    let plan = [Listing::Body(chunk.placement)];
+    let listing = vault.list(&plan, |name, _| {
         if name.index == chunk.index {
             found.push((vault.clone(), name.shape));
         }

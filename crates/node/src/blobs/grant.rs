@@ -1,6 +1,7 @@
 //! What a member gives a stateless gateway so that it can read or write one chunk in the external vaults: the places of
 //! the chunk's pieces and their keys. No key in a grant opens any other piece (`docs/formats/gateway.md`).
 
+use catalog::rows::VaultRow;
 use minicbor::{Decode, Encode};
 use store::external::Shape;
 use zeroize::ZeroizeOnDrop;
@@ -26,6 +27,13 @@ pub struct VaultAddress {
     pub(super) endpoint: Option<String>,
     #[n(3)]
     pub(super) folder: String,
+}
+
+impl VaultAddress {
+    pub(super) fn of(row: &VaultRow) -> Self {
+        let (name, url, endpoint) = (row.spec.name.clone(), row.spec.url.clone(), row.spec.endpoint.clone());
+        Self { name, url, endpoint, folder: row.folder.clone() }
+    }
 }
 
 /// The pieces of one chunk.
@@ -73,12 +81,7 @@ impl ChunkGrant {
 
     fn new(chunk: WireChunk, pieces: &[Piece]) -> Self {
         let grant = |(vault, shape): &Piece| PieceGrant {
-            vault: VaultAddress {
-                name: vault.name().to_owned(),
-                url: vault.row.spec.url.clone(),
-                endpoint: vault.row.spec.endpoint.clone(),
-                folder: vault.row.folder.clone(),
-            },
+            vault: VaultAddress::of(&vault.row),
             shape: (shape.data, shape.parity, shape.shard),
             key: KeyBytes(*vault.piece_key(chunk, *shape).bytes()),
         };

@@ -1,12 +1,14 @@
 //! What this node knows of the health of large bodies: the last repair report, suspect chunks, and counters.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use types::ReplicaId;
 use types::object::PlacementId;
 
+use super::garbage::Garbage;
+use super::survey::Survey;
 use crate::net::repair::Report;
 use crate::net::requests::WireChunk;
 
@@ -43,8 +45,12 @@ pub(crate) struct Health {
     pub(crate) scrubbed_ms: Mutex<Vec<u64>>,
     /// Since when each unreachable member has been so.
     pub(crate) absent: Mutex<BTreeMap<ReplicaId, Instant>>,
-    /// Unreferenced bodies in external vaults, and when a sweep first found each.
-    pub(crate) garbage: Mutex<HashMap<PlacementId, Instant>>,
+    /// When this node began to scrub, in Unix milliseconds.
+    pub(crate) scrub_since_ms: Mutex<u64>,
+    pub(crate) garbage: Mutex<Garbage>,
+    /// Held during a sweep of the external vaults.
+    pub(crate) sweeping: tokio::sync::Mutex<()>,
+    pub(crate) survey: Mutex<Survey>,
     /// The generation of the placement rules, and when this node first saw it.
     generation: Mutex<(u64, Instant)>,
 }
@@ -57,7 +63,10 @@ impl Default for Health {
             report: Mutex::default(),
             scrubbed_ms: Mutex::new(vec![0; 256]),
             absent: Mutex::default(),
+            scrub_since_ms: Mutex::default(),
             garbage: Mutex::default(),
+            sweeping: tokio::sync::Mutex::default(),
+            survey: Mutex::default(),
             generation: Mutex::new((0, Instant::now())),
         }
     }
@@ -77,6 +86,17 @@ impl Health {
         if suspects.len() < SUSPECTS_MAX {
             suspects.insert((chunk.placement, chunk.index));
         }
+    }
+
+    /// The pieces in the fullest vault, at the last repair pass.
+    pub(crate) fn pieces_max(&self) -> u64 {
+        let report = self.report.lock();
+        report
+            .iter()
+            .flat_map(|report| report.vault_loads.iter().flatten())
+            .map(|(_, load)| load.pieces)
+            .max()
+            .unwrap_or(0)
     }
 
     /// For how long this node has known a generation of the rules.

@@ -3,19 +3,24 @@
 
 mod cache;
 mod chunks;
+mod connection;
 pub(crate) mod direct;
 mod erased;
 pub(crate) mod fetch;
+pub(crate) mod garbage;
 pub(crate) mod grant;
 pub(crate) mod health;
+pub(crate) mod listings;
 mod pauses;
 mod range;
 pub(crate) mod renew;
 pub(crate) mod store;
 mod successor;
 mod surplus;
+pub(crate) mod survey;
 pub(crate) mod topology;
 pub(crate) mod vaults;
+mod window;
 pub(crate) mod writer;
 
 use std::sync::Arc;

@@ -75,6 +75,22 @@ impl Placed {
 pub(crate) struct WritesInFlight;
 
 impl Blobs {
+    /// Forgets a body that no command will name. What it left in external vaults becomes garbage.
+    pub(super) fn abandon(&self, id: PlacementId) {
+        let at = self.placed.0.lock().remove(&id);
+        if at.is_some_and(|at| at.stripe.is_some()) {
+            self.health.garbage.lock().note(id, None);
+        }
+    }
+
+    /// Tells repair if a body that is stored under one rule is about to be named in a bucket with another.
+    fn compare_rules(&self, stored: Option<&Stripe>, bucket: &str) {
+        let rule = |stripe: Option<&Stripe>| stripe.map(|stripe| stripe.rule.clone());
+        if !self.stripe(bucket).is_ok_and(|wanted| rule(wanted.as_deref()) == rule(stored)) {
+            self.health.survey.lock().distrust(self.host.config.write_timeout * 2);
+        }
+    }
+
     /// Reads a chunk of a body that this node has just stored.
     pub(super) async fn read_back(
         &self,
@@ -137,6 +153,20 @@ impl<'a> Named<'a> {
             Op::Transact(transact) => transact.operations.iter().filter_map(of_operation).collect(),
             _ => Vec::new(),
         };
+        let compare = |copy: &types::command::CopyObject| {
+            if copy.anew.is_none() && copy.source.bucket != copy.bucket {
+                blobs.compare_rules(blobs.stripe(&copy.source.bucket).ok().flatten().as_deref(), &copy.bucket);
+            }
+        };
+        match op {
+            Op::CopyObject(copy) => compare(copy),
+            Op::Transact(transact) => transact.operations.iter().for_each(|operation| {
+                if let Operation::Copy(copy) = operation {
+                    compare(copy);
+                }
+            }),
+            _ => {}
+        }
         if !bodies.is_empty() {
             let mut known = blobs.placed.0.lock();
             for (_, body) in &bodies {
@@ -160,14 +190,20 @@ impl<'a> Named<'a> {
         let (blobs, failed) = (self.blobs, |error: types::state::ReadError| WriteError::Body(error.to_string()));
         loop {
             let (epoch, vaults) = (blobs.membership().epoch, blobs.vaults().map_err(failed)?);
-            let old = match blobs.placed.0.lock().get_mut(&body.id) {
+            let (old, is_current) = match blobs.placed.0.lock().get_mut(&body.id) {
                 None => return Ok(()),
                 Some(at) if at.is_current(epoch, &vaults) => {
                     (at.epoch, at.generation) = (epoch, vaults.row.generation);
-                    return Ok(());
+                    (at.stripe.clone(), true)
                 }
-                Some(at) => at.stripe.clone(),
+                Some(at) => (at.stripe.clone(), false),
             };
+            if !vaults.handles.is_empty() {
+                blobs.compare_rules(old.as_deref(), bucket);
+            }
+            if is_current {
+                return Ok(());
+            }
             let new = blobs.stripe(bucket).map_err(failed)?;
             let (from, to) = (old.as_deref(), new.as_deref());
             let again = |index: u32| async move {
@@ -185,10 +221,12 @@ impl<'a> Named<'a> {
 
 impl Drop for Named<'_> {
     fn drop(&mut self) {
-        if !self.bodies.is_empty() {
-            let mut known = self.blobs.placed.0.lock();
-            for (_, body) in &self.bodies {
-                known.remove(&body.id);
+        for (_, body) in &self.bodies {
+            let at = self.blobs.placed.0.lock().remove(&body.id);
+            // The write may have been refused. If it is only late, the sweep finds the body referenced.
+            let is_referenced = || self.blobs.with_rows(|rows| catalog::query::body_referenced(rows, body.id));
+            if at.is_some_and(|at| at.stripe.is_some()) && !is_referenced().unwrap_or(false) {
+                self.blobs.health.garbage.lock().note(body.id, None);
             }
         }
     }

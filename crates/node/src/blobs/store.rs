@@ -6,14 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use store::external::{Shape, code};
+use store::external::{ExternalError, Shape, code};
 use store::vault::VaultError;
 use types::Timestamp;
+use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
 
 use super::Blobs;
-use super::topology::{Piece, Stripe, copies};
-use super::vaults::VaultFailure;
+use super::topology::{Piece, Stripe, copies, has};
+use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{Request, WireChunk};
@@ -35,7 +36,12 @@ impl Blobs {
         let len = u32::try_from(bytes.len()).map_err(|error| WriteError::Body(error.to_string()))?;
         let chunk = WireChunk::new(id, placed_at, index, Chunk { len, digest });
         match stripe {
-            Some(stripe) => store_in_vaults(stripe, chunk, bytes).await?,
+            Some(stripe) => {
+                if !Box::pin(store_in_vaults(stripe, chunk, bytes)).await? {
+                    // A command may name the body for this long.
+                    self.health.survey.lock().distrust(Duration::from_nanos(PLACEMENT_AGE_NS_MAX) * 2);
+                }
+            }
             None => self.store_on_members(chunk, bytes).await?,
         }
         Ok(chunk.chunk)
@@ -94,75 +100,79 @@ impl Blobs {
 }
 
 /// Writes the pieces of the rule. Where a vault fails, a spare takes its piece; if the result would still not survive
-/// another failure, the working vaults get full copies. Repair restores the rule later.
-async fn store_in_vaults(stripe: &Stripe, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
+/// another failure, the working vaults get full copies. Repair restores the rule later. A vault that is only slow has not
+/// failed, and one that has failed is not tried again. Returns whether the chunk is stored just as the rule says.
+async fn store_in_vaults(stripe: &Stripe, chunk: WireChunk, bytes: Bytes) -> Result<bool, WriteError> {
     let (wanted, spares) = stripe.assign(chunk.placement);
-    let mut attempt = Attempt { chunk, stored: Vec::new(), failures: Vec::new() };
-    let working = || stripe.vaults.iter().filter(|vault| vault.trouble().is_none());
-    let copy = |vault: &Arc<_>| (Arc::clone(vault), Shape::COPY);
-    // Two rounds: the second one uses spares for the vaults that failed in the first.
-    for _ in 0..2 {
-        let is_unused = |vault: &&Arc<_>| !attempt.stored.iter().any(|(used, _)| Arc::ptr_eq(used, vault));
-        let mut spares = spares.iter().filter(is_unused).filter(|vault| vault.trouble().is_none());
-        let is_stored = |(vault, shape): &&Piece| {
-            attempt.stored.iter().any(|(used, done)| done == shape && (shape.data > 1 || Arc::ptr_eq(used, vault)))
-        };
-        let place = |(vault, shape): &Piece| {
-            Some((if vault.trouble().is_none() { vault } else { spares.next()? }.clone(), *shape))
-        };
-        let round: Vec<Piece> = wanted.iter().filter(|piece| !is_stored(piece)).filter_map(place).collect();
-        if !stripe.is_safe(&[&attempt.stored[..], &round].concat()) {
-            break;
-        }
-        attempt.write(round, &bytes).await?;
-        if attempt.stored.len() >= wanted.len() {
-            break;
-        }
-    }
-    if !stripe.is_safe(&attempt.stored) {
-        let mut round: Vec<Piece> = Vec::new();
-        for vault in working() {
-            if !stripe.is_safe(&round) {
-                round.push(copy(vault));
+    let mut attempt = Attempt { stripe, wanted, spares, stored: Vec::new(), failures: Vec::new() };
+    // A vault that is marked as down may be back, so it is tried before the write is refused.
+    while let Some(round) = attempt.next_round(false).or_else(|| attempt.next_round(true)) {
+        let failures_before = attempt.failures.len();
+        for (piece, result) in round.iter().zip(put_pieces(chunk, &round, &bytes, Some(stripe)).await?) {
+            match result {
+                Ok(()) => attempt.stored.push(piece.clone()),
+                Err(failure) => attempt.failures.push(failure),
             }
         }
-        if !stripe.is_safe(&round) {
-            // A vault that is marked as down may be back, so all are tried before the write is refused.
-            round = stripe.vaults.iter().map(copy).collect();
+        if attempt.failures.len() == failures_before {
+            let Attempt { wanted, stored, failures, .. } = &attempt;
+            return Ok(failures.is_empty() && wanted.iter().all(|piece| has(stored, piece)));
         }
-        attempt.write(round, &bytes).await?;
     }
-    if stripe.is_safe(&attempt.stored) {
-        return Ok(());
+    if attempt.failures.iter().any(|failure| matches!(failure.source, ExternalError::Stalled(_))) {
+        return Err(WriteError::SlowDown("the link to a vault is too slow"));
     }
+    attempt.failures.extend(stripe.vaults.iter().filter_map(|vault| vault.outage()));
     let reasons: std::collections::BTreeSet<String> = attempt.failures.iter().map(ToString::to_string).collect();
     Err(WriteError::Vaults(reasons.into_iter().collect::<Vec<_>>().join("; ")))
 }
 
-struct Attempt {
-    chunk: WireChunk,
+struct Attempt<'a> {
+    stripe: &'a Stripe,
+    wanted: Vec<Piece>,
+    spares: Vec<Arc<Handle>>,
     stored: Vec<Piece>,
     failures: Vec<VaultFailure>,
 }
 
-impl Attempt {
-    async fn write(&mut self, pieces: Vec<Piece>, bytes: &Bytes) -> Result<(), WriteError> {
-        let results = put_pieces(self.chunk, &pieces, bytes).await?;
-        for (piece, result) in pieces.into_iter().zip(results) {
-            match result {
-                Ok(()) => self.stored.push(piece),
-                Err(failure) => self.failures.push(failure),
+impl Attempt<'_> {
+    /// Pieces that make the chunk safe together with the stored ones; `None` if the usable vaults do not suffice.
+    fn next_round(&self, tries_down: bool) -> Option<Vec<Piece>> {
+        let is_usable = |vault: &Arc<Handle>| {
+            (tries_down || vault.trouble().is_none())
+                && self.failures.iter().all(|failure| failure.vault != vault.name())
+        };
+        let is_safe = |round: &[Piece]| self.stripe.is_safe(&[&self.stored[..], round].concat());
+        let is_unused = |vault: &&Arc<Handle>| !self.stored.iter().any(|(used, _)| Arc::ptr_eq(used, vault));
+        let mut spares = self.spares.iter().filter(is_unused).filter(|vault| is_usable(vault));
+        let is_stored = |(vault, shape): &&Piece| {
+            self.stored.iter().any(|(used, done)| done == shape && (shape.data > 1 || Arc::ptr_eq(used, vault)))
+        };
+        let place =
+            |(vault, shape): &Piece| Some((if is_usable(vault) { vault } else { spares.next()? }.clone(), *shape));
+        let round: Vec<Piece> = self.wanted.iter().filter(|piece| !is_stored(piece)).filter_map(place).collect();
+        if is_safe(&round) {
+            return Some(round);
+        }
+        let mut copies = Vec::new();
+        let usable = self.stripe.vaults.iter().filter(|vault| is_usable(vault));
+        for copy in usable.map(|vault| (vault.clone(), Shape::COPY)).filter(|copy| !has(&self.stored, copy)) {
+            copies.push(copy);
+            if is_safe(&copies) {
+                return Some(copies);
             }
         }
-        Ok(())
+        None
     }
 }
 
-/// Encodes a verified chunk and writes these pieces of it concurrently. Returns one result for each.
+/// Encodes a verified chunk and writes these pieces of it concurrently. Returns one result for each. With a `stripe`, does
+/// not wait for a hung vault that the stripe can do without.
 pub(crate) async fn put_pieces(
     chunk: WireChunk,
     pieces: &[Piece],
     bytes: &Bytes,
+    stripe: Option<&Stripe>,
 ) -> Result<Vec<Result<(), VaultFailure>>, WriteError> {
     let (shapes, bytes): (Vec<Shape>, _) = (pieces.iter().map(|(_, shape)| *shape).collect(), bytes.clone());
     let cut = blocking(move || {
@@ -177,6 +187,6 @@ pub(crate) async fn put_pieces(
     });
     let plain = cut.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))?;
     let puts: Vec<_> =
-        pieces.iter().zip(plain).map(|((vault, shape), plain)| vault.put(chunk, *shape, plain)).collect();
+        pieces.iter().zip(plain).map(|((vault, shape), plain)| vault.put(chunk, *shape, plain, stripe)).collect();
     Ok(join_all(puts).await)
 }

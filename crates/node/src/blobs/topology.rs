@@ -9,9 +9,14 @@ use types::object::PlacementId;
 use types::storage::Rule;
 
 use super::vaults::Handle;
+use super::window::Window;
 
 /// A piece of a chunk in one vault.
 pub(crate) type Piece = (Arc<Handle>, Shape);
+
+pub(crate) fn has(pieces: &[Piece], (vault, shape): &Piece) -> bool {
+    pieces.iter().any(|(other, known)| known == shape && other.name() == vault.name())
+}
 
 /// Members in the order in which they should hold a body (rendezvous hashing).
 ///
@@ -35,6 +40,8 @@ fn score(body: PlacementId, holder: &[u8]) -> [u8; 32] {
 pub(crate) struct Stripe {
     pub(crate) rule: Rule,
     pub(crate) vaults: Vec<Arc<Handle>>,
+    /// Shared by the rules that name the same vaults.
+    pub(super) window: Arc<Window>,
 }
 
 impl Stripe {

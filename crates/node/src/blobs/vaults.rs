@@ -1,9 +1,8 @@
 //! The external vaults as this node uses them: clients, encryption, health and counters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,20 +12,32 @@ use catalog::rows::{StorageRow, VaultRow};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use store::external::code::shard_len;
-use store::external::{External, ExternalError, Listing, Location, PieceName, Settings, Shape};
+use store::external::{External, ExternalError, Listing, PieceName, Progress, Shape};
+use tokio::sync::watch;
 use types::state::{ReadError, StateRead};
 use types::storage::{Rule, VaultState};
 
+use super::connection::{Connection, hung, unless_stalled};
+use super::grant::VaultAddress;
 use super::topology::Stripe;
+use super::window::Window;
 use crate::host::Host;
-use crate::host::folder::RESTORED;
+use crate::host::folder::{RESTORED, write_durably};
 use crate::host::keys::pieces::{PieceKey, StorageKey, sealed_len};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
+use crate::net::repair::VaultDistance;
 use crate::net::requests::WireChunk;
 
-/// The longest that a request, or one page of a listing, may take.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// In the data directory. It holds an empty file for each vault whose marker this member has seen.
+const MARKED: &str = "marked";
+/// A request waits this long for the member's first check of a vault, which may write its marker.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two probes of a failing vault is a tenth of the outage so far, within these bounds.
+const PROBE_PAUSE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(30)];
+/// A vault's round trip is measured this rarely, and for at most this long.
+const MEASURE_EVERY: Duration = Duration::from_secs(24 * 3600);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A failed request to a vault.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -39,7 +50,7 @@ pub(crate) struct VaultFailure {
 /// What this node has asked of one vault since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize)]
 pub struct VaultTraffic {
-    /// Requests, not counting retries and further pages.
+    /// Requests, with retries and the pages of listings.
     pub requests: u64,
     /// Those that failed or returned wrong bytes.
     pub errors: u64,
@@ -58,6 +69,8 @@ pub(crate) struct Vaults {
     pub(crate) handles: Vec<Arc<Handle>>,
     /// This data directory was restored or rescued, and has not yet left the folders of its source.
     pub(crate) is_restored: bool,
+    /// The upload window of each list of vaults that a rule names.
+    windows: Mutex<BTreeMap<Vec<String>, Arc<Window>>>,
 }
 
 impl Vaults {
@@ -77,7 +90,7 @@ impl Vaults {
             }
             handles.push(Arc::new(handle));
         }
-        Ok(Self { row, handles, is_restored })
+        Ok(Self { row, handles, is_restored, windows: Mutex::default() })
     }
 
     /// The vaults for a bucket's bodies; `None`: the disks of the members.
@@ -88,7 +101,8 @@ impl Vaults {
         let Some(rule) = query::rule(rows, bucket)?.or_else(|| self.row.default.clone()) else { return Ok(None) };
         Ok((rule != Rule::MEMBERS).then(|| {
             let vaults = rule.vaults.iter().filter_map(|name| self.named(name).cloned()).collect();
-            Arc::new(Stripe { rule, vaults })
+            let window = self.windows.lock().entry(rule.vaults.clone()).or_default().clone();
+            Arc::new(Stripe { rule, vaults, window })
         }))
     }
 
@@ -106,14 +120,16 @@ impl Vaults {
 pub(crate) struct Handle {
     pub(crate) row: VaultRow,
     key: Arc<StorageKey>,
-    credentials: PathBuf,
+    /// The file that records that this member has seen the vault's marker.
+    marked_file: PathBuf,
     is_remote: bool,
     shared: Arc<Shared>,
 }
 
-#[derive(Default)]
 struct Shared {
-    client: tokio::sync::Mutex<Option<(Settings, External)>>,
+    connection: Arc<Connection>,
+    /// Whether the first check has ended.
+    is_checked: watch::Sender<bool>,
     seen: Mutex<Seen>,
 }
 
@@ -123,14 +139,24 @@ struct Seen {
     /// Moving average of reads.
     latency: Duration,
     /// Since when requests fail, and the last reason.
-    down: Option<(Instant, String)>,
+    down: Option<(Instant, ExternalError)>,
+    was_marked: bool,
+    is_being_checked: bool,
+    /// When the last check ended.
+    checked_at: Option<Instant>,
+    /// When the round trip was measured, and the result.
+    measured: Option<(Instant, Duration)>,
 }
 
 impl Handle {
     pub(crate) fn new(host: &Host, row: VaultRow, key: Arc<StorageKey>) -> Self {
         let directory = host.config.vault_credentials.clone().unwrap_or_else(|| host.config.keys.join("vaults"));
-        let credentials = credentials_file(&directory, &row.spec.name);
-        Self { is_remote: row.spec.region != host.config.region, row, key, credentials, shared: Arc::default() }
+        let connection = Connection::new(VaultAddress::of(&row), Some(&directory));
+        let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
+        let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
+        let seen = Mutex::new(Seen { was_marked: marked_file.exists(), ..Seen::default() });
+        let shared = Arc::new(Shared { connection, is_checked: watch::Sender::new(false), seen });
+        Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -146,12 +172,22 @@ impl Handle {
     }
 
     pub(crate) fn traffic(&self) -> VaultTraffic {
-        self.shared.seen.lock().traffic
+        VaultTraffic { requests: self.shared.connection.requests(), ..self.shared.seen.lock().traffic }
     }
 
     /// For how long requests have failed, and why.
     pub(crate) fn trouble(&self) -> Option<(Duration, String)> {
-        self.shared.seen.lock().down.as_ref().map(|(since, reason)| (since.elapsed(), reason.clone()))
+        self.shared.seen.lock().down.as_ref().map(|(since, reason)| (since.elapsed(), reason.to_string()))
+    }
+
+    /// The last failure, while requests fail.
+    pub(crate) fn outage(&self) -> Option<VaultFailure> {
+        self.shared.seen.lock().down.as_ref().map(|(_, reason)| self.failure(reason.clone()))
+    }
+
+    /// Whether requests fail because the vault's marker is missing or wrong.
+    pub(crate) fn is_unrecognised(&self) -> bool {
+        matches!(self.shared.seen.lock().down, Some((_, ExternalError::Unrecognised(_))))
     }
 
     /// Sorts working vaults first, then those in this node's region, then the fastest.
@@ -170,16 +206,53 @@ impl Handle {
         self.key.of(&chunk.piece(shape), &chunk.chunk.digest)
     }
 
-    /// Encrypts and stores a piece.
-    pub(crate) async fn put(&self, chunk: WireChunk, shape: Shape, plain: Bytes) -> Result<(), VaultFailure> {
+    /// Encrypts and stores a piece. Gives up early if the vault hangs and the vaults of `stripe` can do without it.
+    pub(crate) async fn put(
+        &self,
+        chunk: WireChunk,
+        shape: Shape,
+        plain: Bytes,
+        stripe: Option<&Stripe>,
+    ) -> Result<(), VaultFailure> {
         self.expect_own()?;
         let (name, key) = (chunk.piece(shape), self.key.clone());
         let sealed = blocking(move || key.seal(&name, &chunk.chunk.digest, &plain)).await;
         let sealed = sealed.map_err(|error| self.failure(ExternalError::Failed(error.to_string())))?;
-        let len = sealed.len();
-        self.call(|client| async move { client.put(&name, sealed).await }).await?;
+        let (len, progress) = (sealed.len(), self.shared.connection.progress());
+        let upload = async {
+            self.await_first_check().await;
+            self.shared.connection.put(name, sealed, &progress).await
+        };
+        tokio::select! {
+            stored = upload => stored.map_err(|error| self.note_down(error))?,
+            failure = self.hangs(&progress, stripe) => return Err(failure),
+        }
         self.count(0, len);
         Ok(())
+    }
+
+    /// Marks the vault as down if it hangs while a gateway uploads to it, so that the member does not wait for it again.
+    pub(super) async fn watch_gateway(&self, stripe: &Stripe) {
+        self.hangs(&self.shared.connection.progress(), Some(stripe)).await;
+    }
+
+    /// Returns once the vault hangs and the others can take a chunk without it.
+    async fn hangs(&self, upload: &Progress, stripe: Option<&Stripe>) -> VaultFailure {
+        let Some(stripe) = stripe else { return std::future::pending().await };
+        let others =
+            || stripe.vaults.iter().filter(move |other| other.name() != self.name() && other.trouble().is_none());
+        let connections: Vec<_> = others().map(|other| other.shared.connection.clone()).collect();
+        loop {
+            self.shared.connection.hangs(upload, &connections).await;
+            if stripe.is_safe(&others().map(|other| (other.clone(), Shape::COPY)).collect::<Vec<_>>()) {
+                return self.note_down(hung());
+            }
+        }
+    }
+
+    /// Whether the vault has a piece.
+    pub(crate) async fn has(&self, chunk: WireChunk, shape: Shape) -> Result<bool, VaultFailure> {
+        self.call(|client| async move { client.has(&chunk.piece(shape), stored_len(chunk, shape)).await }).await
     }
 
     /// Reads and verifies a piece, or whole blocks of it.
@@ -192,8 +265,12 @@ impl Handle {
         let (name, key) = (chunk.piece(shape), self.key.clone());
         let start = blocks.as_ref().map_or(0, |blocks| blocks.start);
         let range = blocks.map(|blocks| sealed_len(blocks.start)..sealed_len(blocks.end));
-        let sealed =
-            self.call(|client| async move { client.get(&name, stored_len(chunk, shape), range).await }).await?;
+        let read = self.call(|client| async move { client.get(&name, stored_len(chunk, shape), range).await }).await;
+        // In storage that is not the vault, a missing piece is an outage and not a loss.
+        if read.as_ref().is_err_and(|failure| failure.source == ExternalError::Missing) {
+            self.recognise_within(Duration::from_secs(1)).await?;
+        }
+        let sealed = read?;
         self.count(sealed.len(), 0);
         match blocking(move || key.unseal(&name, &chunk.chunk.digest, start, &sealed)).await {
             Ok(Some(plain)) => Ok(plain),
@@ -206,29 +283,42 @@ impl Handle {
     }
 
     /// Visits the names and stored lengths of pieces as the pages arrive.
-    pub(crate) async fn list(&self, what: Listing, mut visit: impl FnMut(PieceName, u64)) -> Result<(), VaultFailure> {
-        let mut pieces = self.call(|client| async move { Ok(client.list(what).await) }).await?;
-        loop {
-            match tokio::time::timeout(REQUEST_TIMEOUT, pieces.next()).await.unwrap_or_else(|_| Some(Err(timed_out())))
-            {
-                None => return Ok(()),
-                Some(Ok((name, len))) => visit(name, len),
-                Some(Err(error)) => return Err(self.note_down(error)),
-            }
+    pub(crate) async fn list(
+        &self,
+        plan: &[Listing],
+        mut visit: impl FnMut(PieceName, u64),
+    ) -> Result<(), VaultFailure> {
+        if plan.is_empty() {
+            return Ok(());
         }
+        self.recognise().await?;
+        for listing in plan {
+            let mut pieces = self.call(|client| async move { Ok(client.list(*listing).await) }).await?;
+            let progress = self.shared.connection.progress();
+            let listed = async {
+                while let Some((name, len)) = pieces.next().await.transpose()? {
+                    progress.received();
+                    visit(name, len);
+                }
+                Ok(())
+            };
+            unless_stalled(&progress, listed).await.map_err(|error| self.note_down(error))?;
+        }
+        self.recognise_again().await
     }
 
+    /// Deletes pieces that a listing has just shown.
     pub(crate) async fn delete(&self, names: &[PieceName]) -> Result<(), VaultFailure> {
         self.expect_own()?;
         for batch in names.chunks(256).map(<[PieceName]>::to_vec).collect::<Vec<_>>() {
             self.call(|client| async move { client.delete(&batch).await }).await?;
+            self.recognise_again().await?;
         }
         Ok(())
     }
 
     /// Writes, reads, lists and deletes. With `shared`, also reads the test object that another member wrote.
     pub(crate) async fn probe(&self, shared: Option<[u8; 16]>) -> Result<(), VaultFailure> {
-        self.reload().await?;
         let (token, is_own) = (random(), self.is_own());
         self.call(|client| async move {
             if is_own {
@@ -238,6 +328,7 @@ impl Handle {
             }
             client.list(Listing::Body(types::object::PlacementId(token))).await.next().await.transpose()?;
             let Some(shared) = shared else { return Ok(()) };
+            client.remove_probe_folder().await;
             client.check_probe(&shared).await.map_err(|error| match error {
                 ExternalError::Missing => {
                     ExternalError::Config("it is not the same storage at every member".to_owned())
@@ -246,24 +337,19 @@ impl Handle {
             })
         })
         .await?;
+        self.shared.connection.note_written();
         if self.shared.seen.lock().down.take().is_some() {
             tracing::info!(vault = self.name(), "the vault works again");
         }
         Ok(())
     }
 
-    /// Runs a request with a timeout. A failure marks the vault as down until a probe succeeds.
+    /// Runs a request that fails if it stalls. A failure marks the vault as down until a probe succeeds.
     pub(crate) async fn call<T, F: Future<Output = Result<T, ExternalError>>>(
         &self,
         request: impl FnOnce(External) -> F,
     ) -> Result<T, VaultFailure> {
-        let known = self.shared.client.lock().await.as_ref().map(|(_, client)| client.clone());
-        let client = match known {
-            Some(client) => client,
-            None => self.reload().await?,
-        };
-        self.shared.seen.lock().traffic.requests += 1;
-        match tokio::time::timeout(REQUEST_TIMEOUT, request(client)).await.unwrap_or_else(|_| Err(timed_out())) {
+        match self.shared.connection.call(request).await {
             Ok(value) => Ok(value),
             Err(ExternalError::Missing) => Err(self.failure(ExternalError::Missing)),
             Err(ExternalError::Damaged) => {
@@ -274,21 +360,113 @@ impl Handle {
         }
     }
 
-    /// Reads the credentials again, and builds a new client if they changed.
-    async fn reload(&self) -> Result<External, VaultFailure> {
-        let mut client = self.shared.client.lock().await;
-        let (path, row, known) = (self.credentials.clone(), self.row.clone(), client.clone());
-        let connected = blocking(move || {
-            let settings = read_credentials(Some(&path))?;
-            if let Some(known) = known.filter(|(before, _)| *before == settings) {
-                return Ok(known);
+    /// Reads the credentials again.
+    pub(crate) async fn reload(&self) -> Result<(), VaultFailure> {
+        let connection = &self.shared.connection;
+        unless_stalled(&connection.progress(), connection.reload())
+            .await
+            .map(drop)
+            .map_err(|error| self.note_down(error))
+    }
+
+    /// The region and the round trip. With `measures`, times two reads of the marker if it has not done so lately.
+    pub(crate) async fn report_distance(&self, measures: bool) -> VaultDistance {
+        let is_known = self.shared.seen.lock().measured.is_some_and(|(at, _)| at.elapsed() < MEASURE_EVERY);
+        if measures && !is_known {
+            let mut round_trip = MEASURE_TIMEOUT;
+            // The first read may have to connect.
+            for _ in 0..2 {
+                let began = Instant::now();
+                let _ = tokio::time::timeout(MEASURE_TIMEOUT, self.read_marker()).await;
+                round_trip = round_trip.min(began.elapsed());
             }
-            let client =
-                Location::parse(&row.spec.url, row.spec.endpoint.as_deref())?.connect(&row.folder, &settings)?;
-            Ok((settings, client))
-        });
-        let connected = connected.await.unwrap_or_else(|error| Err(ExternalError::Failed(error.to_string())));
-        Ok(client.insert(connected.map_err(|error| self.note_down(error))?).1.clone())
+            self.shared.seen.lock().measured = Some((Instant::now(), round_trip));
+        }
+        let round_trip_us = self.shared.seen.lock().measured.and_then(|(_, took)| took.as_micros().try_into().ok());
+        VaultDistance { is_remote: self.is_remote, round_trip_us }
+    }
+
+    /// Whether this member has ever seen the vault's marker.
+    pub(crate) fn was_marked(&self) -> bool {
+        self.shared.seen.lock().was_marked
+    }
+
+    /// Reads the marker, and records that it was seen. A failure does not mark the vault as down.
+    pub(crate) async fn read_marker(&self) -> Result<(), ExternalError> {
+        let connection = &self.shared.connection;
+        connection.call(|client| async move { connection.recognise(&client, Duration::ZERO).await }).await?;
+        if !std::mem::replace(&mut self.shared.seen.lock().was_marked, true) {
+            let file = self.marked_file.clone();
+            let record = move || {
+                file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+                write_durably(&file, b"")
+            };
+            if let Ok(Err(error)) = blocking(record).await {
+                tracing::warn!(vault = self.name(), %error, "could not record that a vault has its marker");
+            }
+        }
+        Ok(())
+    }
+
+    /// Declares the storage at the vault's location to be the vault.
+    pub(crate) async fn mark(&self) -> Result<(), VaultFailure> {
+        self.expect_own()?;
+        self.shared.connection.put_marker().await.map_err(|error| self.note_down(error))?;
+        self.read_marker().await.map_err(|error| self.note_down(error))
+    }
+
+    /// Fails unless the storage at the vault's location is the vault.
+    pub(crate) async fn recognise(&self) -> Result<(), VaultFailure> {
+        self.recognise_within(Duration::ZERO).await
+    }
+
+    async fn recognise_within(&self, age_max: Duration) -> Result<(), VaultFailure> {
+        self.await_first_check().await;
+        if !self.needs_marker() {
+            return Ok(());
+        }
+        self.call(|client| async move { self.shared.connection.recognise(&client, age_max).await }).await
+    }
+
+    async fn recognise_again(&self) -> Result<(), VaultFailure> {
+        if !self.needs_marker() {
+            return Ok(());
+        }
+        self.call(|client| async move { self.shared.connection.recognise_again(&client).await }).await
+    }
+
+    /// This cluster cannot mark a vault that it has inherited from one of an earlier release.
+    fn needs_marker(&self) -> bool {
+        self.is_own() || self.was_marked()
+    }
+
+    async fn await_first_check(&self) {
+        if !self.was_marked() {
+            let mut is_checked = self.shared.is_checked.subscribe();
+            let _ = tokio::time::timeout(FIRST_CHECK_TIMEOUT, is_checked.wait_for(|is_checked| *is_checked)).await;
+        }
+    }
+
+    /// Whether the first check, or a probe of the failing vault, is due. If so, the caller must call `end_check`.
+    pub(crate) fn begin_check(&self) -> bool {
+        let mut seen = self.shared.seen.lock();
+        let pause = seen.down.as_ref().map(|(since, _)| (since.elapsed() / 10).clamp(PROBE_PAUSE[0], PROBE_PAUSE[1]));
+        let is_due = seen.checked_at.is_none_or(|at| pause.is_some_and(|pause| at.elapsed() >= pause));
+        is_due && !std::mem::replace(&mut seen.is_being_checked, true)
+    }
+
+    pub(crate) fn end_check(&self) {
+        let mut seen = self.shared.seen.lock();
+        (seen.is_being_checked, seen.checked_at) = (false, Some(Instant::now()));
+        self.shared.is_checked.send_replace(true);
+    }
+
+    /// Ends the pause before the next probe of a failing vault.
+    pub(crate) fn check_soon(&self) {
+        let mut seen = self.shared.seen.lock();
+        if seen.down.is_some() {
+            seen.checked_at = None;
+        }
     }
 
     fn expect_own(&self) -> Result<(), VaultFailure> {
@@ -297,14 +475,14 @@ impl Handle {
         self.is_own().then_some(()).ok_or_else(refusal)
     }
 
-    fn note_down(&self, error: ExternalError) -> VaultFailure {
+    pub(crate) fn note_down(&self, error: ExternalError) -> VaultFailure {
         let mut seen = self.shared.seen.lock();
         seen.traffic.errors += 1;
         if seen.down.is_none() {
             tracing::warn!(vault = self.name(), %error, "a vault is failing");
         }
         let since = seen.down.as_ref().map_or_else(Instant::now, |(since, _)| *since);
-        seen.down = Some((since, error.to_string()));
+        seen.down = Some((since, error.clone()));
         self.failure(error)
     }
 
@@ -315,7 +493,7 @@ impl Handle {
         traffic.cross_region_bytes += if self.is_remote { (read + written) as u64 } else { 0 };
     }
 
-    fn failure(&self, source: ExternalError) -> VaultFailure {
+    pub(crate) fn failure(&self, source: ExternalError) -> VaultFailure {
         VaultFailure { vault: self.name().to_owned(), source }
     }
 }
@@ -332,23 +510,4 @@ pub(crate) fn by_code(pieces: &[super::topology::Piece]) -> BTreeMap<(u8, u8), V
         codes.entry(shape.code()).or_default().push((vault.clone(), *shape));
     }
     codes
-}
-
-/// The credentials file of a vault. An inherited vault `NAME.N` has that of `NAME`.
-pub(super) fn credentials_file(directory: &Path, vault: &str) -> PathBuf {
-    directory.join(format!("{}.env", vault.split('.').next().unwrap_or_default()))
-}
-
-/// The settings in a credentials file or, without that file, in the environment.
-pub(super) fn read_credentials(file: Option<&Path>) -> Result<Settings, ExternalError> {
-    let Some(file) = file else { return Ok(Settings::from_environment()) };
-    match std::fs::read_to_string(file) {
-        Ok(text) => Settings::parse(&text),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Settings::from_environment()),
-        Err(error) => Err(ExternalError::Config(format!("{}: {error}", file.display()))),
-    }
-}
-
-pub(super) fn timed_out() -> ExternalError {
-    ExternalError::Failed(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))
 }

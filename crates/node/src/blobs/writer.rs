@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use types::Timestamp;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
@@ -32,6 +33,9 @@ pub struct PlacedBody {
     /// What the bytes are encrypted with, if they are.
     pub sealed_key: Option<SealedKey>,
 }
+
+/// For how long the vaults are watched after a gateway was granted a chunk.
+const GATEWAY_WATCH: Duration = Duration::from_secs(10);
 
 type Flying = BoxFuture<'static, Result<Chunk, WriteError>>;
 
@@ -61,6 +65,8 @@ pub struct BodyWriter {
     stripe: Option<Arc<Stripe>>,
     /// A gateway cuts and encrypts the chunks.
     is_delegated: bool,
+    /// For each announced chunk that a gateway may store, the task that watches its vaults.
+    watches: VecDeque<Option<JoinHandle<()>>>,
 }
 
 impl BodyWriter {
@@ -88,6 +94,7 @@ impl BodyWriter {
             bucket: String::new(),
             stripe: None,
             is_delegated: false,
+            watches: VecDeque::new(),
         })
     }
 
@@ -164,11 +171,19 @@ impl BodyWriter {
             Box::pin(self.renew()).await?;
         }
         let chunk = WireChunk::new(self.id, self.placed_at, index, chunk);
-        Ok(self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_write(stripe, chunk)))
+        let grant = self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_write(stripe, chunk));
+        let watch = |stripe: Arc<Stripe>| async move {
+            let (pieces, _) = stripe.assign(chunk.placement);
+            let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(&stripe)).collect();
+            let _ = tokio::time::timeout(GATEWAY_WATCH, futures::future::join_all(watches)).await;
+        };
+        self.watches.push_back(self.stripe.clone().filter(|_| grant.is_some()).map(watch).map(tokio::spawn));
+        Ok(grant)
     }
 
     /// Adds a chunk that a gateway has stored as granted.
     pub async fn adopt(&mut self, chunk: Chunk) -> Result<(), WriteError> {
+        self.watches.pop_front().flatten().inspect(JoinHandle::abort);
         while !self.flying.is_empty() {
             self.land().await?;
         }
@@ -179,6 +194,8 @@ impl BodyWriter {
 
     /// Stores a chunk that a gateway has encrypted already.
     pub async fn store_for_gateway(&mut self, bytes: Bytes) -> Result<(), WriteError> {
+        // What the watch has found out stays with the vaults' connections.
+        self.watches.pop_front().flatten().inspect(JoinHandle::abort);
         self.filling = bytes.into();
         self.launch().await
     }
@@ -227,7 +244,7 @@ impl BodyWriter {
         successor.copy(old.clone()).await?;
         successor.wait().await?;
         (self.id, self.placed_at) = (successor.id, successor.placed_at);
-        self.blobs.placed.forget(old.id);
+        self.blobs.abandon(old.id);
         if let Err(error) = self.blobs.vault.delete(&old).await {
             tracing::debug!(%error, "a replaced placement was not removed; garbage collection will remove it");
         }
@@ -238,11 +255,15 @@ impl BodyWriter {
     async fn launch(&mut self) -> Result<(), WriteError> {
         let ahead = self.room().await?;
         self.blobs.host.has_space()?;
-        let bytes = core::mem::take(&mut self.filling);
         let index = self.launched;
         if index == 0 && !self.is_delegated {
             self.begin()?;
         }
+        let slot = match self.stripe.as_ref().map(|stripe| stripe.window.clone()) {
+            Some(window) => Some(Box::pin(window.admit(self.filling.len(), index == 0)).await?),
+            None => None,
+        };
+        let bytes = core::mem::take(&mut self.filling);
         self.launched = index.checked_add(1).ok_or_else(too_many_chunks)?;
         let (blobs, id, placed_at) = (self.blobs.clone(), self.id, self.placed_at);
         let (key, stripe) = (self.key.clone().filter(|_| !self.is_delegated), self.stripe.clone());
@@ -253,6 +274,9 @@ impl BodyWriter {
             };
             blobs.host.metrics.placed(bytes.len());
             let put = blobs.store(stripe.as_deref(), (id, placed_at, index), bytes).await;
+            if let Some(slot) = slot.filter(|_| put.is_ok()) {
+                slot.stored();
+            }
             drop(ahead);
             put
         });
@@ -291,12 +315,21 @@ impl BodyWriter {
 impl Drop for BodyWriter {
     /// What an abandoned body left in the vault is removed right away; the collector would find it later.
     fn drop(&mut self) {
-        if self.finished || self.launched == 0 {
+        if self.finished {
+            return;
+        }
+        if self.launched == 0 {
+            // The window may have refused the first chunk, or a gateway may have stored it without saying so.
+            if self.stripe.is_some() && self.is_delegated {
+                self.blobs.abandon(self.id);
+            } else if self.stripe.is_some() {
+                self.blobs.placed.forget(self.id);
+            }
             return;
         }
         let blobs = self.blobs.clone();
         let (id, placed_at) = (self.id, self.placed_at);
-        blobs.placed.forget(id);
+        blobs.abandon(id);
         let mut chunks: Vec<(u32, Chunk)> = (0..).zip(core::mem::take(&mut self.chunks)).collect();
         let flying = core::mem::take(&mut self.flying);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {

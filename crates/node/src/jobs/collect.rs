@@ -41,15 +41,9 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
             is_referenced.map_err(|error| error.to_string())
         })
         .await;
-    let external = async {
-        if !group.members.is_first_alive() {
-            return Ok((None, Vec::new()));
-        }
-        let oldest = collect_vaults::sweep(group, watermark).await?;
-        collect_vaults::inherited_garbage(group).await.map(|inherited| (oldest, inherited))
-    };
-    let (external, inherited) = match while_running(&group.host, Box::pin(external)).await {
-        Ok(Ok(found)) => found,
+    let known = erasure.lock().inherited.clone().unwrap_or_default();
+    let (external, inherited) = match while_running(&group.host, Box::pin(collect_vaults::sweep(group, &known))).await {
+        Ok(Ok(left)) => (left.oldest, left.inherited),
         Ok(Err(error)) => {
             tracing::warn!(%error, "an external vault was not swept; it will be tried again");
             return false;

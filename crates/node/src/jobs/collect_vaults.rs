@@ -1,22 +1,30 @@
-//! Garbage collection of external vaults. Other members may still be reading a body that has just lost its last
-//! reference, so a body is deleted only when a later sweep finds it unreferenced again.
+//! Garbage collection of external vaults. It lists only the bodies that may be garbage (`blobs::garbage`), and everything
+//! only for an erasure. Other members may still be reading a body that has just lost its last reference, so a body is
+//! deleted only when it has been unreferenced for a while.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashSet};
+use std::ops::ControlFlow;
 use std::time::Instant;
 
 use catalog::query;
 use store::external::Listing;
 use store::vault::collectable;
-use types::Timestamp;
 use types::object::PlacementId;
-use types::state::ReadError;
+use types::state::{ReadError, StateRead};
+use types::{OrderKey, Timestamp};
 
-use crate::blobs::vaults::VaultFailure;
+use super::background::Background;
+use crate::blobs::garbage::CANDIDATES_MAX;
+use crate::blobs::listings;
+use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
+use crate::group::repair::while_running;
+use crate::host::lifetime::blocking_here;
+use crate::replica::references::BodySet;
 
-/// Bodies that wait for their second sighting, and pieces that one sweep deletes in one vault. The rest waits.
-const GARBAGE_MAX: usize = 200_000;
-/// The time between the two sightings, in grace periods.
+/// Pieces that one sweep deletes in one vault. The rest waits.
+const DELETIONS_MAX: usize = 200_000;
+/// How long a body must have been unreferenced, in grace periods.
 const GRACE_PERIODS: u32 = 6;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,70 +35,193 @@ pub(super) enum SweepError {
     Read(#[from] ReadError),
 }
 
-/// Returns when the oldest unreferenced body that is left was placed.
-pub(super) async fn sweep(group: &Group, watermark: Timestamp) -> Result<Option<Timestamp>, SweepError> {
+/// What a sweep has left.
+#[derive(Default)]
+pub(super) struct Left {
+    /// When the oldest unreferenced body that a listing has shown was placed.
+    pub(super) oldest: Option<Timestamp>,
+    /// The inherited vaults that hold unreferenced bodies, or cannot be listed. This cluster never deletes in them, because
+    /// its source may still use them, so an erasure has to wait for the operator.
+    pub(super) inherited: Vec<String>,
+}
+
+/// Deletes garbage as it becomes due. A sweep with nothing due sends no request.
+pub(super) async fn run(background: Background) -> Option<()> {
+    loop {
+        let pause = background.begin()?.host.config.storage.repair_every;
+        tokio::time::sleep(pause).await;
+        let group = background.begin()?;
+        let swept = async {
+            let _turn = group.blobs.health.sweeping.lock().await;
+            sweep_own(&group, &*group.blobs.vaults()?, false).await
+        };
+        if let Err(error) = while_running(&group.host, Box::pin(swept)).await.ok()? {
+            tracing::warn!(%error, "an external vault was not swept; it will be tried again");
+        }
+    }
+}
+
+/// Makes the next sweep of the first live member list everything: earlier bodies of an erased object are not known by name.
+pub(super) async fn note_erasure(group: &Group) {
+    let _turn = group.blobs.health.sweeping.lock().await;
+    group.blobs.health.garbage.lock().is_listed = false;
+}
+
+/// Sweeps, and reports what erasures still wait for. `inherited` is the list of the last report.
+pub(super) async fn sweep(group: &Group, inherited: &[String]) -> Result<Left, SweepError> {
+    let (health, _turn) = (&group.blobs.health, group.blobs.health.sweeping.lock().await);
     let vaults = group.blobs.vaults()?;
+    let is_listed = health.garbage.lock().is_listed;
+    let lists_all = !is_listed && group.members.is_first_alive() && group.state.read(|rows| has_erasures(rows))?;
+    if let Some(failure) = vaults.own().find_map(|vault| vault.outage()).filter(|_| lists_all) {
+        return Err(failure.into());
+    }
+    sweep_own(group, &vaults, lists_all).await?;
+    let mut left = Left::default();
+    for vault in vaults.handles.iter().filter(|vault| !vault.is_own()) {
+        let is_suspect = lists_all || inherited.iter().any(|name| name == vault.name());
+        if is_suspect && has_garbage(group, vault).await {
+            left.inherited.push(vault.name().to_owned());
+        }
+    }
+    let mut garbage = health.garbage.lock();
+    garbage.is_listed |= lists_all;
+    left.oldest = garbage.oldest();
+    Ok(left)
+}
+
+/// Deletes erased bodies at once.
+pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Result<(), SweepError> {
+    let (vaults, plan): (_, Vec<_>) = (group.blobs.vaults()?, bodies.iter().copied().map(Listing::Body).collect());
+    for vault in vaults.own() {
+        let mut names = Vec::new();
+        vault.list(&plan, |name, _| names.push(name)).await?;
+        vault.delete(&names).await?;
+    }
+    Ok(())
+}
+
+async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<(), SweepError> {
+    let (garbage, watermark) = (&group.blobs.health.garbage, group.ledger.head().cut);
+    let removed = group.members.is_first_alive().then(|| group.state.overlay.references().take_removed());
     if vaults.own().next().is_none() {
-        return Ok(None);
+        let mut garbage = garbage.lock();
+        garbage.candidates.clear();
+        garbage.overflow.clear();
+        return Ok(());
     }
     // Taken after the watermark: a body that is old enough and unreferenced here stays unreferenced.
     let view = group.state.view();
     // Checked after the view: a backup that begins later needs no body that is unreferenced in the view.
     let is_paused = group.blobs.pauses.is_paused();
-    let before = group.blobs.health.garbage.lock().clone();
-    let delay = group.host.config.storage.grace * GRACE_PERIODS;
-    let (mut sighted, mut oldest, mut failed) = (HashMap::new(), None::<Timestamp>, None);
-    for vault in vaults.own() {
-        let mut doomed = Vec::new();
-        let listed = vault.list(Listing::All, |name, _| {
-            match query::body_referenced(&view, name.placement) {
-                Ok(true) => return,
-                Ok(false) => {}
-                Err(error) => return failed = Some(error.into()),
-            }
-            if collectable(name.placed_at, watermark, false) {
-                let since = before.get(&name.placement).copied().unwrap_or_else(Instant::now);
-                if sighted.len() < GARBAGE_MAX {
-                    sighted.insert(name.placement, since);
-                }
-                if !is_paused && since.elapsed() >= delay && doomed.len() < GARBAGE_MAX {
-                    return doomed.push(name);
-                }
-            }
-            oldest = Some(oldest.map_or(name.placed_at, |oldest| oldest.min(name.placed_at)));
-        });
-        if let Err(failure) = listed.await.and(vault.delete(&doomed).await) {
-            failed = Some(failure.into());
+    let mut bodies = blocking_here(|| due(group, &view, removed.unwrap_or_default(), watermark))?;
+    bodies.retain(|_| !is_paused);
+    let works = vaults.own().all(|vault| vault.trouble().is_none());
+    let overflow = {
+        let mut garbage = garbage.lock();
+        let has_room = works && garbage.candidates.len() < CANDIDATES_MAX / 2;
+        if has_room || lists_all { std::mem::take(&mut garbage.overflow) } else { Default::default() }
+    };
+    let prefixes = if lists_all { (0..=u8::MAX).collect() } else { overflow.keys().copied().collect() };
+    let wanted = BodySet { bodies, prefixes };
+    let plan = listings::plan(&wanted, group.blobs.health.pieces_max(), true);
+    let (mut kept, mut failed) = (HashSet::new(), None);
+    for vault in vaults.own().filter(|_| !plan.is_empty()) {
+        let swept = sweep_vault(group, vault, (&view, watermark), (&plan, &wanted.bodies), &mut kept).await;
+        failed = failed.or(swept.err());
+    }
+    let mut garbage = garbage.lock();
+    for body in wanted.bodies.iter().filter(|body| !kept.contains(*body)) {
+        // The prefix is listed when all vaults work again. Until then, the others are not asked for this body any more.
+        if let Some(candidate) = garbage.candidates.remove(body).filter(|_| failed.is_some()) {
+            garbage.note_prefix(body.0[0], candidate.placed_at);
         }
     }
-    *group.blobs.health.garbage.lock() = sighted;
-    failed.map_or(Ok(oldest), Err)
+    for (prefix, placed_at) in overflow.into_iter().filter(|_| failed.is_some()) {
+        garbage.note_prefix(prefix, placed_at);
+    }
+    failed.map_or(Ok(()), Err)
 }
 
-/// The inherited vaults that hold unreferenced bodies, or cannot be listed. This cluster never deletes in them, because its
-/// source may still use them, so an erasure has to wait for the operator.
-pub(super) async fn inherited_garbage(group: &Group) -> Result<Vec<String>, SweepError> {
-    let (vaults, mut names) = (group.blobs.vaults()?, Vec::new());
-    for vault in vaults.handles.iter().filter(|vault| !vault.is_own()) {
-        let mut has_garbage = false;
-        let is_referenced = |body| group.state.read(|rows| query::body_referenced(rows, body)).unwrap_or(false);
-        let listed = vault.list(Listing::All, |name, _| has_garbage = has_garbage || !is_referenced(name.placement));
-        if listed.await.is_err() || has_garbage {
-            names.push(vault.name().to_owned());
+/// Brings the candidates up to date, and returns those that may be deleted.
+fn due(
+    group: &Group,
+    view: &dyn StateRead,
+    removed: BodySet,
+    watermark: Timestamp,
+) -> Result<BTreeSet<PlacementId>, ReadError> {
+    let (health, delay) = (&group.blobs.health, group.host.config.storage.grace * GRACE_PERIODS);
+    removed.prefixes.into_iter().for_each(|prefix| health.garbage.lock().note_prefix(prefix, None));
+    for body in removed.bodies {
+        if query::body_referenced(view, body)? {
+            // A copy remains, and its bucket may need fewer pieces.
+            health.survey.lock().unsettled.insert(body);
+            continue;
+        }
+        let mut garbage = health.garbage.lock();
+        garbage.note(body, None);
+        // A listing may have made it a candidate while it was being uploaded.
+        garbage.candidates.entry(body).and_modify(|candidate| candidate.since = Instant::now());
+    }
+    let (candidates, mut due) = (health.garbage.lock().candidates.clone(), BTreeSet::new());
+    for (body, candidate) in candidates {
+        if query::body_referenced(view, body)? {
+            health.garbage.lock().candidates.remove(&body);
+        } else if candidate.since.elapsed() >= delay
+            && candidate.placed_at.is_none_or(|placed_at| collectable(placed_at, watermark, false))
+        {
+            due.insert(body);
         }
     }
-    Ok(names)
+    Ok(due)
 }
 
-/// Deletes erased bodies at once.
-pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Result<(), SweepError> {
-    let vaults = group.blobs.vaults()?;
-    for vault in vaults.own() {
-        let mut names = Vec::new();
-        for body in bodies {
-            vault.list(Listing::Body(*body), |name, _| names.push(name)).await?;
-        }
-        vault.delete(&names).await?;
+/// Deletes the old enough pieces of the `due` bodies, and adds to `kept` those that have others. Every other unreferenced
+/// body in the listing becomes a candidate.
+async fn sweep_vault(
+    group: &Group,
+    vault: &Handle,
+    (view, watermark): (&(impl StateRead + Sync), Timestamp),
+    (plan, due): (&[Listing], &BTreeSet<PlacementId>),
+    kept: &mut HashSet<PlacementId>,
+) -> Result<(), SweepError> {
+    if let Some(failure) = vault.outage() {
+        return Err(failure.into());
     }
-    Ok(())
+    let (mut doomed, mut failed) = (Vec::new(), None::<ReadError>);
+    let listed = vault.list(plan, |name, _| {
+        match query::body_referenced(view, name.placement) {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => return failed = Some(error),
+        }
+        group.blobs.health.garbage.lock().note(name.placement, Some(name.placed_at));
+        if !due.contains(&name.placement) {
+            return;
+        }
+        if collectable(name.placed_at, watermark, false) && doomed.len() < DELETIONS_MAX {
+            doomed.push(name);
+        } else {
+            kept.insert(name.placement);
+        }
+    });
+    listed.await?;
+    vault.delete(&doomed).await?;
+    failed.map_or(Ok(()), |error| Err(error.into()))
+}
+
+async fn has_garbage(group: &Group, vault: &Handle) -> bool {
+    let mut has_garbage = false;
+    let is_referenced = |body| group.state.read(|rows| query::body_referenced(rows, body)).unwrap_or(false);
+    let listed = vault.list(&[Listing::All], |name, _| has_garbage = has_garbage || !is_referenced(name.placement));
+    listed.await.is_err() || has_garbage
+}
+
+fn has_erasures(rows: &dyn StateRead) -> Result<bool, ReadError> {
+    let mut has_erasures = false;
+    query::erasures(rows, OrderKey::default(), |_| {
+        has_erasures = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(has_erasures)
 }

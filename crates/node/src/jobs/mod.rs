@@ -8,10 +8,11 @@ pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
 mod lifecycle;
+mod markers;
 mod reclaim;
 mod repair;
 pub(crate) mod rotation;
-mod scrub;
+pub(crate) mod scrub;
 mod usage;
 
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     housekeeping::spawn(group, &erasure);
     repair::spawn(group);
     scrub::spawn(group);
+    tokio::spawn(markers::run(Background::of(group)));
+    tokio::spawn(collect_vaults::run(Background::of(group)));
     tokio::spawn(rotation::follow(Background::of(group)));
     tokio::spawn(usage::run(Background::of(group)));
     handovers::spawn(group);

@@ -1,4 +1,4 @@
-//! Background repair. Every member watches its peers and the vaults; the first live member runs the passes.
+//! Background repair. Every member watches its peers; the first live member runs the passes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,10 +12,11 @@ use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, while_running};
 use crate::host::folder::RESTORED;
 use crate::host::lifetime::blocking;
+use crate::net::repair::Report;
 
 const TICK: Duration = Duration::from_millis(200);
-/// Between two probes of a vault that is down.
-const PROBE_EVERY: Duration = Duration::from_secs(2);
+/// Between two attempts of a restored cluster to leave the folders of its source.
+const DETACH_EVERY: Duration = Duration::from_secs(2);
 /// After a pass that could not run, and between two reports of progress.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Objects that one pass names in the log.
@@ -23,7 +24,7 @@ const LOGGED_MAX: usize = 10;
 
 pub(super) fn spawn(group: &Arc<Group>) {
     tokio::spawn(watch_members(Background::of(group)));
-    tokio::spawn(probe_vaults(Background::of(group)));
+    tokio::spawn(detach_restored(Background::of(group)));
     tokio::spawn(run_passes(Background::of(group)));
 }
 
@@ -45,20 +46,18 @@ async fn watch_members(background: Background) -> Option<()> {
     }
 }
 
-async fn probe_vaults(background: Background) -> Option<()> {
+async fn detach_restored(background: Background) -> Option<()> {
     loop {
         {
             let group = background.begin()?;
-            if let Ok(vaults) = group.blobs.vaults() {
-                if vaults.is_restored && group.readiness.check().is_ok() {
-                    while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;
-                }
-                let down = vaults.handles.iter().filter(|vault| vault.trouble().is_some());
-                let probes: Vec<_> = down.map(|vault| vault.probe(None)).collect();
-                while_running(&group.host, futures::future::join_all(probes)).await.ok()?;
+            if let Ok(vaults) = group.blobs.vaults()
+                && vaults.is_restored
+                && group.readiness.check().is_ok()
+            {
+                while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;
             }
         }
-        tokio::time::sleep(PROBE_EVERY).await;
+        tokio::time::sleep(DETACH_EVERY).await;
     }
 }
 
@@ -148,7 +147,8 @@ async fn pass(group: &Group) -> bool {
         tracing::debug!(%error, "a repair pass did not finish; it will run again");
         return false;
     }
-    let Findings { report, objects, .. } = findings.lock().clone();
+    let Findings { mut report, objects, .. } = findings.lock().clone();
+    keep_inherited(group, &mut report);
     if report.repaired > 0 || report.under_replicated > 0 {
         tracing::info!(
             repaired = report.repaired,
@@ -168,4 +168,18 @@ async fn pass(group: &Group) -> bool {
         );
     }
     while_running(&group.host, repair::publish(group, report)).await.is_ok()
+}
+
+/// No placement names an inherited vault, so only a pass that lists it learns what it holds.
+fn keep_inherited(group: &Group, report: &mut Report) {
+    let (Ok(vaults), Some(before)) = (group.blobs.vaults(), group.blobs.health.report.lock().clone()) else { return };
+    for name in vaults.handles.iter().filter(|vault| !vault.is_own()).map(|vault| vault.name()) {
+        if let (Some(len), Some(known)) = (report.vault_bytes.get_mut(name), before.vault_bytes.get(name)) {
+            *len = (*len).max(*known);
+        }
+        let known = before.vault_loads.as_ref().and_then(|loads| loads.get(name));
+        if let Some((load, known)) = report.vault_loads.as_mut().and_then(|loads| loads.get_mut(name)).zip(known) {
+            load.pieces = load.pieces.max(known.pieces);
+        }
+    }
 }

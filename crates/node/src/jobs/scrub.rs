@@ -1,5 +1,6 @@
 //! The background scrub reads every copy once per period. The period has 256 slots, one for each first byte of a
-//! placement ID. Each member reads its own disk, and the first live member also reads the external vaults.
+//! placement ID. Each member reads its own disk, and the first live member has each external vault read by the member
+//! nearest to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,8 +39,16 @@ pub(super) fn spawn(group: &Arc<Group>) {
     let fresh = || Saved { since_ms: now_ms(), scrubbed_ms: vec![0; 256], suspects: Vec::new() };
     let saved = read.filter(|saved| saved.scrubbed_ms.len() == 256).unwrap_or_else(fresh);
     group.blobs.health.scrubbed_ms.lock().clone_from(&saved.scrubbed_ms);
+    *group.blobs.health.scrub_since_ms.lock() = saved.since_ms;
     group.blobs.health.suspects.lock().extend(&saved.suspects);
     tokio::spawn(run(Background::of(group), saved));
+}
+
+/// The time since the slot that was scrubbed longest ago was scrubbed, or since this node began to scrub.
+pub(crate) fn age(group: &Group) -> Duration {
+    let health = &group.blobs.health;
+    let oldest_ms = health.scrubbed_ms.lock().iter().copied().min().unwrap_or(0);
+    Duration::from_millis(now_ms().saturating_sub(oldest_ms.max(*health.scrub_since_ms.lock())))
 }
 
 async fn run(background: Background, mut saved: Saved) -> Option<()> {
@@ -73,7 +82,8 @@ async fn run(background: Background, mut saved: Saved) -> Option<()> {
     }
 }
 
-/// The first bytes whose slot has begun since they were last scrubbed, the longest overdue first.
+/// The first bytes whose slot has begun since they were last scrubbed. Those that were scrubbed longest ago come
+/// first, so that a scrub that cannot keep up still reaches all of them.
 fn due(scrubbed_ms: &[u64], since_ms: u64, now_ms: u64, period_ms: u64) -> Vec<u8> {
     let slot_ms = (period_ms / 256).max(1);
     let slot = now_ms / slot_ms;
@@ -82,10 +92,10 @@ fn due(scrubbed_ms: &[u64], since_ms: u64, now_ms: u64, period_ms: u64) -> Vec<u
     let last = |prefix: u8| {
         Some(scrubbed_ms[usize::from(prefix)].max(since_ms)).filter(|at| *at <= now_ms.saturating_add(period_ms))
     };
-    recent
-        .filter(|(start_ms, prefix)| last(*prefix).is_none_or(|at| at < *start_ms))
-        .map(|(_, prefix)| prefix)
-        .collect()
+    let is_due = |(start_ms, prefix): &(u64, u8)| last(*prefix).is_none_or(|at| at < *start_ms);
+    let mut due: Vec<u8> = recent.filter(is_due).map(|(_, prefix)| prefix).collect();
+    due.sort_by_key(|prefix| last(*prefix));
+    due
 }
 
 /// Returns whether everything was read.
@@ -103,7 +113,7 @@ async fn scrub(group: &Group, prefix: u8) -> bool {
         let Some(len) = u32::try_from(len).ok().filter(|len| *len as usize <= types::limits::CHUNK_LEN) else {
             continue;
         };
-        pacer.admit(len).await;
+        pacer.admit(group.identity.replica, len.into()).await;
         blobs.health.count(|counters| counters.scrubbed_bytes += u64::from(len));
         let error = match blobs.vault.get_named(name, len).await {
             Ok(_) | Err(VaultError::Missing(_)) => continue,
@@ -140,5 +150,16 @@ mod tests {
         scrubbed[2] = start + 30;
         assert_eq!(due(&scrubbed, start, start + 30, period), [1, 3]);
         assert_eq!(due(&scrubbed, start, start + 10 * period, period).len(), 256);
+    }
+
+    #[test]
+    fn a_scrub_at_half_the_needed_speed_reaches_every_slot() {
+        let (period, start) = (2560, 256_000);
+        let mut scrubbed = vec![0; 256];
+        for now in (start + 2 * period..start + 4 * period).step_by(20) {
+            let first = due(&scrubbed, start, now, period)[0];
+            scrubbed[usize::from(first)] = now;
+        }
+        assert!(!scrubbed.contains(&0));
     }
 }

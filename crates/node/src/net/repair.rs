@@ -1,7 +1,11 @@
 //! What members tell each other during repair (`docs/formats/peer.md`).
 
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
 use types::object::PlacementId;
+
+use super::requests::WireChunk;
 
 /// A page of a member's vault: all chunks of some consecutive first bytes of placement IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -55,11 +59,79 @@ pub struct Report {
     pub surplus: u64,
     /// Referenced bytes in each external vault that could be listed, by name.
     #[n(11)]
-    pub vault_bytes: std::collections::BTreeMap<String, u64>,
+    pub vault_bytes: BTreeMap<String, u64>,
     /// Referenced bytes on each member that could be listed, by replica.
     #[n(12)]
-    pub member_bytes: std::collections::BTreeMap<u32, u64>,
+    pub member_bytes: BTreeMap<u32, u64>,
     /// How far the next pass is, if one is running.
     #[n(13)]
     pub running_percent: Option<u8>,
+    /// What the scrub has to do in each vault of `vault_bytes`; absent in the reports of earlier releases.
+    #[n(14)]
+    #[serde(skip)]
+    pub vault_loads: Option<BTreeMap<String, VaultLoad>>,
+}
+
+/// The scrub's work in one vault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct VaultLoad {
+    /// Referenced pieces.
+    #[n(0)]
+    pub pieces: u64,
+    /// The replica that reads them.
+    #[n(1)]
+    pub reader: u32,
+    /// Whether that replica is in another region than the vault.
+    #[n(2)]
+    pub is_remote: bool,
+}
+
+/// A request about the external vaults.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) enum VaultRequest {
+    /// Send a [`VaultsReport`]; with `true`, measure the round trips that are not known.
+    #[n(0)]
+    Report(#[n(0)] bool),
+    /// Read the piece of a chunk in a vault that has these data shards, parity shards and number ([`PieceState`]).
+    #[n(1)]
+    Verify(#[n(0)] String, #[n(1)] WireChunk, #[n(2)] (u8, u8, u8)),
+    /// List the bodies whose IDs begin with these bytes in the next repair pass, and probe failing vaults now.
+    #[n(2)]
+    Relist(#[n(0)] Vec<u8>),
+}
+
+/// How a member uses the external vaults.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct VaultsReport {
+    /// For how many milliseconds every body that its commands named has been where its placement says.
+    #[n(0)]
+    pub(crate) trusted_ms: u64,
+    /// The vaults that work for it.
+    #[n(1)]
+    pub(crate) vaults: BTreeMap<String, VaultDistance>,
+}
+
+/// How far a vault is from a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct VaultDistance {
+    /// They are in different regions.
+    #[n(0)]
+    pub(crate) is_remote: bool,
+    #[n(1)]
+    pub(crate) round_trip_us: Option<u64>,
+}
+
+/// What reading a piece showed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum PieceState {
+    #[n(0)]
+    Good,
+    #[n(1)]
+    Missing,
+    #[n(2)]
+    Damaged,
+    /// The member cannot use the vault.
+    #[n(3)]
+    Unknown,
 }

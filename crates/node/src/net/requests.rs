@@ -127,6 +127,9 @@ pub(crate) enum Request {
     /// Give the members of this epoch their copies: what is wrong, or null.
     #[n(33)]
     Secure(#[n(0)] types::Epoch),
+    /// A request about the external vaults. From cluster version 6 on.
+    #[n(34)]
+    Vaults(#[n(0)] super::repair::VaultRequest),
     /// Pause garbage collection for the backup with this number, or no longer. From cluster version 5 on.
     #[n(75)]
     PauseCollection(#[n(0)] u64, #[n(1)] bool),

@@ -13,6 +13,7 @@ pub(crate) mod gate;
 pub(crate) mod grouping;
 pub(crate) mod log;
 pub mod overlay;
+pub(crate) mod references;
 pub(crate) mod rows;
 pub(crate) mod seal;
 pub(crate) mod stagger;

@@ -16,6 +16,7 @@ use types::{Slot, SlotSet, Timestamp};
 use super::backlog::Backlog;
 use super::forwards::Forwards;
 use super::gate::{Gate, Generation, SharedGeneration};
+use super::references::ReferenceChanges;
 use super::usage::Meter;
 
 /// Values of one row, oldest first; `None` is a removal.
@@ -51,6 +52,7 @@ pub struct Overlay {
     backlog: Backlog,
     usage: Meter,
     forwards: Forwards,
+    references: ReferenceChanges,
 }
 
 fn index(table: Table) -> usize {
@@ -77,6 +79,12 @@ impl Overlay {
             return;
         }
         self.gate.pass(slots, || self.rows.write().insert(timestamp, writes));
+        self.references.record(writes);
+    }
+
+    /// The large bodies whose references have changed.
+    pub(crate) fn references(&self) -> &ReferenceChanges {
+        &self.references
     }
 
     /// What is on its way into the ledger.
@@ -124,6 +132,7 @@ impl Overlay {
     /// Drops everything, since another state was stored: what is kept of rows under a generation holds no more.
     pub fn clear(&self) {
         self.gate.pass(&SlotSet::All, || *self.rows.write() = Rows::default());
+        self.references.record_unknown();
     }
 
     /// The newest timestamp of what was executed since the stored state was opened; zero if nothing was.

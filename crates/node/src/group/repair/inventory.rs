@@ -9,14 +9,14 @@ use catalog::query::{self, BodyOwner};
 use dace::Membership;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use store::external::Listing;
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::{ReplicaId, Timestamp};
 
+use super::pieces::Search;
 use super::{Findings, PassError, Purpose, peers};
-use crate::blobs::topology::{Piece, Stripe};
-use crate::blobs::vaults::{Handle, VaultFailure, Vaults, stored_len};
+use crate::blobs::topology::{Piece, Stripe, has};
+use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
 use crate::host::{Host, clock};
@@ -37,7 +37,7 @@ pub(super) struct Tracked {
     pub(super) found: Vec<Found>,
 }
 
-/// The listed copies and pieces of a chunk.
+/// The copies and pieces of a chunk that are listed, or that background repair takes to be there.
 #[derive(Clone, Default)]
 pub(super) struct Found {
     pub(super) members: Vec<ReplicaId>,
@@ -47,6 +47,17 @@ pub(super) struct Found {
 }
 
 impl Tracked {
+    /// The pieces that each chunk should have.
+    pub(super) fn wanted(&self) -> Vec<Piece> {
+        let mut wanted = Vec::new();
+        for piece in self.stripes.iter().flat_map(|stripe| stripe.assign(self.placement.id).0) {
+            if !has(&wanted, &piece) {
+                wanted.push(piece);
+            }
+        }
+        wanted
+    }
+
     pub(super) fn chunk(&self, index: u32) -> Option<WireChunk> {
         let Placement { id, placed_at, chunks } = &self.placement;
         Some(WireChunk::new(*id, *placed_at, index, *chunks.get(index as usize)?))
@@ -67,7 +78,7 @@ pub(super) struct Inventory {
     pub(super) suspects: BTreeSet<(PlacementId, u32)>,
 }
 
-type Bodies = BTreeMap<PlacementId, Tracked>;
+pub(super) type Bodies = BTreeMap<PlacementId, Tracked>;
 
 impl Inventory {
     pub(super) async fn take(
@@ -97,15 +108,13 @@ impl Inventory {
         let shared = Mutex::new((bodies, BTreeSet::new()));
         let of_members: Vec<_> =
             members.iter().map(|member| list_member(group, *member, first..=last, &shared)).collect();
-        let of_vaults: Vec<_> = vaults.handles.iter().map(|vault| list_vault(vault, first..=last, &shared)).collect();
-        let (of_members, of_vaults) = tokio::join!(join_all(of_members), join_all(of_vaults));
-        let (mut listed_members, mut listed_vaults, mut findings) = (BTreeSet::new(), BTreeSet::new(), findings.lock());
-        findings.report.generation = vaults.row.generation;
+        let (of_members, mut listed_members) = (join_all(of_members).await, BTreeSet::new());
+        findings.lock().report.generation = vaults.row.generation;
         for (member, listed) in members.into_iter().zip(of_members) {
             match listed {
                 Ok(len) => {
                     listed_members.insert(member);
-                    *findings.report.member_bytes.entry(member.0).or_default() += len;
+                    *findings.lock().report.member_bytes.entry(member.0).or_default() += len;
                 }
                 // Its copies cannot be counted, and treating them as missing would copy everything.
                 Err(AskError::Failed(_))
@@ -115,19 +124,12 @@ impl Inventory {
                 {
                     return Err(PassError::Outdated(member));
                 }
-                Err(error) => findings.problem(&format_args!("member {member}: {error}")),
+                Err(error) => findings.lock().problem(&format_args!("member {member}: {error}")),
             }
         }
-        for (vault, listed) in vaults.handles.iter().zip(of_vaults) {
-            match listed {
-                Ok(len) => {
-                    listed_vaults.insert(vault.name().to_owned());
-                    *findings.report.vault_bytes.entry(vault.name().to_owned()).or_default() += len;
-                }
-                Err(failure) => findings.problem(&failure),
-            }
-        }
-        let (bodies, suspects) = shared.into_inner();
+        let (mut bodies, suspects) = shared.into_inner();
+        let search = Search { group, purpose, vaults: &vaults, range: first..=last, findings };
+        let listed_vaults = Box::pin(search.run(&mut bodies, &suspects)).await;
         Ok(Self { bodies, last, membership, vaults, taken_at, rules_age, listed_members, listed_vaults, suspects })
     }
 }
@@ -216,23 +218,4 @@ async fn list_member(
         }
         first = page.last.max(first) + 1;
     }
-}
-
-async fn list_vault(vault: &Arc<Handle>, range: RangeInclusive<u8>, shared: &Shared) -> Result<u64, VaultFailure> {
-    let listings: Vec<Listing> =
-        if range == (0..=u8::MAX) { vec![Listing::All] } else { range.map(Listing::Prefix).collect() };
-    let mut total = 0;
-    for listing in listings {
-        let listed = vault.list(listing, |name, len| {
-            if let Some(body) = shared.lock().0.get_mut(&name.placement)
-                && let Some(chunk) = body.chunk(name.index)
-                && (chunk.piece(name.shape), stored_len(chunk, name.shape) as u64) == (name, len)
-            {
-                body.found[name.index as usize].pieces.push((vault.clone(), name.shape));
-                total += len;
-            }
-        });
-        listed.await?;
-    }
-    Ok(total)
 }

@@ -11,14 +11,16 @@ use types::ReplicaId;
 use types::object::PlacementId;
 
 use super::inventory::{Found, Inventory, Tracked};
+use super::reports::{self, Reports};
 use super::retire::{self, Surplus};
 use super::{Condition, Findings, Pacer, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::store::put_pieces;
-use crate::blobs::topology::{Piece, copies, ranked, tolerance};
+use crate::blobs::topology::{Piece, copies, has, ranked, tolerance};
 use crate::blobs::vaults::{Handle, stored_len};
 use crate::group::handle::Group;
 use crate::net::requests::{Request, WireChunk};
+use crate::replica::references::BodySet;
 
 /// A member counts as overfull with half as much again as the average, and at least this much more.
 const SKEW_LEN_MIN: u64 = 1 << 30;
@@ -27,6 +29,7 @@ pub(super) struct Mender<'a> {
     group: &'a Group,
     purpose: &'a Purpose,
     inventory: &'a Inventory,
+    reports: &'a Reports,
     pacer: Option<&'a Pacer>,
     findings: &'a Mutex<Findings>,
     /// The members that should hold copies, and how many of them.
@@ -37,10 +40,8 @@ pub(super) struct Mender<'a> {
     overfull: Vec<ReplicaId>,
     surplus: Mutex<Vec<Surplus>>,
     still_suspect: Mutex<BTreeSet<(PlacementId, u32)>>,
-}
-
-fn has(pieces: &[Piece], (vault, shape): &Piece) -> bool {
-    pieces.iter().any(|(other, known)| known == shape && other.name() == vault.name())
+    /// Bodies whose pieces are not just those that their placement wants.
+    unsettled: Mutex<BodySet>,
 }
 
 impl<'a> Mender<'a> {
@@ -48,6 +49,7 @@ impl<'a> Mender<'a> {
         group: &'a Group,
         purpose: &'a Purpose,
         inventory: &'a Inventory,
+        reports: &'a Reports,
         pacer: Option<&'a Pacer>,
         findings: &'a Mutex<Findings>,
     ) -> Self {
@@ -69,6 +71,7 @@ impl<'a> Mender<'a> {
             group,
             purpose,
             inventory,
+            reports,
             pacer,
             findings,
             members,
@@ -77,6 +80,7 @@ impl<'a> Mender<'a> {
             overfull: overfull.map(|(member, _)| ReplicaId(*member)).collect(),
             surplus: Mutex::default(),
             still_suspect: Mutex::default(),
+            unsettled: Mutex::default(),
         }
     }
 
@@ -92,12 +96,7 @@ impl<'a> Mender<'a> {
                 && self.copies == 1
                 && found.members.iter().any(|member| !self.members.contains(member));
             let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
-            let mut wanted: Vec<Piece> = Vec::new();
-            for piece in body.stripes.iter().flat_map(|stripe| stripe.assign(chunk.placement).0) {
-                if !has(&wanted, &piece) {
-                    wanted.push(piece);
-                }
-            }
+            let wanted = body.wanted();
             let damaged_before = found.members.len() + found.pieces.len() < {
                 let listed = &body.found[index as usize];
                 listed.members.len() + listed.pieces.len()
@@ -111,6 +110,9 @@ impl<'a> Mender<'a> {
             if condition != Condition::Healthy && !self.is_referenced(chunk) {
                 return Condition::Healthy;
             }
+            if !self.is_settled(&body.found[index as usize], &found, &wanted) {
+                self.unsettled.lock().insert(chunk.placement);
+            }
             if (damaged_before && condition != Condition::Healthy) || (is_suspect && !is_sure) {
                 self.keep_suspect(chunk);
             }
@@ -120,6 +122,17 @@ impl<'a> Mender<'a> {
             condition
         }
         .boxed()
+    }
+
+    /// Whether later passes may take the chunk to be as its placement says, in the vaults that this pass could see.
+    fn is_settled(&self, listed: &Found, found: &Found, wanted: &[Piece]) -> bool {
+        let is_visible = |(vault, _): &&Piece| self.inventory.listed_vaults.contains(vault.name());
+        wanted.iter().filter(is_visible).all(|piece| has(&found.pieces, piece))
+            && listed.pieces.iter().chain(&found.pieces).all(|piece| !piece.0.is_own() || has(wanted, piece))
+    }
+
+    pub(super) fn take_unsettled(&self) -> BodySet {
+        std::mem::take(&mut self.unsettled.lock())
     }
 
     /// Reads the copies that this pass has to read, and drops the bad ones. Returns whether all of them responded.
@@ -140,8 +153,12 @@ impl<'a> Mender<'a> {
         }
         let reads_vaults = reads_members || matches!(self.purpose, Purpose::VerifyVaults(_));
         for piece in found.pieces.clone().into_iter().filter(|_| reads_vaults) {
-            self.pace(chunk).await;
-            let Err(failure) = piece.0.get(chunk, piece.1, None).await else { continue };
+            let own = self.group.identity.replica;
+            let reader = self.reports.reader(piece.0.name(), own).map_or(own, |(reader, _)| reader);
+            if let Some(pacer) = self.pacer {
+                pacer.admit(reader, stored_len(chunk, piece.1) as u64).await;
+            }
+            let Err(failure) = reports::verify_at(self.group, reader, chunk, &piece).await else { continue };
             match failure.source {
                 ExternalError::Missing => {}
                 ExternalError::Damaged => {
@@ -248,7 +265,7 @@ impl<'a> Mender<'a> {
             Err(_) => return self.keep_suspect(chunk),
         };
         let Ok(Some(_permit)) = self.group.blobs.permit_rewrite(chunk).await else { return };
-        let results = match put_pieces(chunk, &missing, &bytes).await {
+        let results = match put_pieces(chunk, &missing, &bytes, None).await {
             Ok(results) => results,
             Err(error) => return self.findings.lock().problem(&error),
         };
@@ -387,7 +404,7 @@ impl<'a> Mender<'a> {
 
     async fn pace(&self, chunk: WireChunk) {
         if let Some(pacer) = self.pacer {
-            pacer.admit(chunk.chunk.len).await;
+            pacer.admit(self.group.identity.replica, chunk.chunk.len.into()).await;
         }
     }
 }

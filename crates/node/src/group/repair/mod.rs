@@ -1,4 +1,4 @@
-//! Repair passes. A pass joins the catalog with listings of all members and vaults, writes what is missing, and removes
+//! Repair passes. A pass joins the catalog with the contents of all members and vaults, writes what is missing, and removes
 //! what is surplus. Background repair, `entangle scrub`, membership changes and vault removal all run one.
 //!
 //! Passes may run concurrently on any members: writing a copy is idempotent, and `blobs::surplus` and `retire` explain
@@ -7,6 +7,8 @@
 mod inventory;
 mod mend;
 pub(crate) mod peers;
+mod pieces;
+pub(crate) mod reports;
 mod retire;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -29,6 +31,7 @@ use crate::net::repair::Report;
 use crate::net::requests::Request;
 use inventory::{Inventory, Tracked};
 use mend::Mender;
+use reports::Reports;
 
 /// Chunks that are checked or copied at once.
 const CHUNKS_AT_ONCE: usize = 8;
@@ -164,21 +167,22 @@ impl From<Stopping> for PassError {
     }
 }
 
-/// Limits the bytes per second of background work.
+/// Limits the bytes per second that background work has each member move.
 pub(crate) struct Pacer {
     rate: u64,
-    next: Mutex<Instant>,
+    next: Mutex<BTreeMap<ReplicaId, Instant>>,
 }
 
 impl Pacer {
     pub(crate) fn new(rate: u64) -> Self {
-        Self { rate: rate.max(1), next: Mutex::new(Instant::now()) }
+        Self { rate: rate.max(1), next: Mutex::default() }
     }
 
-    pub(crate) async fn admit(&self, len: u32) {
-        let cost = Duration::from_nanos(u64::from(len) * 1_000_000_000 / self.rate);
+    pub(crate) async fn admit(&self, member: ReplicaId, len: u64) {
+        let cost = Duration::from_nanos(len * 1_000_000_000 / self.rate);
         let start = {
-            let mut next = self.next.lock();
+            let mut all = self.next.lock();
+            let next = all.entry(member).or_insert_with(Instant::now);
             let start = Instant::now().max(*next);
             *next = start + cost;
             start
@@ -212,9 +216,15 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         .then(|| Pacer::new(group.host.config.storage.rate));
     let (mut first, last) = if let Purpose::VerifyVaults(prefix) = purpose { (*prefix, *prefix) } else { (0, u8::MAX) };
     findings.lock().report.running_percent = Some(0);
+    let reports = match purpose {
+        _ if group.blobs.vaults()?.handles.is_empty() => Reports::default(),
+        Purpose::Repair => Reports::update_survey(group).await?,
+        Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
+        Purpose::Members(..) | Purpose::Without(_) => Reports::default(),
+    };
     loop {
         let inventory = Inventory::take(group, purpose, first..=last, findings).await?;
-        let mender = Mender::new(group, purpose, &inventory, pacer.as_ref(), findings);
+        let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
         let mut bodies = inventory.bodies.values();
         loop {
             let mut batch: Vec<(&Tracked, u32)> = Vec::new();
@@ -230,6 +240,14 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
             record(&mut findings.lock(), purpose, &batch, &conditions);
             findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
         }
+        let unsettled = mender.take_unsettled();
+        if *purpose == Purpose::Repair {
+            group.blobs.health.survey.lock().unsettled.merge(unsettled);
+        } else if !unsettled.bodies.is_empty() {
+            let prefixes: BTreeSet<u8> =
+                unsettled.bodies.iter().map(|body| body.0[0]).chain(unsettled.prefixes).collect();
+            reports::relist(group, prefixes.into_iter().collect()).await;
+        }
         let cleared = mender.cleared();
         for batch in cleared.chunks(1000) {
             tell(group, &inventory.membership, &Request::Clear(batch.to_vec())).await;
@@ -240,6 +258,11 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         first = inventory.last + 1;
     }
     let report = &mut findings.lock().report;
+    for (name, load) in report.vault_loads.iter_mut().flatten() {
+        let own = group.identity.replica;
+        let (reader, is_remote) = reports.reader(name, own).unwrap_or((own, true));
+        (load.reader, load.is_remote) = (reader.0, is_remote);
+    }
     (report.checked_ms, report.running_percent) = (clock::now().wall_ns / 1_000_000, None);
     Ok(())
 }

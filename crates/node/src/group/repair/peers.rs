@@ -74,6 +74,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
     let done = match request {
         Request::ListChunks(first, last) => return Ok(encode(&list(group, first, last).await?)),
         Request::TestVault(spec, token) => return Ok(encode(&test_vault(group, spec, token).await)),
+        Request::Vaults(request) => return Box::pin(super::reports::serve(group, request)).await,
         Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
         Request::Fetch(chunk) => blobs.acquire(chunk).await?,
         Request::ReleaseChunk(chunk) => blobs.release(chunk).await?,
@@ -144,8 +145,12 @@ async fn settle(group: &Group, epoch: Epoch, generation: u64) -> Result<(), Serv
 pub(crate) fn candidate(group: &Group, spec: VaultSpec) -> Option<Handle> {
     let cluster = &group.host.keys.cluster;
     let key = Arc::new(StorageKey::open(cluster, &StorageKey::draw(cluster)).ok()?);
-    let folder = format!("{}-test", group.identity.genesis.cluster);
-    Some(Handle::new(&group.host, VaultRow { spec, state: VaultState::Active, folder }, key))
+    Some(Handle::new(&group.host, VaultRow { spec, state: VaultState::Active, folder: test_folder(group) }, key))
+}
+
+/// Where `vault add` and `vault adopt` write their test objects.
+pub(crate) fn test_folder(group: &Group) -> String {
+    format!("{}-test", group.identity.genesis.cluster)
 }
 
 /// What is wrong with a vault as seen from this member, if anything.

@@ -325,5 +325,6 @@ async fn remove_bodies(
     // Earlier bodies of the object are not known by name, so the whole cache goes.
     let blobs = group.blobs.clone();
     tokio::task::spawn_blocking(move || blobs.cache.clear()).await.map_err(|_| EraseError::Stopping)??;
+    crate::group::repair::while_running(&group.host, collect_vaults::note_erasure(group)).await?;
     if collect::sweep(group, erasure).await { Ok(()) } else { Err(EraseError::NotSwept) }
 }

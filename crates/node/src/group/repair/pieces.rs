@@ -1,0 +1,156 @@
+//! Finds the pieces of an inventory's bodies in the external vaults. Background repair lists only what its survey names
+//! (`blobs::survey`); every other pass lists everything.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use store::external::Listing;
+use types::object::PlacementId;
+
+use super::inventory::{Bodies, Tracked};
+use super::{Findings, Purpose};
+use crate::blobs::listings;
+use crate::blobs::vaults::{Handle, VaultFailure, Vaults, stored_len};
+use crate::group::handle::Group;
+use crate::host::keys::random;
+use crate::replica::references::BodySet;
+
+pub(super) struct Search<'a> {
+    pub(super) group: &'a Group,
+    pub(super) purpose: &'a Purpose,
+    pub(super) vaults: &'a Vaults,
+    /// The first bytes of the IDs of the bodies.
+    pub(super) range: RangeInclusive<u8>,
+    pub(super) findings: &'a Mutex<Findings>,
+}
+
+impl Search<'_> {
+    /// Adds their pieces to the bodies. Returns the vaults whose contents are known.
+    pub(super) async fn run(&self, bodies: &mut Bodies, suspects: &BTreeSet<(PlacementId, u32)>) -> BTreeSet<String> {
+        if self.vaults.handles.is_empty() {
+            return BTreeSet::new();
+        }
+        let wanted = match self.purpose {
+            Purpose::Repair => self.changed(bodies, suspects).await,
+            _ => BodySet { prefixes: self.range.clone().collect(), ..BodySet::default() },
+        };
+        let chunks = bodies.values().filter(|body| !body.stripes.is_empty()).map(|body| body.found.len() as u64);
+        let pieces = chunks.sum::<u64>() * 256 / self.range.len() as u64;
+        let plan = listings::plan(&wanted, pieces, self.range == (0..=u8::MAX));
+        let listed = {
+            let bodies = Mutex::new(&mut *bodies);
+            let lists: Vec<_> = self.vaults.handles.iter().map(|vault| self.list(vault, &plan, &bodies)).collect();
+            join_all(lists).await
+        };
+        let (covered, mut known) = (listings::coverage(&plan), BTreeSet::new());
+        for (vault, listed) in self.vaults.handles.iter().zip(listed) {
+            let Err(failure) = listed else {
+                known.insert(vault.name().to_owned());
+                continue;
+            };
+            self.findings.lock().problem(&failure);
+            let prefixes = wanted.prefixes.iter().copied().chain(wanted.bodies.iter().map(|body| body.0[0]));
+            self.group.blobs.health.survey.lock().note_missed(vault.name(), prefixes);
+        }
+        let is_listed = |id: &PlacementId| covered.prefixes.contains(&id.0[0]) || covered.bodies.contains(id);
+        for (_, body) in bodies.iter_mut().filter(|(id, _)| !is_listed(id)) {
+            let mut assumed = body.wanted();
+            assumed.retain(|(vault, _)| known.contains(vault.name()));
+            body.found.iter_mut().for_each(|found| found.pieces.clone_from(&assumed));
+        }
+        self.count(bodies, &known);
+        known
+    }
+
+    /// What background repair must list.
+    async fn changed(&self, bodies: &Bodies, suspects: &BTreeSet<(PlacementId, u32)>) -> BodySet {
+        let survey = &self.group.blobs.health.survey;
+        let works = |name: &str| self.vaults.named(name).map(|vault| vault.trouble().is_none());
+        let mut wanted = survey.lock().take(&self.range, works);
+        suspects.iter().for_each(|(body, _)| wanted.insert(*body));
+        wanted.bodies.retain(|body| bodies.contains_key(body));
+        // Such a body is on its way between the members and the vaults, or it has no copy on the members that respond.
+        let is_moving =
+            |body: &&Tracked| body.found.iter().any(|found| found.members.is_empty() == body.is_for_members);
+        bodies.values().filter(is_moving).for_each(|body| wanted.insert(body.placement.id));
+        if *self.range.start() == 0 {
+            let working = self.vaults.own().filter(|vault| vault.trouble().is_none());
+            let samples: Vec<_> = working.map(|vault| sample(vault, bodies, &wanted)).collect();
+            if join_all(samples).await.iter().any(|is_there| matches!(is_there, Ok(false))) {
+                survey.lock().unsettled.prefixes.extend((0..=u8::MAX).filter(|prefix| !self.range.contains(prefix)));
+                wanted.prefixes.extend(self.range.clone());
+            }
+        }
+        wanted
+    }
+
+    async fn list(
+        &self,
+        vault: &Arc<Handle>,
+        plan: &[Listing],
+        bodies: &Mutex<&mut Bodies>,
+    ) -> Result<(), VaultFailure> {
+        // The probes of a failing vault decide when it works again. Waiting for it here would only delay the pass.
+        if let Some(failure) = vault.outage().filter(|_| *self.purpose == Purpose::Repair) {
+            return Err(failure);
+        }
+        let has_all_bodies = !matches!(self.purpose, Purpose::Scrub(Some(_)));
+        let listed = vault.list(plan, |name, len| match bodies.lock().get_mut(&name.placement) {
+            Some(body) => {
+                if let Some(chunk) = body.chunk(name.index)
+                    && (chunk.piece(name.shape), stored_len(chunk, name.shape) as u64) == (name, len)
+                {
+                    body.found[name.index as usize].pieces.push((vault.clone(), name.shape));
+                }
+            }
+            None if has_all_bodies && vault.is_own() => {
+                self.group.blobs.health.garbage.lock().note(name.placement, Some(name.placed_at));
+            }
+            None => {}
+        });
+        listed.await
+    }
+
+    fn count(&self, bodies: &Bodies, known: &BTreeSet<String>) {
+        let mut totals: Vec<(&str, u64, u64)> = known.iter().map(|name| (name.as_str(), 0, 0)).collect();
+        for body in bodies.values() {
+            for (chunk, found) in (0..).map_while(|index| body.chunk(index)).zip(&body.found) {
+                for (vault, shape) in &found.pieces {
+                    if let Some((_, pieces, len)) = totals.iter_mut().find(|(name, ..)| *name == vault.name()) {
+                        *pieces += 1;
+                        *len += stored_len(chunk, *shape) as u64;
+                    }
+                }
+            }
+        }
+        let report = &mut self.findings.lock().report;
+        for (name, pieces, len) in totals {
+            *report.vault_bytes.entry(name.to_owned()).or_default() += len;
+            report.vault_loads.get_or_insert_default().entry(name.to_owned()).or_default().pieces += pieces;
+        }
+    }
+}
+
+/// Looks for one random piece that is taken to be in a vault, or else for its marker. This one request finds a vault that
+/// was emptied or lost.
+async fn sample(vault: &Arc<Handle>, bodies: &Bodies, listed: &BodySet) -> Result<bool, VaultFailure> {
+    let start = PlacementId(random());
+    let is_assumed = |id: &PlacementId| !listed.prefixes.contains(&id.0[0]) && !listed.bodies.contains(id);
+    let piece =
+        bodies.range(start..).chain(bodies.range(..start)).filter(|(id, _)| is_assumed(id)).find_map(|(_, body)| {
+            let (_, shape) = body.wanted().into_iter().find(|(holder, _)| holder.name() == vault.name())?;
+            let index = u32::from_be_bytes(random()).checked_rem(u32::try_from(body.found.len()).ok()?)?;
+            Some((body.chunk(index)?, shape))
+        });
+    let is_there = match piece {
+        Some((chunk, shape)) => vault.has(chunk, shape).await?,
+        None => false,
+    };
+    if !is_there {
+        vault.recognise().await?;
+    }
+    Ok(is_there || piece.is_none())
+}

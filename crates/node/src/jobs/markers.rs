@@ -1,0 +1,112 @@
+//! Checks each external vault when this member first sees it, and probes those that fail.
+//!
+//! A vault without a marker may come from a release that wrote none, or it may be an empty mount point. A member marks it
+//! only on evidence that it is the real vault, and only if it has never seen that vault's marker.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::query;
+use store::external::{ExternalError, Shape};
+use store::marker::MarkerError;
+use types::state::{ReadError, StateRead};
+
+use super::background::Background;
+use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
+use crate::group::handle::Group;
+use crate::group::repair::{peers, while_running};
+use crate::host::lifetime::blocking;
+use crate::net::requests::WireChunk;
+
+const TICK: Duration = Duration::from_millis(100);
+/// Pieces that are looked for in a vault without a marker.
+const SAMPLE_PIECES: usize = 32;
+
+pub(super) async fn run(background: Background) -> Option<()> {
+    loop {
+        let vaults = background.begin()?.blobs.vaults().unwrap_or_default();
+        // One task for each, so that a hung vault delays no other.
+        for vault in vaults.handles.iter().filter(|vault| vault.begin_check()) {
+            let (group, vaults, vault) = (background.begin()?, vaults.clone(), vault.clone());
+            tokio::spawn(async move {
+                let _ = while_running(&group.host, Box::pin(check(&group, &vaults, &vault))).await;
+                vault.end_check();
+            });
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+/// A failure is recorded in the vault's handle.
+async fn check(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) -> Result<(), VaultFailure> {
+    if vault.trouble().is_some() {
+        vault.reload().await?;
+    }
+    if let Err(error) = vault.read_marker().await {
+        let is_absent = error == ExternalError::Unrecognised(MarkerError::Missing) && !vault.was_marked();
+        if is_absent && vault.is_own() && is_evident(group, vaults, vault).await? {
+            vault.mark().await?;
+            tracing::info!(vault = vault.name(), "wrote the marker of a vault");
+        } else if !is_absent || vault.is_own() {
+            return Err(vault.note_down(error));
+        }
+    }
+    if vault.trouble().is_some() { vault.probe(None).await } else { Ok(()) }
+}
+
+/// Whether the storage at the location of an unmarked vault is that vault.
+async fn is_evident(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) -> Result<bool, VaultFailure> {
+    let is_directory = vault.call(|client| async move { Ok(client.is_directory()) }).await?;
+    // A restored cluster continues in a new folder, beside that of its source.
+    let location = |vault: &Handle| (vault.row.spec.url.clone(), vault.row.spec.endpoint.clone());
+    let sources: Vec<_> =
+        vaults.handles.iter().filter(|other| !other.is_own() && location(other) == location(vault)).collect();
+    for source in &sources {
+        if !is_directory || source.read_marker().await.is_ok() {
+            return Ok(true);
+        }
+    }
+    let (view, known, name) = (group.state.view(), vaults.clone(), vault.name().to_owned());
+    let Ok(Ok(expected)) = blocking(move || expected_pieces(&view, &known, &name)).await else { return Ok(false) };
+    let mut found = 0;
+    for (chunk, shape) in &expected {
+        for holder in sources.iter().copied().chain([vault]) {
+            if holder.has(*chunk, *shape).await? {
+                found += 1;
+                break;
+            }
+        }
+    }
+    // An earlier release may have written a few pieces into an empty mount point, so a few prove nothing.
+    if 2 * found > expected.len() {
+        return Ok(true);
+    }
+    // `vault add` of an earlier release left its test folder in a directory. A bucket has no mount point.
+    let test_folder = peers::test_folder(group);
+    let was_added =
+        !is_directory || vault.call(|client| async move { client.has_directory(&test_folder).await }).await?;
+    Ok(was_added && (expected.is_empty() || found > 0))
+}
+
+/// Some pieces that the placement rules put into a vault.
+fn expected_pieces(view: &dyn StateRead, vaults: &Vaults, name: &str) -> Result<Vec<(WireChunk, Shape)>, ReadError> {
+    let (mut pieces, mut failed) = (Vec::new(), None);
+    query::each_body(view, |owner, body| {
+        match vaults.stripe_of(view, &owner.bucket) {
+            Ok(stripe) => {
+                let assigned = stripe.map(|stripe| stripe.assign(body.id).0).unwrap_or_default();
+                let shape = assigned.iter().find(|(holder, _)| holder.name() == name).map(|(_, shape)| *shape);
+                let chunk = body.chunks.first().map(|chunk| WireChunk::new(body.id, body.placed_at, 0, *chunk));
+                pieces.extend(chunk.zip(shape));
+            }
+            Err(error) => failed = Some(error),
+        }
+        if pieces.len() < SAMPLE_PIECES && failed.is_none() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    failed.map_or(Ok(pieces), Err)
+}

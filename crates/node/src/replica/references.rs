@@ -1,0 +1,67 @@
+//! The large bodies that have gained or lost a reference. Repair and garbage collection of external vaults work from
+//! these, because listing a whole vault costs money.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use types::object::PlacementId;
+use types::state::{Table, Write};
+
+/// Bodies that a set names one by one; about 3 MiB.
+const BODIES_MAX: usize = 100_000;
+
+/// A set of bodies of bounded size. Beyond the bound it holds all bodies whose IDs begin with certain bytes.
+#[derive(Default)]
+pub(crate) struct BodySet {
+    pub(crate) bodies: BTreeSet<PlacementId>,
+    pub(crate) prefixes: BTreeSet<u8>,
+}
+
+impl BodySet {
+    pub(crate) fn insert(&mut self, body: PlacementId) {
+        if self.bodies.len() < BODIES_MAX {
+            self.bodies.insert(body);
+        } else {
+            self.prefixes.insert(body.0[0]);
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        other.bodies.into_iter().for_each(|body| self.insert(body));
+        self.prefixes.extend(other.prefixes);
+    }
+}
+
+/// The changes since each set was last taken.
+#[derive(Default)]
+pub(crate) struct ReferenceChanges {
+    added: Mutex<BodySet>,
+    removed: Mutex<BodySet>,
+}
+
+impl ReferenceChanges {
+    /// Records the writes of a command, once readers can see them.
+    pub(super) fn record(&self, writes: &[Write]) {
+        for write in writes.iter().filter(|write| write.table == Table::Catalog) {
+            if let Some(body) = catalog::query::body_of_reference(&write.key) {
+                let changed = if write.value.is_some() { &self.added } else { &self.removed };
+                changed.lock().insert(body);
+            }
+        }
+    }
+
+    /// Records that a snapshot has replaced the state, so that any body may have changed.
+    pub(super) fn record_unknown(&self) {
+        for changed in [&self.added, &self.removed] {
+            changed.lock().prefixes.extend(0..=u8::MAX);
+        }
+    }
+
+    pub(crate) fn take_added(&self) -> BodySet {
+        std::mem::take(&mut self.added.lock())
+    }
+
+    pub(crate) fn take_removed(&self) -> BodySet {
+        std::mem::take(&mut self.removed.lock())
+    }
+}
