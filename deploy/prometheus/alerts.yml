@@ -139,6 +139,15 @@ groups:
           summary: "{{ $labels.instance }} cannot use the vault {{ $labels.vault }}"
           runbook_url: docs/troubleshooting.md#entanglevaultfailing
 
+      - alert: EntangleScrubBehind
+        expr: entangle_scrub_behind == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not scrub every copy within its period"
+          runbook_url: docs/troubleshooting.md#entanglescrubbehind
+
       - alert: EntangleQuotaNearlyFull
         expr: |-
           max by (job, bucket) (entangle_bucket_bytes / entangle_bucket_quota_bytes) > 0.9

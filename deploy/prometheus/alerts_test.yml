@@ -236,6 +236,20 @@ tests:
               summary: bad cannot use the vault aws
               runbook_url: docs/troubleshooting.md#entanglevaultfailing
 
+  - name: EntangleScrubBehind
+    interval: 1m
+    input_series:
+      - { series: 'entangle_scrub_behind{instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_scrub_behind{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleScrubBehind
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: bad does not scrub every copy within its period
+              runbook_url: docs/troubleshooting.md#entanglescrubbehind
+
   - name: EntangleQuotaNearlyFull
     interval: 1m
     input_series:

@@ -43,7 +43,9 @@ interface Vault {
   region: string;
   state: string;
   trouble: string | null;
+  unrecognised?: boolean;
   stored_bytes: number | null;
+  monthly?: { requests: number; egress_bytes: number } | null;
 }
 
 interface Health {
@@ -52,6 +54,7 @@ interface Health {
   failures_tolerated: number;
   repair: RepairReport | null;
   scrubbed_ms: number | null;
+  scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
   vaults: Vault[];
 }
 

@@ -4,7 +4,7 @@ import { get, native, unless } from "../api.js";
 import { status } from "../cluster.js";
 import { ask, checkbox, confirm, field, labelled, select } from "../dialogs.js";
 import { h } from "../dom.js";
-import { ago, bytes, count, counted, placement, words } from "../format.js";
+import { ago, bytes, count, counted, duration, placement, words } from "../format.js";
 import { href, objectHref, reload } from "../router.js";
 import { badge, button, card, empty, facts, heading, live, loaded, name, stat, table } from "../ui.js";
 
@@ -32,7 +32,7 @@ export function storagePage({ session, signal }) {
       card(
         {
           title: "Vaults",
-          note: "Buckets at other providers that hold encrypted copies or shards",
+          note: "Buckets at other providers that hold encrypted copies or shards. Monthly figures estimate scrub and repair",
           actions: session.admin && button("Add a vault", addVault, { icon: "plus" }),
         },
         vaults(health, session),
@@ -82,7 +82,7 @@ function vaults(health, session) {
       "Large objects are on the disks of the members. Add vaults to spread them over S3, GCS and Azure.",
     );
   const row = (/** @type {Vault} */ vault) => {
-    const act = (/** @type {"Drain" | "Remove"} */ action, /** @type {string} */ consequence) => () =>
+    const act = (/** @type {"Adopt" | "Drain" | "Remove"} */ action, /** @type {string} */ consequence) => () =>
       confirm({ title: `${action} ${vault.name}?`, action, typed: vault.name }, consequence, () =>
         native("POST", "storage", { [action.toLowerCase()]: { name: vault.name } }).then(reload),
       );
@@ -93,7 +93,16 @@ function vaults(health, session) {
         ? [badge("bad", "Failing"), h("div", "muted small", vault.trouble)]
         : badge(vault.state === "active" ? "good" : "warn", words(vault.state)),
       bytes(vault.stored_bytes),
+      count(vault.monthly?.requests),
+      bytes(vault.monthly?.egress_bytes),
       session.admin && [
+        vault.unrecognised &&
+          vault.state !== "inherited" &&
+          button(
+            "Adopt",
+            act("Adopt", "Repair fills it again. Do not adopt a directory whose disk is only not mounted."),
+            { style: "quiet caution", about: vault.name },
+          ),
         vault.state === "active" &&
           button("Drain", act("Drain", "It gets no new objects, and its contents move elsewhere in the background."), {
             style: "quiet",
@@ -108,7 +117,15 @@ function vaults(health, session) {
     ];
   };
   return table(
-    [["Vault", "wide"], ["Region"], ["State", "key"], ["Stored", "number"], ["Actions", "tools"]],
+    [
+      ["Vault", "wide"],
+      ["Region"],
+      ["State", "key"],
+      ["Stored", "number"],
+      ["Requests a month", "number"],
+      ["Egress a month", "number"],
+      ["Actions", "tools"],
+    ],
     health.vaults.map(row),
   );
 }
@@ -117,10 +134,18 @@ function vaults(health, session) {
 async function scrub(signal) {
   /** @type {Scrub | undefined} */
   const last = await unless(get("scrub", signal), 404);
-  const { scrubbed_ms } = (await status()).health;
+  const { scrubbed_ms, scrub: pace } = (await status()).health;
   const complete = /** @type {[string, Child]} */ ([
     "Every copy read",
-    scrubbed_ms ? `Since ${ago(scrubbed_ms)}` : "Not yet",
+    [
+      scrubbed_ms ? `Since ${ago(scrubbed_ms)}` : "Not yet",
+      pace?.behind && [
+        " ",
+        badge("warn", "Behind"),
+        ` It needs ${duration(pace.needed_seconds ?? 0)} at repair.rate, and is ${duration(pace.overdue_seconds)} past`,
+        ` its period of ${duration(pace.period_seconds)}.`,
+      ],
+    ],
   ]);
   if (!last) return facts([complete, ["Last manual scrub", "None at this node since it started"]]);
   const running = h(

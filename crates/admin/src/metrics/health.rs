@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 17] = [
+const OF_NODE: [Row<HealthStatus>; 21] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
     ("failures_tolerated", Gauge, "Further member failures tolerated", |health| Some(health.failures_tolerated.into())),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
@@ -28,6 +28,12 @@ const OF_NODE: [Row<HealthStatus>; 17] = [
     ("scrub_completed_milliseconds", Gauge, "Time since which every copy was read, unix milliseconds", |health| {
         health.scrubbed_ms
     }),
+    ("scrub_behind", Gauge, "Whether the scrub cannot meet its period", |health| Some(health.scrub.behind.into())),
+    ("scrub_needed_seconds", Gauge, "Time that a scrub needs at the repair rate", |health| health.scrub.needed_seconds),
+    ("scrub_period_seconds", Gauge, "Period of the scrub", |health| Some(health.scrub.period_seconds)),
+    ("scrub_overdue_seconds", Gauge, "How far the scrub is past its period", |health| {
+        Some(health.scrub.overdue_seconds)
+    }),
     ("scrub_read_bytes", Counter, "Bytes that the scrub verified on this disk", |health| {
         Some(health.counters.scrubbed_bytes)
     }),
@@ -45,9 +51,15 @@ const OF_NODE: [Row<HealthStatus>; 17] = [
     ("chunk_cache_bytes", Gauge, "Bytes in the disk cache", |health| Some(health.cache_bytes)),
 ];
 
-const OF_VAULT: [Row<VaultStatus>; 7] = [
+const OF_VAULT: [Row<VaultStatus>; 9] = [
     ("vault_up", Gauge, "Whether requests to the vault succeed", |vault| Some(vault.trouble.is_none().into())),
     ("vault_stored_bytes", Gauge, "Referenced bytes in the vault", |vault| vault.stored_bytes),
+    ("vault_monthly_requests", Gauge, "Estimated background requests in 30 days", |vault| {
+        Some(vault.monthly?.requests)
+    }),
+    ("vault_monthly_egress_bytes", Gauge, "Estimated background egress in 30 days", |vault| {
+        Some(vault.monthly?.egress_bytes)
+    }),
     ("vault_requests", Counter, "Requests to the vault", |vault| Some(vault.traffic.requests)),
     ("vault_errors", Counter, "Requests to the vault that failed or returned wrong bytes", |vault| {
         Some(vault.traffic.errors)
