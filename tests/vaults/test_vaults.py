@@ -1,19 +1,23 @@
 #!/usr/bin/env python3
-"""Kills, corrupts and empties real vault servers beside a running cluster. `run.sh` starts it through `cluster --beside`."""
+"""Kills, corrupts, empties, throttles and hangs real vault servers beside a running cluster. `run.sh` starts it through `cluster --beside`."""
 
 import base64
+import contextlib
 import email.utils
 import hashlib
 import hmac
 import http.client
 import json
+import math
 import os
 import random
 import re
 import socket
 import subprocess
+import threading
 import time
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(os.environ["CLUSTER_FOLDER"])
@@ -21,7 +25,7 @@ NODES = [urllib.parse.urlsplit(url).port for url in os.environ["CLUSTER_ENDPOINT
 ADMIN = (os.environ["ENTANGLE_ACCESS_KEY"], os.environ["ENTANGLE_SECRET_KEY"])
 KEY = ("vault-test-key", "vault-test-secret-0001")
 OBJECTS = int(os.environ.get("VAULT_OBJECTS", "12"))
-STEPS = os.environ.get("VAULT_STEPS", "faults google backups").split()
+STEPS = os.environ.get("VAULT_STEPS", "faults links google backups").split()
 
 
 def free_port():
@@ -134,6 +138,39 @@ class Server:
             assert self.ask("DELETE", path).status in (200, 202, 204)
 
 
+class Relay:
+    """Passes TCP connections to a server. It can hang, and the uploads of all relays can share one narrow link."""
+
+    rate, free_at, lock = None, 0.0, threading.Lock()
+
+    def __init__(self, server):
+        self.target, self.uploaded, self.passes = server.port, 0, threading.Event()
+        self.passes.set()
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.endpoint = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            near, far = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.target))
+            for ends in [(near, far, True), (far, near, False)]:
+                threading.Thread(target=self.copy, args=ends, daemon=True).start()
+
+    def copy(self, source, sink, is_upload):
+        with contextlib.suppress(OSError):
+            while data := source.recv(8192):
+                self.passes.wait()
+                if is_upload:
+                    with Relay.lock:
+                        self.uploaded += len(data)
+                        Relay.free_at = max(Relay.free_at, time.monotonic()) + len(data) / (Relay.rate or math.inf)
+                        pause = Relay.free_at - time.monotonic()
+                    time.sleep(max(pause, 0))
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_WR)
+
+
 def entangle(*arguments):
     command = ["entangle", "--json", *arguments, "--endpoint", f"http://127.0.0.1:{NODES[0]}"]
     return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
@@ -201,6 +238,56 @@ def inject_faults(servers, written):
     return written
 
 
+def timed_put(port, path, body):
+    began = time.monotonic()
+    response = s3(port, ADMIN, "PUT", path, body)
+    return response.status, response.read(), time.monotonic() - began
+
+
+def bad_links(minio, keys):
+    """Three vaults in MinIO behind relays: one hangs, one loses everything, and then all share a narrow uplink."""
+    relays = {f"relayed-{number}": Relay(minio) for number in range(3)}
+    assert minio.ask("PUT", "/relayed").status == 200
+    for name, relay in relays.items():
+        for directory in keys:
+            (directory / "vaults" / f"{name}.env").write_text(minio.credentials)
+        must("vault", "add", name, "s3://relayed", "--region", name, "--vault-endpoint", relay.endpoint)
+    s3(NODES[0], ADMIN, "PUT", "/relayed")
+    must("bucket", "placement", "s3://relayed", "--vaults", ",".join(relays), "--code=2+1")
+    body = random.randbytes(4 << 20)
+
+    def vault(name):
+        return next(vault for vault in entangle("vault", "list")["health"]["vaults"] if vault["name"] == name)
+
+    healthy = max(timed_put(NODES[0], f"/relayed/{number}", body)[2] for number in range(3))
+    relays["relayed-1"].passes.clear()
+    hung = [timed_put(port, f"/relayed/hung-{port}", body) for port in NODES]
+    relays["relayed-1"].passes.set()
+    slowest = max(took for _, _, took in hung)
+    print(f"a PUT of 4 MiB takes {healthy:.2f} s, and {slowest:.2f} s when a vault has just hung", flush=True)
+    assert all(status == 200 for status, _, _ in hung) and slowest < healthy + 3, hung
+    until("redundancy returns", lambda: whole("s3://relayed"))
+
+    for key in re.findall(r"<Key>([^<]+/relayed-2/[^<]+)<", minio.ask("GET", "/relayed").read().decode()):
+        assert minio.ask("DELETE", f"/relayed/{key}").status == 204
+    assert entangle("scrub", "s3://relayed")["under_replicated"] == 6 and vault("relayed-2")["unrecognised"]
+    must("vault", "adopt", "relayed-2")
+    until("the adopted vault is full again", lambda: whole("s3://relayed"))
+
+    Relay.rate, before = 250_000, sum(relay.uploaded for relay in relays.values())
+    status, _, took = timed_put(NODES[0], "/relayed/slow", body)
+    ratio = (sum(relay.uploaded for relay in relays.values()) - before) / len(body)
+    print(f"over 2 Mbit/s it takes {took:.0f} s, and sends {ratio:.2f} times its size", flush=True)
+    assert status == 200 and took > 20 and ratio < 1.75
+    with ThreadPoolExecutor(10) as pool:
+        burst = list(pool.map(lambda number: timed_put(NODES[0], f"/relayed/burst-{number}", body), range(10)))
+    stored, refused = sum(status == 200 for status, _, _ in burst), sum(b"SlowDown" in text for _, text, _ in burst)
+    print(f"of ten at once, {stored} are stored and {refused} get SlowDown", flush=True)
+    assert stored and refused and stored + refused == 10, burst
+    Relay.rate = None
+    read({"/relayed/slow": body}, NODES[2])
+
+
 def google_stand_in(minio, keys, written):
     """The GCS client against a MinIO bucket that is open to anyone. Google's authentication stays untested."""
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::google*"}
@@ -262,6 +349,8 @@ def main(servers):
     assert 1.5 <= ratio <= 1.55
     if "faults" in STEPS:
         written = inject_faults(servers, written)
+    if "links" in STEPS:
+        bad_links(servers[0], keys)
     stores = [(server.url.replace("entangle", "backups"), server.endpoint, server.credentials) for server in servers]
     if "google" in STEPS:
         stores.append(google_stand_in(servers[0], keys, written))
