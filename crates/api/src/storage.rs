@@ -36,6 +36,8 @@ pub enum StorageChange {
     Drain(VaultChange),
     /// Moves a vault's contents elsewhere, and removes the vault.
     Remove(VaultChange),
+    /// Takes a vault back into use that was emptied or replaced.
+    Adopt(VaultName),
     /// Sets or resets a placement.
     Placement(PlacementChange),
 }
@@ -62,6 +64,14 @@ pub struct VaultChange {
     pub name: String,
     /// Proceed even if redundancy or objects are lost.
     pub force: Option<bool>,
+}
+
+/// A vault to adopt.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VaultName {
+    /// Its name.
+    pub name: String,
 }
 
 /// A new placement.
@@ -95,12 +105,42 @@ pub struct Health {
     pub repair_is_current: bool,
     /// Every copy has been read since this time; `null` before the first complete scrub.
     pub scrubbed_ms: Option<u64>,
+    /// Whether the background scrub meets its period; absent before release 0.3.0.
+    pub scrub: Option<ScrubPace>,
     /// The vaults.
     pub vaults: Vec<Vault>,
     /// Bytes in the disk cache of remote chunks.
     pub cache_bytes: u64,
     /// Counters since the node's start.
     pub counters: StorageCounters,
+}
+
+/// Whether the background scrub reads every copy within its period.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ScrubPace {
+    /// `scrub.period`.
+    pub period_seconds: u64,
+    /// How long reading everything takes at `repair.rate`; `null` before the first repair pass.
+    pub needed_seconds: Option<u64>,
+    /// By how much the copy that was read longest ago is past the period.
+    pub overdue_seconds: u64,
+    /// The scrub needs longer than its period, or is clearly overdue.
+    pub behind: bool,
+}
+
+/// An estimate of what scrub and repair ask of a vault in 30 days.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct VaultUpkeep {
+    /// Requests, listings included.
+    pub requests: u64,
+    /// Those that are pages of listings.
+    pub listings: u64,
+    /// Bytes that the scrub reads.
+    pub read_bytes: u64,
+    /// The same bytes if no member is in the vault's region, and otherwise 0.
+    pub egress_bytes: u64,
+    /// The replica that reads it.
+    pub reader: u32,
 }
 
 /// The totals of a repair pass or a scrub.
@@ -154,9 +194,14 @@ pub struct Vault {
     /// Why requests fail, while they do.
     #[serde(deserialize_with = "Option::deserialize")]
     pub trouble: Option<String>,
+    /// Whether it fails because its marker is missing or wrong.
+    #[serde(default)]
+    pub unrecognised: bool,
+    /// Its background traffic; `null` until a repair pass has seen it.
+    pub monthly: Option<VaultUpkeep>,
     /// Referenced bytes at the last repair pass.
     pub stored_bytes: Option<u64>,
-    /// Requests, without retries and further pages.
+    /// Requests, with retries and the pages of listings.
     pub requests: u64,
     /// Requests that failed or returned wrong bytes.
     pub errors: u64,

@@ -1,7 +1,7 @@
 //! Scrubs, external vaults and placement rules.
 
 use access::RequestContext;
-use api::storage::{NewVault, PlacementChange, ScrubScope, StorageChange, VaultChange};
+use api::storage::{NewVault, PlacementChange, ScrubScope, StorageChange, VaultChange, VaultName};
 use http::StatusCode;
 use node::StorageError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
@@ -49,6 +49,7 @@ impl NativeRoutes {
             StorageChange::Remove(VaultChange { name, force }) => {
                 Box::pin(node.remove_vault(principal, &name, force == Some(true))).await
             }
+            StorageChange::Adopt(VaultName { name }) => Box::pin(node.adopt_vault(&name)).await,
             StorageChange::Placement(PlacementChange { bucket, vaults, data, parity, force }) => {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);

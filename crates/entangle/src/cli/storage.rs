@@ -18,12 +18,14 @@ pub(crate) struct ScrubArgs {
 pub(crate) enum VaultCommand {
     /// Test a bucket or shared directory from every member, and add it as a vault
     Add(VaultAddArgs),
-    /// List the vaults and placements
+    /// List the vaults, their background requests and egress a month, and the placements
     List(ClusterNodesArgs),
     /// Take a vault out of all placements; its contents move in the background
     Drain(VaultChangeArgs),
     /// Drain a vault, wait until nothing depends on it, and forget it
     Remove(VaultChangeArgs),
+    /// Use a vault again that was emptied or replaced, and refill it. Never for a directory that is only not mounted
+    Adopt(VaultAdoptArgs),
 }
 
 /// `entangle vault add`
@@ -51,6 +53,15 @@ pub(crate) struct VaultChangeArgs {
     /// Continue even if redundancy or objects are lost
     #[arg(long)]
     pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle vault adopt`
+#[derive(Args, Debug)]
+pub(crate) struct VaultAdoptArgs {
+    /// Name of the vault
+    pub(crate) name: String,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::storage::{Health, NewVault, Placement, PlacementChange, RepairReport, Scrub, ScrubScope, Storage};
-use api::storage::{StorageChange, VaultChange};
+use api::storage::{ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep};
 use client::Parsed;
 
 use crate::cli::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
@@ -89,9 +89,15 @@ pub(super) async fn run_vault(
         }
         VaultCommand::Drain(args) => (&args.remote, Some(StorageChange::Drain(vault(args)))),
         VaultCommand::Remove(args) => (&args.remote, Some(StorageChange::Remove(vault(args)))),
+        VaultCommand::Adopt(args) => (&args.remote, Some(StorageChange::Adopt(VaultName { name: args.name.clone() }))),
     };
     let storage = ask(&Remote::open_for(remote, environment, REMOVE_TIMEOUT)?, change).await?;
     let mut rows = health_rows(&storage.health, console.style);
+    for vault in &storage.health.vaults {
+        rows.extend(
+            vault.monthly.as_ref().map(|monthly| (format!("upkeep {}", escaped(&vault.name)), upkeep(monthly))),
+        );
+    }
     rows.push(("default".to_owned(), rule(&storage.default)));
     rows.extend(
         storage.buckets.iter().map(|(bucket, placement)| (format!("s3://{}", escaped(bucket)), rule(placement))),
@@ -168,12 +174,32 @@ fn objects(report: &RepairReport, style: Style) -> String {
 fn age(unix_ms: u64) -> String {
     let seconds =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(unix_ms / 1000);
+    format!("{} ago", span(seconds))
+}
+
+fn span(seconds: u64) -> String {
     match seconds {
-        0..120 => format!("{seconds} s ago"),
-        120..7200 => format!("{} min ago", seconds / 60),
-        7200..172_800 => format!("{} h ago", seconds / 3600),
-        _ => format!("{} days ago", seconds / 86_400),
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
     }
+}
+
+fn lateness(pace: &ScrubPace) -> String {
+    let period = span(pace.period_seconds);
+    match pace.needed_seconds.filter(|needed| *needed > pace.period_seconds) {
+        Some(needed) => {
+            format!("it needs {} and its period is {period}: raise repair.rate or scrub.period", span(needed))
+        }
+        None => format!("it is {} past its period of {period}", span(pace.overdue_seconds)),
+    }
+}
+
+fn upkeep(monthly: &VaultUpkeep) -> String {
+    let (requests, listings) =
+        (counted(monthly.requests, "request", "requests"), counted(monthly.listings, "listing", "listings"));
+    format!("about {requests} ({listings}) and {} of egress a month", bytes(monthly.egress_bytes))
 }
 
 /// Members, objects, scrub and vaults.
@@ -192,8 +218,11 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     } else if health.repair.is_some() && !health.repair_is_current {
         state.push_str("; the newest placement is not applied yet");
     }
-    let scrub =
+    let mut scrub =
         health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
+    if let Some(pace) = health.scrub.as_ref().filter(|pace| pace.behind) {
+        scrub.push_str(&format!("; {}", style.bad(&lateness(pace))));
+    }
     let mut rows = vec![
         ("members".to_owned(), if absent == 0 { members } else { style.bad(&members) }),
         ("objects".to_owned(), state),
