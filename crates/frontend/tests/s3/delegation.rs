@@ -223,6 +223,20 @@ async fn the_member_steps_in_where_vaults_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gateway_writes_nothing_into_a_vault_that_was_unmounted() {
+    let store = Store::start().await;
+    let (front, body) = (store.gateway(|_| ()).await, body(300_000));
+    front.client.put("/coded/before").body(body.clone()).send().await.expect_status(200);
+    let mount_points = ["a", "b"].map(|name| store.vaults.path().join(name));
+    for path in &mount_points {
+        std::fs::rename(path, path.with_extension("disk")).and_then(|()| std::fs::create_dir(path)).unwrap();
+    }
+    front.client.put("/coded/after").body(body).send().await.expect_error(503, "ServiceUnavailable");
+    assert!(mount_points.iter().all(|path| std::fs::read_dir(path).unwrap().count() == 0));
+    store.server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vault_that_fails_only_for_the_gateway_is_counted_and_left_to_the_member() {
     let (store, credentials) = (Store::start().await, tempfile::tempdir().unwrap());
     // A directory cannot be read as a credentials file.
