@@ -55,6 +55,7 @@ impl Repository {
             }
             None => Settings::from_environment(),
         };
+        let settings = settings.without_request_timeout();
         let store = Location::parse(&url, endpoint).and_then(|location| location.connect("", &settings));
         Ok(Self {
             store: Store::new(store.map_err(RepositoryError::Location)?, url.starts_with('/')),

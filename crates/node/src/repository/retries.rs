@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
-use store::external::{External, ExternalError, Listed};
+use store::external::{External, ExternalError, Listed, Progress};
 
 use crate::host::keys::random;
 
@@ -20,6 +20,11 @@ const RETRY_FOR: Duration = Duration::from_secs(300);
 const FIRST_RETRY_FOR: Duration = Duration::from_secs(20);
 /// The default time without progress after which an attempt is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Each stall of a request doubles its time-out, so often at most.
+const DOUBLINGS_MAX: u32 = 4;
+/// The end of an upload waits in the socket's buffer, where its progress cannot be seen. It gets time to drain at this rate.
+const DRAIN_BYTES_PER_S: u64 = 128 << 10;
+const SOCKET_BUFFER_LEN_MAX: u64 = 4 << 20;
 /// One stalled attempt can use up `FIRST_RETRY_FOR` by itself.
 const ATTEMPTS_MIN: u32 = 3;
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
@@ -67,14 +72,16 @@ impl Store {
         directory: &str,
         mut visit: impl FnMut(Listed),
     ) -> Result<(), ExternalError> {
-        let mut listing = self.external.list_objects(directory).await;
-        loop {
-            match listing.try_next().await {
-                Ok(Some(object)) => visit(object),
-                Ok(None) => return Ok(()),
-                Err(ExternalError::Failed(_)) => break,
-                Err(error) => return Err(error),
+        let whole = async {
+            let mut listing = self.external.list_objects(directory).await;
+            while let Some(object) = listing.try_next().await? {
+                visit(object);
             }
+            Ok(())
+        };
+        match self.retries.watch(0, Box::pin(whole)).await {
+            Err(ExternalError::Failed(_) | ExternalError::Stalled(_)) => {}
+            listed => return listed,
         }
         // On a service that fails often, a listing of thousands of pages would never reach its end.
         for shard in 0..=u8::MAX {
@@ -100,27 +107,59 @@ impl Retries {
     where
         F: Future<Output = Result<T, ExternalError>>,
     {
-        let (began, mut backoff, mut attempts) = (Instant::now(), BACKOFF_MIN, 0);
+        let (mut first_failure, mut backoff, mut attempts, mut stalls) = (None, BACKOFF_MIN, 0, 0);
         loop {
-            let error = match attempt().await {
+            let error = match self.watch(stalls, Box::pin(attempt())).await {
                 Err(error @ ExternalError::Failed(_)) => error,
+                Err(error @ ExternalError::Stalled(_)) => {
+                    stalls += 1;
+                    error
+                }
                 result => {
                     self.has_responded.store(true, Ordering::Relaxed);
                     return result;
                 }
             };
             attempts += 1;
+            let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
             let Some((first, later)) = self.limits else { return Err(error) };
             let limit = if self.has_responded.load(Ordering::Relaxed) { later } else { first };
-            if attempts >= ATTEMPTS_MIN && began.elapsed() >= limit {
+            if attempts >= ATTEMPTS_MIN && failing_for >= limit {
                 return Err(error);
             }
-            if began.elapsed() >= NOTICE_AFTER {
+            if failing_for >= NOTICE_AFTER || stalls > 0 {
                 self.report(&error);
             }
             // Jitter keeps the parallel requests from returning together.
             tokio::time::sleep(backoff / 2 + backoff * u32::from(random::<1>()[0]) / 512).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    /// Ends an attempt that makes no progress. Earlier ones have stalled `stalls` times.
+    async fn watch<T>(
+        &self,
+        stalls: u32,
+        attempt: impl Future<Output = Result<T, ExternalError>>,
+    ) -> Result<T, ExternalError> {
+        if self.limits.is_none() {
+            return attempt.await;
+        }
+        let progress = Progress::new(Arc::default());
+        let stalled = async {
+            loop {
+                let drain = Duration::from_secs(progress.buffered_len().min(SOCKET_BUFFER_LEN_MAX) / DRAIN_BYTES_PER_S);
+                let timeout = (self.stall_timeout + drain) * (1 << stalls.min(DOUBLINGS_MAX));
+                match timeout.checked_sub(progress.idle()) {
+                    Some(left) => tokio::time::sleep(left.min(self.stall_timeout)).await,
+                    None => return ExternalError::Stalled(timeout.as_secs()),
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = progress.observe(attempt) => result,
+            error = stalled => Err(error),
         }
     }
 
@@ -150,7 +189,8 @@ mod tests {
     #[tokio::test]
     async fn only_temporary_failures_are_retried_and_longer_once_the_service_has_responded() {
         let failed = || ExternalError::Failed("503".to_owned());
-        let retries = Retries { limits: Some((Duration::ZERO, RETRY_FOR)), ..Retries::default() };
+        let retries =
+            Retries { limits: Some((Duration::ZERO, RETRY_FOR)), stall_timeout: STALL_TIMEOUT, ..Retries::default() };
         assert_eq!(attempts(&retries, failed(), 9).await, (false, ATTEMPTS_MIN));
         assert_eq!(attempts(&retries, ExternalError::Denied(String::new()), 9).await, (false, 1));
         assert_eq!(attempts(&retries, ExternalError::Missing, 9).await, (false, 1));
