@@ -216,6 +216,12 @@ pub struct Counters {
     pub expiries_refused: u64,
     /// How often a witness reported a contradiction.
     pub contradictions: u64,
+    /// Writes that admission rejected with `SlowDown`.
+    #[serde(default)]
+    pub shed_writes: u64,
+    /// Writes that wait for admission now.
+    #[serde(default)]
+    pub queued_writes: u64,
     /// Where writes spent their time.
     pub writes: WriteSteps,
 }

@@ -134,6 +134,8 @@ pub(crate) struct Known {
     pub(crate) flying: Option<usize>,
     /// How often a recovery was due here, or another's ballot was joined.
     pub(crate) attempts: u32,
+    /// How often its recovery was postponed because streams were advancing.
+    pub(crate) postponements: u8,
     /// The slots in which readers beside the loop wait for it.
     pub(crate) pended: Option<SlotSet>,
     /// How often it was asked for by its id.
@@ -172,6 +174,7 @@ impl Known {
             impatient: false,
             flying: None,
             attempts: 0,
+            postponements: 0,
             pended: None,
             fetches: 0,
             fetches_at: None,

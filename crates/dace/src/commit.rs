@@ -68,10 +68,14 @@ impl Core {
     /// A time-out: as the first coordinator, goes on without the members of `Q` that did not answer, or whose
     /// answer is too far ahead.
     pub(crate) fn give_up(&mut self, id: CommandId) {
-        let Some(known) = self.commands.at_mut(id) else { return };
+        let Some(known) = self.commands.at(id) else { return };
         if known.lead != Lead::Collecting || known.decision.is_some() {
             return;
         }
+        if self.are_acks_on_their_way(known) {
+            return self.arm(self.timing.give_up_ns, Timer::GiveUp(id));
+        }
+        let known = self.commands.at_mut(id).expect("it was found above");
         known.impatient = known.gave_up;
         self.go_without(id);
         if self.commands.at(id).is_some_and(|known| known.lead == Lead::Collecting) {

@@ -58,6 +58,8 @@ pub struct Core {
     pub(crate) timing: Timing,
     timing_set: Timing,
     timing_min: Option<Timing>,
+    /// Whether timeouts wait for streams that advance. Only the simulator turns that off.
+    pub(crate) heeds_progress: bool,
     pub(crate) reads: Reads,
     pub(crate) leases: Leases,
     pub(crate) grants: Grants,
@@ -183,6 +185,7 @@ impl Core {
             timing: Timing::default(),
             timing_set: Timing::default(),
             timing_min: None,
+            heeds_progress: true,
             reads: Reads::default(),
             leases: Leases::default(),
             grants: Grants::default(),

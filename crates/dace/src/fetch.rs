@@ -13,7 +13,7 @@ use crate::mutant::Mutant;
 use crate::output::Output;
 
 /// The interval between requests for a decision starts at a quarter of the fetch timeout, and doubles this often.
-/// Each response carries the whole command, so a command that cannot be decided must not be asked for at a high rate.
+/// A response may carry the whole command, so a command that cannot be decided must not be asked for at a high rate.
 const DOUBLINGS_MAX: u32 = 5;
 
 impl Core {
@@ -48,10 +48,14 @@ impl Core {
     /// coordinator is suspected, every other request goes to the first of them that is not.
     pub(crate) fn fetch(&mut self, id: CommandId) {
         let (is_needed, is_urgent) = (self.needs_fetch(id), self.suspects_coordinator(id));
+        let is_on_its_way = self.is_proposal_on_its_way(id);
         let Some(known) = self.commands.at_mut(id) else { return };
         known.fetches_at = None;
         if !is_needed {
             return;
+        }
+        if is_on_its_way {
+            return self.arm_fetch(self.timing.fetch_ns.max(1), id);
         }
         let attempt = known.fetches;
         known.fetches = attempt.wrapping_add(1);

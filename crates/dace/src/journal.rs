@@ -10,6 +10,7 @@ use types::{CommandId, Incarnation, Timestamp};
 use crate::floors::Floors;
 use crate::index::SlotIndex;
 use crate::output::Record;
+use crate::progress::Progress;
 
 /// How the stream of a journal stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,6 +71,7 @@ pub(crate) struct Journal {
     pub(crate) blocks: SlotIndex,
     /// The cut at which its durable state stands.
     pub(crate) stored: Timestamp,
+    pub(crate) progress: Progress,
 }
 
 impl Journal {
@@ -87,6 +89,7 @@ impl Journal {
             floors: Floors::new(),
             blocks: SlotIndex::new(),
             stored: Timestamp::ZERO,
+            progress: Progress::default(),
         }
     }
 

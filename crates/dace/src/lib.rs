@@ -48,6 +48,7 @@ mod lease;
 mod message;
 mod mutant;
 mod output;
+mod progress;
 mod propose;
 mod read;
 mod readings;

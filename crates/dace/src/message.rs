@@ -7,6 +7,7 @@ use types::limits::EARLY_MESSAGES_MAX;
 use types::{CommandId, Now, ReplicaId, SlotSet, Timestamp};
 
 use crate::check::are_slots;
+use crate::clock::SAID_MAX;
 use crate::command::Stage;
 use crate::core::Core;
 use crate::index::Place;
@@ -26,6 +27,18 @@ pub enum Message {
     },
     /// The command, and its decision if there is one.
     Fetched(Fetched),
+    /// Asks for the decision of a command whose body the sender has. From cluster version 6 on.
+    FetchDecision {
+        /// The command.
+        id: CommandId,
+    },
+    /// The response to [`Message::FetchDecision`], if the decision counts at the sender.
+    Decided {
+        /// The command.
+        id: CommandId,
+        /// Its timestamp.
+        timestamp: Timestamp,
+    },
     /// The votes on these ids are forgotten: the commands are executed in every state at or above this cut.
     Settled {
         /// A command.
@@ -108,6 +121,8 @@ impl Core {
         match message {
             Message::Fetch { id } => self.handle_fetch(from, id),
             Message::Fetched(fetched) => self.handle_fetched(&fetched),
+            Message::FetchDecision { id } => self.handle_fetch_decision(from, id),
+            Message::Decided { id, timestamp } => self.handle_decided(id, timestamp),
             Message::Settled { id, more, cut } => {
                 more.into_iter().chain([id]).for_each(|id| self.handle_settled(id, cut));
             }
@@ -146,6 +161,23 @@ impl Core {
             decision: known.decision.filter(|_| counts).map(|decision| decision.timestamp),
         };
         self.outputs.push_back(Output::Send { to, message: Message::Fetched(fetched) });
+    }
+
+    fn handle_fetch_decision(&mut self, to: ReplicaId, id: CommandId) {
+        if self.is_settled(id) {
+            return self.handle_fetch(to, id);
+        }
+        let counted = self.commands.at(id).filter(|known| known.stage != Stage::Undecided);
+        if let Some(decision) = counted.and_then(|known| known.decision) {
+            let message = Message::Decided { id, timestamp: decision.timestamp };
+            self.outputs.push_back(Output::Send { to, message });
+        }
+    }
+
+    fn handle_decided(&mut self, id: CommandId, timestamp: Timestamp) {
+        if self.has_attached(id) && timestamp <= SAID_MAX && self.may_be_decided(id, timestamp) {
+            self.learn_decision(id, timestamp);
+        }
     }
 
     fn handle_fetched(&mut self, fetched: &Fetched) {

@@ -95,6 +95,10 @@ impl Core {
             self.arm_recovery(until, id);
             return;
         }
+        if self.postpones_recovery(id) {
+            return;
+        }
+        let known = self.commands.at_mut(id).expect("it was found above");
         let ready = known.payload.is_some() && known.endorsed && (known.attached.is_some() || !only_attached);
         if ready {
             // What cannot begin yet needs no back-off.

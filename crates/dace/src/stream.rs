@@ -227,7 +227,9 @@ impl Core {
         if position != expected {
             return Err(StreamError::Position { expected, found: position });
         }
-        if carries_command(&record.header) {
+        // A recoverer leaves the body out for the members that have it.
+        let is_bare = record.header.kind == RecordKind::Prepare && record.body.is_empty();
+        if carries_command(&record.header) && !is_bare {
             check_body(&record.body).map_err(|fault| StreamError::Payload { position, fault })?;
         }
         self.check_record(member, &record.header)?;
@@ -312,6 +314,7 @@ impl Core {
     pub(crate) fn note(&mut self, member: Member, record: Record) {
         let header = record.header;
         self.journals[member].read = header.position;
+        self.journals[member].progress.note(self.config.members[member], &header, self.clock.mono_ns());
         match header.kind {
             RecordKind::Propose => {
                 self.learn_payload(&record);

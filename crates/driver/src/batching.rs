@@ -21,19 +21,25 @@ pub fn small_put(command: &Command, len: usize) -> Option<&PutObject> {
     }
 }
 
-/// Splits queued writes into proposals. `describe` gives the command of a write and its encoded length.
-///
-/// Puts share a proposal only within one key range, so that none waits for the lease holders of another range.
-pub fn proposals<W>(writes: Vec<W>, leases: &Leases, describe: impl Fn(&W) -> (&Command, usize)) -> Vec<Vec<W>> {
+/// The puts that may share a proposal: those of one key range, so that none waits for the lease holders of another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct BatchGroup(Option<usize>);
+
+/// The group of a command with this encoded length, if it may join a batch.
+pub(crate) fn group(command: &Command, len: usize, leases: &Leases) -> Option<BatchGroup> {
+    small_put(command, len).map(|put| BatchGroup(leases.innermost_zone(&put.bucket, &put.key)))
+}
+
+/// Splits queued writes into proposals.
+pub(crate) fn proposals<W>(writes: Vec<W>, group_of: impl Fn(&W) -> Option<BatchGroup>) -> Vec<Vec<W>> {
     let is_queue = writes.len() >= QUEUE_MIN;
     let mut proposals: Vec<Vec<W>> = Vec::new();
     // By key range: the index of the proposal that takes its next put.
     let mut open = BTreeMap::new();
     for write in writes {
-        let (command, len) = describe(&write);
         let mut index = proposals.len();
-        if let Some(put) = small_put(command, len).filter(|_| is_queue) {
-            let open = open.entry(leases.innermost_zone(&put.bucket, &put.key)).or_insert(index);
+        if let Some(group) = group_of(&write).filter(|_| is_queue) {
+            let open = open.entry(group).or_insert(index);
             if proposals.get(*open).is_some_and(|batch| batch.len() == Batch::LEN_MAX) {
                 *open = index;
             }
@@ -73,8 +79,8 @@ mod tests {
             };
             ((*key).to_owned(), command)
         };
-        let proposals = proposals(keys.iter().map(write).collect(), &leases, |(key, command)| {
-            (command, COMMAND_LEN_MAX + usize::from(key.starts_with("big")))
+        let proposals = proposals(keys.iter().map(write).collect(), |(key, command)| {
+            group(command, COMMAND_LEN_MAX + usize::from(key.starts_with("big")), &leases)
         });
         proposals
             .iter()

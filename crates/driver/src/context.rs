@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 
 use dace::Membership;
-use types::{Now, ReplicaId};
+use types::{Epoch, Now, ReplicaId};
 
 use crate::clock_watch::ClockOffset;
 use crate::config::Timers;
 use crate::effect::{Effect, Observation};
+
+/// The first cluster version whose members know receipts, `FetchDecision`, and a `Prepare` without its body.
+const LOGIC_WITH_FLOW_CONTROL: u32 = 6;
 
 /// Lent to a part of the driver for the length of one call. The parts do not see each other's state.
 pub(crate) struct Context<W, R> {
@@ -47,6 +50,11 @@ impl<W, R> Context<W, R> {
 
     pub(crate) fn is_member(&self) -> bool {
         self.membership.has(self.replica)
+    }
+
+    /// Whether all members of `epoch` are known to understand the frames that save bandwidth.
+    pub(crate) fn has_flow_control(&self, epoch: Epoch) -> bool {
+        epoch == self.membership.epoch && self.membership.logic >= LOGIC_WITH_FLOW_CONTROL
     }
 
     /// Whether `due_ns` has come. If so, it is moved `interval_ns` ahead.

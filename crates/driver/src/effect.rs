@@ -16,6 +16,8 @@ pub enum Effect<W, R> {
     /// Append a record to the journal of an epoch and to its [`crate::Tail`]. Report the flush with
     /// [`crate::Driver::handle_durable`].
     Append(Epoch, Record),
+    /// Call [`crate::Tail::omit_body`] for the record that was just appended.
+    OmitBody { epoch: Epoch, position: u64, readers: Vec<ReplicaId> },
     /// Append the local copy of a peer's command. It must be durable no later than the next record.
     Keep(Epoch, Kept),
     /// Start writing the records appended so far. A runtime may collect records until this effect, or the end of its turn.
@@ -54,11 +56,14 @@ pub enum Effect<W, R> {
     StopFeed { session: u64 },
     /// Publish a heartbeat in the tail of a journal, and wake its feeds.
     Heartbeat { epoch: Epoch, beat: Beat, base: PeerBase },
-    /// Call [`crate::Driver::handle_round_trip`] for every linked peer.
+    /// Call [`crate::Driver::handle_round_trip`] and [`crate::Driver::handle_shortest_round_trip`] for every linked peer.
     MeasureLinks,
     /// A peer has signed this batch of its journal. Receipts can quote it once the signature is checked.
     PeerBatch { seal: Seal, headers: Vec<RecordHeader> },
 
+    /// These writes are admitted. Encode them as one command, a batch if they are several, and pass that to
+    /// [`crate::Driver::handle_encoded`].
+    Encode(Vec<W>),
     /// A command was proposed under `id`.
     Proposed { epoch: Epoch, id: CommandId, body: Bytes, proposer: Proposer<W> },
     /// A write was not proposed, and never will be.
@@ -97,6 +102,8 @@ pub enum Proposer<W> {
 pub enum Rejection {
     /// The consensus core does not accept it.
     Core(SubmitError),
+    /// The queue of writes is full, or the write has waited in it for too long.
+    Overloaded,
     /// The replica is not ready.
     Unavailable(Readiness),
     /// The epoch of a read ended.

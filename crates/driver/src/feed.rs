@@ -1,13 +1,18 @@
 //! Cuts a journal into pieces for one reader: from the tail while the reader keeps up, and from disk when it is behind.
 
 use dace::{Beat, PeerBase, Record};
-use types::limits::PEER_PIECE_LEN_MAX;
+use types::ReplicaId;
 
 use crate::frame::Piece;
 use crate::tail::{Tail, len_of};
 
+/// The size of a piece from the tail, unless it is one record. A reader confirms only whole pieces, so with large ones
+/// the writer would learn late that its window is free.
+const PIECE_LEN_MAX: usize = 32 * 1024;
+
 /// The position of one reader in a journal.
 pub struct Feed {
+    reader: ReplicaId,
     session: u64,
     /// The last position that was sent.
     after: u64,
@@ -37,8 +42,8 @@ pub struct FeedBehind;
 impl Feed {
     /// A feed of the records above position `after`.
     #[must_use]
-    pub fn new(session: u64, after: u64) -> Self {
-        Self { session, after, sealed: after, version: 0 }
+    pub fn new(reader: ReplicaId, session: u64, after: u64) -> Self {
+        Self { reader, session, after, sealed: after, version: 0 }
     }
 
     /// The next step. Records are sent only up to the last heartbeat.
@@ -61,10 +66,11 @@ impl Feed {
         let fits = |record: &&Record| {
             let is_first = len == 0;
             len += len_of(record);
-            record.header.position <= beat.appended && (is_first || len <= PEER_PIECE_LEN_MAX)
+            record.header.position <= beat.appended && (is_first || len <= PIECE_LEN_MAX)
         };
         let sent = usize::try_from(self.after + 1 - first).unwrap_or(usize::MAX);
-        let records: Vec<Record> = tail.records.iter().skip(sent).take_while(fits).cloned().collect();
+        let records: Vec<Record> =
+            tail.records.iter().skip(sent).take_while(fits).map(|record| tail.copy_for(self.reader, record)).collect();
         let is_last = records.last().is_some_and(|last| last.header.position == beat.appended);
         if is_last {
             self.version = tail.version;
@@ -101,6 +107,7 @@ mod tests {
 
     use super::*;
 
+    const READER: ReplicaId = ReplicaId(2);
     const T0: Timestamp = Timestamp::ZERO;
 
     fn record(position: u64, len: usize) -> Record {
@@ -138,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_reader_gets_each_record_and_each_heartbeat_once() {
-        let (mut tail, mut feed) = (Tail::new(usize::MAX), Feed::new(1, 4));
+        let (mut tail, mut feed) = (Tail::new(usize::MAX), Feed::new(READER, 1, 4));
         (5..=9).for_each(|position| tail.push(record(position, 10)));
         assert_eq!(pieces(&mut feed, &tail), []);
         publish(&mut tail, 8, 6);
@@ -152,9 +159,21 @@ mod tests {
     #[test]
     fn pieces_are_bounded_and_only_the_last_has_the_heartbeat() {
         let mut tail = Tail::new(usize::MAX);
-        (1..=3).for_each(|position| tail.push(record(position, PEER_PIECE_LEN_MAX / 2)));
+        (1..=3).for_each(|position| tail.push(record(position, PIECE_LEN_MAX / 2)));
         publish(&mut tail, 3, 3);
-        assert_eq!(pieces(&mut Feed::new(1, 0), &tail), [(vec![1], false), (vec![2], false), (vec![3], true)]);
+        assert_eq!(pieces(&mut Feed::new(READER, 1, 0), &tail), [(vec![1], false), (vec![2], false), (vec![3], true)]);
+    }
+
+    #[test]
+    fn a_body_is_left_out_only_for_the_readers_that_have_it() {
+        let mut tail = Tail::new(usize::MAX);
+        (1..=2).for_each(|position| tail.push(record(position, 10)));
+        tail.omit_body(2, vec![READER]);
+        publish(&mut tail, 2, 2);
+        for (reader, expected) in [(READER, [10, 0]), (ReplicaId(3), [10, 10])] {
+            let FeedStep::Send(piece) = Feed::new(reader, 1, 0).next(&tail) else { panic!("no piece") };
+            assert_eq!(piece.records.iter().map(|record| record.body.len()).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]
@@ -162,10 +181,10 @@ mod tests {
         let mut tail = Tail::new(1000);
         (1..=6).for_each(|position| tail.push(record(position, 300)));
         publish(&mut tail, 6, 4);
-        assert_eq!(pieces(&mut Feed::new(1, 0), &tail), [(vec![1, 2, 3, 4, 5, 6], true)]);
+        assert_eq!(pieces(&mut Feed::new(READER, 1, 0), &tail), [(vec![1, 2, 3, 4, 5, 6], true)]);
         tail.push(record(7, 300));
         publish(&mut tail, 7, 4);
-        let mut feed = Feed::new(1, 0);
+        let mut feed = Feed::new(READER, 1, 0);
         assert_eq!(feed.next(&tail), FeedStep::Read { after: 0, until: 4 });
         assert!(feed.handle_read(&tail, Vec::new()).is_ok_and(|piece| piece.base.is_some()));
         assert_eq!(feed.next(&tail), FeedStep::Read { after: 3, until: 4 });

@@ -15,6 +15,7 @@
 //! Two parts run beside the driver, on other threads: a [`Feed`] streams a journal's [`Tail`] to one peer, and
 //! [`leases::Leases`] answers reads under a lease without a lock.
 
+pub mod admission;
 pub mod batching;
 mod bootstrap;
 mod clock_watch;
@@ -48,7 +49,7 @@ pub use self::driver::{Driver, ReconfigRefused};
 pub use self::echo::nearest_echo_quorum;
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep};
-pub use self::frame::{ClockReply, Frame, FrameError, Piece, Seal, SignedHead, VERSION as PROTOCOL_VERSION};
+pub use self::frame::{ClockReply, Frame, FrameError, Piece, Receipt, Seal, SignedHead, VERSION as PROTOCOL_VERSION};
 pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};

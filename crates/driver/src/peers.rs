@@ -152,6 +152,10 @@ impl Peers {
         self.by_id.get(&id).is_some_and(|peer| peer.health.has_link)
     }
 
+    pub(crate) fn is_reachable(&self, id: ReplicaId) -> bool {
+        self.by_id.get(&id).is_some_and(|peer| peer.health.is_reachable())
+    }
+
     /// The peers with a link, nearest first and those of unknown distance last.
     pub(crate) fn linked(&self) -> Vec<ReplicaId> {
         let linked = self.by_id.iter().filter(|(_, peer)| peer.health.has_link);

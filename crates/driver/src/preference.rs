@@ -3,6 +3,7 @@
 use types::ReplicaId;
 use types::limits::AHEAD_NS_MAX;
 
+use crate::admission::Deliveries;
 use crate::context::Context;
 use crate::peers::Peers;
 
@@ -10,7 +11,7 @@ use crate::peers::Peers;
 const PROMISE_SLACK_NS: u64 = 20_000_000;
 
 /// Passes the newest round trips and suspicions to the core. Cores of new epochs learn them this way, too.
-pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers) {
+pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers, deliveries: &Deliveries) {
     let Context { consensus, membership, now, .. } = context;
     for (id, peer) in &peers.by_id {
         consensus.suspect(*now, *id, peer.health.is_suspected);
@@ -24,7 +25,9 @@ pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers) {
     consensus.set_timing_min(longest_ns.and_then(crate::tuning::timing_min));
     let mut members: Vec<_> = members.map(|(id, peer)| (peer.health.round_trip_ns, *id)).collect();
     members.sort_by_key(|(round_trip_ns, id)| (round_trip_ns.is_none(), *round_trip_ns, *id));
-    let (round_trips_ns, nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().unzip();
+    let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().unzip();
+    // A near member behind a narrow link would delay every write.
+    nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id));
     consensus.prefer(&nearest_first);
     let f = usize::try_from(membership.f).unwrap_or(0);
     let (ahead_ns, promise_lag_ns) = distances(membership.members.len(), f, &round_trips_ns);

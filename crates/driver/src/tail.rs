@@ -1,11 +1,15 @@
 //! The end of one of this replica's journals, kept in memory for the peers that read it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use dace::{Beat, PeerBase, Record};
+use types::ReplicaId;
 use types::limits::PEER_SEALS_MAX;
 
 use crate::frame::Seal;
+
+/// The approximate size of a record without its body.
+pub(crate) const RECORD_OVERHEAD_LEN: usize = 192;
 
 /// The newest records, durable or not, and the last heartbeat. The runtime writes it, and [`crate::Feed`]s read it.
 pub struct Tail {
@@ -17,6 +21,8 @@ pub struct Tail {
     pub(crate) seals: VecDeque<Seal>,
     /// Counts the heartbeats.
     pub(crate) version: u64,
+    /// By position: the readers that get a record without its body. Only of records in `records`.
+    holders: BTreeMap<u64, Vec<ReplicaId>>,
     len: usize,
     len_max: usize,
 }
@@ -25,7 +31,16 @@ impl Tail {
     /// An empty tail. It keeps at most `len_max` bytes, unless more than that are not durable yet.
     #[must_use]
     pub fn new(len_max: usize) -> Self {
-        Self { records: VecDeque::new(), beat: None, base: None, seals: VecDeque::new(), version: 0, len: 0, len_max }
+        Self {
+            records: VecDeque::new(),
+            beat: None,
+            base: None,
+            seals: VecDeque::new(),
+            version: 0,
+            holders: BTreeMap::new(),
+            len: 0,
+            len_max,
+        }
     }
 
     /// Adds the next record of the journal.
@@ -37,7 +52,21 @@ impl Tail {
             && let Some(oldest) = self.records.pop_front_if(|oldest| oldest.header.position <= durable)
         {
             self.len -= len_of(&oldest);
+            self.holders.remove(&oldest.header.position);
         }
+    }
+
+    /// Notes the readers that already have the body of the record at `position`, which was just pushed.
+    pub fn omit_body(&mut self, position: u64, readers: Vec<ReplicaId>) {
+        self.holders.insert(position, readers);
+    }
+
+    /// A record as one reader gets it.
+    pub(crate) fn copy_for(&self, reader: ReplicaId, record: &Record) -> Record {
+        if self.holders.get(&record.header.position).is_some_and(|holders| holders.contains(&reader)) {
+            return Record { header: record.header, salt: [0; 32], body: bytes::Bytes::new() };
+        }
+        record.clone()
     }
 
     /// Publishes a heartbeat. All records up to `beat.appended` must have been pushed.
@@ -57,6 +86,5 @@ impl Tail {
 /// The approximate size of a record in memory and on the wire.
 #[must_use]
 pub fn len_of(record: &Record) -> usize {
-    const OVERHEAD: usize = 192;
-    OVERHEAD + record.body.len()
+    RECORD_OVERHEAD_LEN + record.body.len()
 }

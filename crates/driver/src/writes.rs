@@ -66,6 +66,13 @@ impl<W> Writes<W> {
         self.voided.push((submission, write));
     }
 
+    /// The bytes that will be proposed as soon as the core accepts them.
+    pub(crate) fn waiting_len(&self) -> u64 {
+        let held = self.held.iter().map(|(submission, ..)| submission);
+        let voided = self.voided.iter().map(|(submission, _)| submission);
+        held.chain(voided).map(|submission| submission.body.len() as u64).sum()
+    }
+
     pub(crate) fn has_voided(&self) -> bool {
         !self.voided.is_empty()
     }

@@ -53,7 +53,7 @@ mod faults {
 /// What a transport needs to connect a node to its peers.
 pub mod peer {
     pub use crate::api::{Peers, links};
-    pub use crate::net::{Link, LinkClosed, PeerAccount, RequestFailed};
+    pub use crate::net::{Link, LinkClosed, PeerAccount, RequestFailed, RoundTrips};
     pub use driver::FrameError;
 }
 

@@ -3,6 +3,7 @@
 #![recursion_limit = "256"]
 
 // Test support.
+mod admission;
 mod cloud;
 mod cluster;
 mod common;

@@ -120,6 +120,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_calm: arguments.calm,
             is_skewed: arguments.skew,
             has_batches: arguments.batches,
+            is_narrow: arguments.narrow,
             autopilot: arguments.autopilot,
             trace: arguments.trace,
             ..Options::new(seed, *nodes, *faults)
@@ -210,6 +211,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
     let leases = if arguments.leases { " --leases" } else { "" };
     let skew = if arguments.skew { " --skew" } else { "" };
     let batches = if arguments.batches { " --batches" } else { "" };
+    let narrow = if arguments.narrow { " --narrow" } else { "" };
     let reconfigs = match arguments.reconfigs {
         Reconfigs::Some => "",
         Reconfigs::Always => " --reconfigs always",
@@ -222,7 +224,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
         None => "",
     };
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{reconfigs}{drift}{autopilot}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{narrow}{reconfigs}{drift}{autopilot}",
         failure.seed
     );
 }

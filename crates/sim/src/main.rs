@@ -62,6 +62,9 @@ struct Arguments {
     /// Of a group: some puts share a proposal.
     #[arg(long)]
     batches: bool,
+    /// Of a group: links have a bandwidth, members a limited CPU, and many clients write large objects.
+    #[arg(long)]
+    narrow: bool,
     /// Of a group: runs an autopilot, which chooses lease holders and homes.
     #[arg(long, value_enum)]
     autopilot: Option<sim::group::Piloting>,

@@ -9,6 +9,7 @@ mod group;
 mod latency;
 mod leases;
 mod mutants;
+mod overload;
 mod reconfigs;
 mod scenes;
 mod schedules;

@@ -98,6 +98,7 @@ impl Collector for NodeCollector {
         let writes = &counters.writes;
         counter("writes_coordinated", "Writes from this member's clients that it decided", None, writes.count)?;
         counter("writes_slow_path", "Decided writes that took a second round trip", None, writes.slow)?;
+        counter("writes_shed", "Writes that admission rejected with SlowDown", None, counters.shed_writes)?;
         counter("writes_unstable", "Decided writes that waited to become stable", None, writes.unstable)?;
         counter("write_propose_microseconds", "Write time until proposed", None, writes.propose_us)?;
         counter("write_quorum_microseconds", "Write time from proposed to decided", None, writes.quorum_us)?;
@@ -118,6 +119,7 @@ impl Collector for NodeCollector {
         };
         let space = &status.space;
         gauge("ready", "1 while the node accepts reads and writes", None, u64::from(status.ready))?;
+        gauge("writes_queued", "Writes that wait for admission", None, status.counters.queued_writes)?;
         gauge("epoch", "The newest epoch that is known", None, u64::from(status.epoch))?;
         gauge("members", "Members of the newest epoch", None, status.members.len() as u64)?;
         gauge("ledger_entries", "Entries in the newest signed checkpoint", None, status.ledger.size)?;

@@ -259,6 +259,8 @@ fn said_to(message: &Message) -> String {
     let ids = |ids: &[CommandId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     match message {
         Message::Fetch { id } => format!("fetch {id}"),
+        Message::FetchDecision { id } => format!("fetch decision {id}"),
+        Message::Decided { id, timestamp } => format!("decided {id} t={timestamp}"),
         Message::Fetched(fetched) => {
             let decision = fetched.decision.map_or("undecided".into(), |t| format!("t={}", time(t)));
             format!("fetched {} {decision}", fetched.id)

@@ -7,11 +7,13 @@ mod turn;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dace::{LeaseTiming, Reconfig, ReconfigError, Stored, Submission, Timing};
 use types::command::PutZone;
 use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 
+use crate::admission::{Deliveries, Intake, Ticket};
 use crate::bootstrap::Bootstrap;
 use crate::clock_watch::ClockOffset;
 use crate::clocks::{ClockReport, Clocks};
@@ -47,6 +49,8 @@ pub struct Driver<W, R> {
     bootstrap: Bootstrap,
     readiness: Tracker,
     snapshots: Snapshots,
+    deliveries: Deliveries,
+    intake: Intake<W>,
     writes: Writes<W>,
     reads: Reads<R>,
     leases: Arc<Leases>,
@@ -90,6 +94,8 @@ impl<W, R> Driver<W, R> {
             bootstrap: Bootstrap::new(config.genesis, config.is_founded),
             readiness: Tracker::new(is_started && membership.members == [replica]),
             snapshots: Snapshots::default(),
+            deliveries: Deliveries::default(),
+            intake: Intake::new(),
             writes: Writes::new(),
             reads: Reads::new(),
             leases,
@@ -145,8 +151,19 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn deadline(&self) -> u64 {
         let heartbeat = self.sends_heartbeats().then(|| self.journals.heartbeat_ns + self.heartbeat_interval_ns());
-        let timers = [self.context.consensus.deadline(), heartbeat, self.peers.deadline(&self.context.timers)];
+        let timers = [
+            self.context.consensus.deadline(),
+            heartbeat,
+            self.peers.deadline(&self.context.timers),
+            self.intake.deadline(),
+        ];
         timers.into_iter().flatten().fold(self.streams.connect_due_ns.min(self.preference_due_ns), u64::min)
+    }
+
+    /// The least time from the start of one batch of inputs to the start of the next. Zero unless the CPU is overloaded.
+    #[must_use]
+    pub fn pause(&self) -> Duration {
+        self.intake.pacer.pause()
     }
 
     /// Does whatever is due.
@@ -173,6 +190,14 @@ impl<W, R> Driver<W, R> {
     /// The round trip on the link to a peer, if it has been measured. May be called between two effects.
     pub fn handle_round_trip(&mut self, peer: ReplicaId, round_trip_ns: Option<u64>) {
         self.peers.get(&self.context, peer).health.round_trip_ns = round_trip_ns;
+        if let Some(round_trip_ns) = round_trip_ns {
+            self.intake.pacer.observe_round_trip(peer, Duration::from_nanos(round_trip_ns));
+        }
+    }
+
+    /// The shortest recent round trip on the link to a peer. May be called between two effects.
+    pub fn handle_shortest_round_trip(&mut self, peer: ReplicaId, round_trip_ns: u64) {
+        self.deliveries.handle_round_trip(peer, round_trip_ns);
     }
 
     /// A frame arrived on either lane.
@@ -199,7 +224,19 @@ impl<W, R> Driver<W, R> {
                 streams.handle_hello(context, peers, (from, epoch, offer), snapshots.is_wanted());
             }
             Frame::Want { session, position } => Streams::handle_want(context, peers, from, session, position),
-            Frame::Piece(piece) => streams.handle_piece(context, peers, from, piece),
+            Frame::Piece(piece) => {
+                let epoch = peers.get(context, from).sessions.incoming_epoch(piece.session);
+                if let Some(receipt) = epoch.and_then(|epoch| self.deliveries.handle_piece(from, epoch, &piece)) {
+                    peers.send(context, from, receipt);
+                }
+                streams.handle_piece(context, peers, from, piece);
+            }
+            Frame::Backlog(epoch) => {
+                if let Some(receipt) = self.deliveries.receipt(context, from, epoch) {
+                    peers.send(context, from, receipt);
+                }
+            }
+            Frame::Receipt(receipt) => self.deliveries.handle_receipt(now.mono_ns, from, receipt),
             Frame::Stop { session } => Streams::close(context, peers, from, session),
             Frame::Refused { session, reason } => Streams::handle_refused(context, peers, from, session, reason),
             Frame::Message(epoch, message) if context.is_started => {
@@ -311,7 +348,23 @@ impl<W, R> Driver<W, R> {
         }
     }
 
-    /// A client's write. It ends in [`Effect::Proposed`] or [`Effect::WriteRejected`].
+    /// A client's write. It ends in [`Effect::Encode`] or [`Effect::WriteRejected`].
+    pub fn handle_request(&mut self, now: Now, ticket: Ticket, write: W) {
+        self.context.now = now;
+        self.intake.handle_request(&mut self.context, ticket, write);
+    }
+
+    /// The response to [`Effect::Encode`] for `count` writes. It ends like [`Driver::handle_write`].
+    pub fn handle_encoded(&mut self, submission: Submission, write: W, count: usize) {
+        let (now_ns, before) = (self.context.now.mono_ns, self.context.effects.len());
+        self.writes.propose(&mut self.context, submission, write, now_ns);
+        if let Some(Effect::Proposed { epoch, id, .. }) = self.context.effects.get(before) {
+            self.intake.handle_proposed(now_ns, (*epoch, *id), count);
+        }
+    }
+
+    /// A client's write that skips admission and batching, which a single node does not need. It ends in
+    /// [`Effect::Proposed`] or [`Effect::WriteRejected`].
     pub fn handle_write(&mut self, now: Now, submission: Submission, write: W) {
         self.context.now = now;
         self.writes.propose(&mut self.context, submission, write, now.mono_ns);
@@ -347,7 +400,7 @@ impl<W, R> Driver<W, R> {
 
     /// Ends the driver. Returns the writes that wait to be proposed, and the reads that have not completed.
     pub fn into_waiting(self) -> (impl Iterator<Item = W>, impl Iterator<Item = R>) {
-        (self.writes.into_waiting(), self.reads.into_waiting())
+        (self.writes.into_waiting().chain(self.intake.into_waiting()), self.reads.into_waiting())
     }
 
     /// The consensus core.
@@ -377,6 +430,12 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn needs_snapshot(&self) -> bool {
         self.snapshots.is_wanted()
+    }
+
+    /// The number of writes that wait for admission or for a batch.
+    #[must_use]
+    pub fn queued_writes(&self) -> usize {
+        self.intake.waiting()
     }
 
     /// Whether a write that was dropped with its epoch waits to be proposed again.

@@ -1,8 +1,9 @@
 //! Routes each output of the consensus core to the part of the driver that it concerns, or on to the runtime.
 
 use bytes::Bytes;
-use dace::{Entry, Membership, Output, Reconfig, ReplicaOutput};
-use types::{CommandId, Epoch, Timestamp};
+use dace::{Entry, Membership, Message, Output, Reconfig, Record, ReplicaOutput};
+use types::journal::RecordKind;
+use types::{CommandId, Epoch, ReplicaId, Timestamp};
 
 use super::Driver;
 use crate::effect::{Effect, Stop};
@@ -49,6 +50,7 @@ impl<W, R> Driver<W, R> {
                 self.peers.close_epoch(&mut self.context, epoch);
                 self.reads.close_epoch(&mut self.context, epoch);
                 self.readiness.close_epoch(epoch);
+                self.intake.close_epoch(epoch);
                 self.journals.by_epoch.remove(&epoch);
                 self.context.emit(Effect::CloseEpoch(epoch));
             }
@@ -59,9 +61,9 @@ impl<W, R> Driver<W, R> {
     fn handle_core_output(&mut self, epoch: Epoch, output: Output) {
         let context = &mut self.context;
         match output {
-            Output::Append(record) => context.emit(Effect::Append(epoch, record)),
+            Output::Append(record) => self.append(epoch, record),
             Output::Keep(kept) => context.emit(Effect::Keep(epoch, kept)),
-            Output::Send { to, message } => self.peers.send(context, to, Frame::Message(epoch, message)),
+            Output::Send { to, message } => self.send_message(to, epoch, message),
             Output::Execute { timestamp, id, body, .. } => self.execute(epoch, timestamp, id, body),
             Output::Cut { timestamp: cut } => {
                 self.progress.cut = self.progress.cut.max(cut);
@@ -92,14 +94,41 @@ impl<W, R> Driver<W, R> {
             Output::WantSnapshot { cut } => self.snapshots.want(context, cut),
             Output::Void { id } => {
                 self.reads.abandoned(id);
+                self.intake.abandoned(id);
                 context.emit(Effect::Voided(id));
             }
             Output::Covered { id } => {
                 self.reads.abandoned(id);
+                self.intake.abandoned(id);
                 context.emit(Effect::Covered(id));
             }
             Output::Ended { .. } => unreachable!("`dace::Replica` handles the end of an epoch itself"),
         }
+    }
+
+    fn append(&mut self, epoch: Epoch, record: Record) {
+        let (context, header) = (&mut self.context, record.header);
+        if header.kind == RecordKind::Propose {
+            self.deliveries.handle_proposal(context.now.mono_ns, epoch, &record);
+        }
+        context.emit(Effect::Append(epoch, record));
+        if header.kind == RecordKind::Prepare
+            && context.has_flow_control(epoch)
+            && let Some(readers) = context.consensus.core(epoch).map(|core| core.holders_of(header.id))
+        {
+            context.emit(Effect::OmitBody { epoch, position: header.position, readers });
+        }
+    }
+
+    fn send_message(&mut self, to: ReplicaId, epoch: Epoch, mut message: Message) {
+        let context = &mut self.context;
+        if let Message::Fetch { id } = message
+            && context.has_flow_control(epoch)
+            && context.consensus.core(epoch).is_some_and(|core| core.has_attached(id))
+        {
+            message = Message::FetchDecision { id };
+        }
+        self.peers.send(context, to, Frame::Message(epoch, message));
     }
 
     fn execute(&mut self, epoch: Epoch, timestamp: Timestamp, id: CommandId, body: Bytes) {
@@ -107,6 +136,7 @@ impl<W, R> Driver<W, R> {
         let next = Reconfig::from_body(&body);
         self.context.emit(Effect::Execute { epoch, timestamp, id, body });
         self.reads.executed(&mut self.context, id);
+        self.intake.handle_executed(self.context.now.mono_ns, id);
         let Some(next) = next else { return };
         if next.logic > self.cluster_version_max {
             return self.context.emit(Effect::Stop(Stop::Outdated));

@@ -11,6 +11,7 @@ use crate::readiness::Readiness;
 /// One step of a turn. The effects of a task, and the outputs of the core that it causes, come before the next task.
 #[derive(Clone, Copy)]
 pub(super) enum Task {
+    Admit,
     Flush,
     Start,
     Connect,
@@ -27,8 +28,9 @@ pub(super) enum Task {
     Trim,
 }
 
-/// The tasks of a tick. The flush comes first, so that the disk works while the others run.
-pub(super) const TURN: [Task; 11] = [
+/// The tasks of a tick. The flush comes early, so that the disk works while the others run.
+pub(super) const TURN: [Task; 12] = [
+    Task::Admit,
     Task::Flush,
     Task::Start,
     Task::Connect,
@@ -46,6 +48,12 @@ impl<W, R> Driver<W, R> {
     pub(super) fn run(&mut self, task: Task) {
         let Self { context, peers, streams, .. } = self;
         match task {
+            Task::Admit => {
+                self.deliveries.update(context, peers);
+                let free_len = self.deliveries.free_len(context.now.mono_ns, peers);
+                let free_len = free_len.saturating_sub(self.writes.waiting_len());
+                self.intake.advance(context, free_len, self.deliveries.are_links_the_limit());
+            }
             Task::Flush => context.emit(Effect::Flush),
             Task::Start => {
                 if self.rollback_check.try_start(context) {
@@ -67,13 +75,15 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::MeasureLinks => {
+                let due_ns = self.preference_due_ns;
                 if context.is_due(&mut self.preference_due_ns, context.timers.preference_ns) {
+                    self.deliveries.handle_lag(if due_ns == 0 { 0 } else { context.now.mono_ns - due_ns });
                     context.emit(Effect::MeasureLinks);
                     self.agenda.push_front(Task::Prefer);
                 }
             }
             Task::Prefer => {
-                preference::update(context, peers);
+                preference::update(context, peers, &self.deliveries);
                 self.round_trips.update(context, peers);
                 self.clocks.update(context, peers);
                 if let Some(limits) = &self.tuning {
@@ -151,6 +161,8 @@ impl<W, R> Driver<W, R> {
         let is_waiting = self.progress.has_unsealed() || self.writes.has_voided() || self.reads.has_held();
         let timers = &self.context.timers;
         let is_busy = !self.is_alone() && (is_waiting || self.cores().any(is_core_busy));
-        if is_busy { timers.heartbeat_busy_ns.min(timers.heartbeat_idle_ns) } else { timers.heartbeat_idle_ns }
+        // On a narrow link, frequent heartbeats would take a tenth of the bandwidth, only to wait behind bodies.
+        let busy_ns = timers.heartbeat_busy_ns.max((self.deliveries.queueing_ns / 4).min(timers.heartbeat_idle_ns / 2));
+        if is_busy { busy_ns.min(timers.heartbeat_idle_ns) } else { timers.heartbeat_idle_ns }
     }
 }

@@ -25,6 +25,10 @@ pub enum Frame {
     Piece(Piece),
     /// The reader ends the session. The writer may offer its journal again.
     Stop { session: u64 },
+    /// The writer has unconfirmed proposals in its journal of this epoch, and asks for a receipt. From cluster version 6 on.
+    Backlog(Epoch),
+    /// The reader says how far it has read the journal. From cluster version 6 on.
+    Receipt(Receipt),
     /// The reader will never read this replica's journal again, because its disk was rolled back or replaced.
     Refused { session: u64, reason: String },
     /// A message for the consensus core of an epoch.
@@ -73,6 +77,23 @@ pub struct Piece {
     pub beat: Option<Beat>,
     /// The batches that became durable since the last piece, if the reader keeps up.
     pub seals: Vec<Seal>,
+}
+
+/// How far a reader has come in a journal. It is no vote: the records need not be durable anywhere.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Receipt {
+    /// The epoch of the journal.
+    #[n(0)]
+    pub epoch: Epoch,
+    /// The last position that has arrived.
+    #[n(1)]
+    pub position: u64,
+    /// Whether it was sent on the arrival of that position, so that it measures the delay.
+    #[n(2)]
+    pub is_prompt: bool,
+    /// How late the reader's timers have recently run.
+    #[n(3)]
+    pub lag_ns: u64,
 }
 
 /// The signed head of a durable journal batch.

@@ -11,7 +11,7 @@ use types::journal::{BatchHead, RecordHeader};
 use types::limits::{MEMBERS_MAX, PEER_FRAME_LEN_MAX, SLOTS};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
-use super::{ClockReply, Frame, Piece, Seal, SignedHead};
+use super::{ClockReply, Frame, Piece, Receipt, Seal, SignedHead};
 use crate::tail::len_of;
 
 /// The version byte that opens every frame.
@@ -53,6 +53,10 @@ enum Wire {
     Unvouched(#[n(0)] u64, #[n(1)] String),
     #[n(9)]
     Notice(#[n(0)] Vec<WireStanding>, #[n(1)] Epoch, #[n(2)] Option<Vec<SignedHead>>),
+    #[n(30)]
+    Backlog(#[n(0)] Epoch),
+    #[n(31)]
+    Receipt(#[n(0)] Receipt),
     #[n(10)]
     RoundTrips(#[n(0)] Vec<(ReplicaId, u64)>),
     #[n(20)]
@@ -168,6 +172,10 @@ enum WireMessage {
     Ask(#[n(0)] u64, #[n(1)] Vec<u16>, #[n(2)] Option<ByteVec>),
     #[n(4)]
     Answer(#[n(0)] WireAnswer),
+    #[n(5)]
+    FetchDecision(#[n(0)] CommandId),
+    #[n(6)]
+    Decided(#[n(0)] CommandId, #[n(1)] Timestamp),
 }
 
 #[derive(Encode, Decode)]
@@ -217,6 +225,8 @@ impl Frame {
             Self::Want { session, position } => Wire::Want(*session, *position),
             Self::Piece(piece) => Wire::Piece(piece.into()),
             Self::Stop { session } => Wire::Stop(*session),
+            Self::Backlog(epoch) => Wire::Backlog(*epoch),
+            Self::Receipt(receipt) => Wire::Receipt(*receipt),
             Self::Refused { session, reason } => Wire::Refused(*session, reason.clone()),
             Self::Message(epoch, message) => Wire::Message(*epoch, message.into()),
             Self::Claims { life, claims } => {
@@ -255,6 +265,8 @@ impl Frame {
             Wire::Want(session, position) => Self::Want { session, position },
             Wire::Piece(piece) => Self::Piece(piece.try_into()?),
             Wire::Stop(session) => Self::Stop { session },
+            Wire::Backlog(epoch) => Self::Backlog(epoch),
+            Wire::Receipt(receipt) => Self::Receipt(receipt),
             Wire::Refused(session, reason) => Self::Refused { session, reason },
             Wire::Message(epoch, message) => Self::Message(epoch, message.try_into()?),
             Wire::Claims(life, epochs, over) => {
@@ -424,6 +436,8 @@ impl From<&Message> for WireMessage {
     fn from(message: &Message) -> Self {
         match message {
             Message::Fetch { id } => Self::Fetch(*id),
+            Message::FetchDecision { id } => Self::FetchDecision(*id),
+            Message::Decided { id, timestamp } => Self::Decided(*id, *timestamp),
             Message::Fetched(fetched) => Self::Fetched(WireFetched {
                 id: fetched.id,
                 t0: fetched.t0,
@@ -455,6 +469,8 @@ impl TryFrom<WireMessage> for Message {
     fn try_from(message: WireMessage) -> Result<Self, FrameError> {
         Ok(match message {
             WireMessage::Fetch(id) => Self::Fetch { id },
+            WireMessage::FetchDecision(id) => Self::FetchDecision { id },
+            WireMessage::Decided(id, timestamp) => Self::Decided { id, timestamp },
             WireMessage::Fetched(fetched) => Self::Fetched(Fetched {
                 id: fetched.id,
                 t0: fetched.t0,

@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use mesh::links::{Event, Events, Refusal, RefusalKind};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use types::ReplicaId;
 use types::limits::MESH_URGENT_LEN_MAX;
 
 use super::peers::Peers;
-use crate::net::{Link, LinkClosed, RequestFailed};
+use crate::net::round_trip::ShortestRoundTrip;
+use crate::net::{Link, LinkClosed, RequestFailed, RoundTrips};
 
 /// Brings the node what the endpoint of these events hears, until the endpoint is closed. The caller names the peers to
 /// the endpoint ([`mesh::links::Endpoint::set_peers`]).
@@ -61,7 +63,7 @@ fn peer_of(event: &Event) -> Option<ReplicaId> {
 
 async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
     match event {
-        Event::Up { peer, link } => peers.up(peer, Arc::new(MeshLink(link, Handle::current()))),
+        Event::Up { peer, link } => peers.up(peer, Arc::new(MeshLink(link, Handle::current(), Mutex::default()))),
         Event::Down { peer, reason } => {
             tracing::info!(%peer, %reason, "the link to a peer is down");
             peers.down(peer);
@@ -177,8 +179,8 @@ fn advice(kind: RefusalKind) -> &'static str {
     }
 }
 
-/// A link, and the runtime that drives it.
-struct MeshLink(mesh::links::Link, Handle);
+/// A link, the runtime that drives it, and its recent round trips.
+struct MeshLink(mesh::links::Link, Handle, Mutex<ShortestRoundTrip>);
 
 impl Link for MeshLink {
     fn send(&self, frame: Bytes) -> BoxFuture<'_, Result<(), LinkClosed>> {
@@ -211,6 +213,12 @@ impl Link for MeshLink {
 
     fn round_trip(&self) -> Option<Duration> {
         self.0.observation().round_trip.map(|measured| measured.p50)
+    }
+
+    fn round_trips(&self) -> Option<RoundTrips> {
+        let measured = self.0.observation().round_trip?;
+        let shortest = self.2.lock().update(Instant::now(), measured.last, measured.min);
+        Some(RoundTrips { median: measured.p50, shortest })
     }
 }
 

@@ -15,7 +15,7 @@ pub use course::WriteSteps;
 pub use durations::{Durations, WRITE_STEPS};
 pub use traffic::{Latency, Served, Traffic, TrafficReport};
 
-/// Counters since the start. All rise only.
+/// Counters since the start, and the length of the admission queue.
 #[derive(Debug, Default)]
 pub struct Metrics {
     executed: AtomicU64,
@@ -37,6 +37,8 @@ pub struct Metrics {
     expired_uploads: AtomicU64,
     expiries_refused: AtomicU64,
     contradictions: AtomicU64,
+    shed_writes: AtomicU64,
+    queued_writes: AtomicU64,
     writes: Mutex<WriteSteps>,
     /// Histograms of flushes and write steps.
     pub durations: Durations,
@@ -85,6 +87,10 @@ pub struct MetricsSnapshot {
     pub expiries_refused: u64,
     /// How often a witness said that this log contradicts what it has cosigned.
     pub contradictions: u64,
+    /// Writes that got `SlowDown` because they could not be sent to the other members in time.
+    pub shed_writes: u64,
+    /// Writes that wait for admission now.
+    pub queued_writes: u64,
     /// Where the time of writes went.
     pub writes: WriteSteps,
 }
@@ -160,6 +166,14 @@ impl Metrics {
         self.contradictions.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(crate) fn shed(&self) {
+        self.shed_writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_queued(&self, writes: usize) {
+        self.queued_writes.store(writes as u64, Ordering::Relaxed);
+    }
+
     pub(crate) fn collected(&self, count: u64) {
         self.collected_bodies.fetch_add(count, Ordering::Relaxed);
     }
@@ -188,6 +202,8 @@ impl Metrics {
             expired_uploads: read(&self.expired_uploads),
             expiries_refused: read(&self.expiries_refused),
             contradictions: read(&self.contradictions),
+            shed_writes: read(&self.shed_writes),
+            queued_writes: read(&self.queued_writes),
             writes: *self.writes.lock(),
         }
     }

@@ -9,8 +9,8 @@ use driver::{FeedBehind, FeedStep, Frame, Seal, Tail, len_of};
 use parking_lot::Mutex;
 use store::journal::{ReadError, Reader, SealedBatch, StoredBody, StoredRecord};
 use tokio::sync::watch;
-use types::GroupId;
 use types::limits::{PEER_PIECE_LEN_MAX, PEER_TAIL_LEN_MAX};
+use types::{GroupId, ReplicaId};
 
 use super::{Link, LinkClosed};
 
@@ -27,6 +27,10 @@ impl SharedTail {
 
     pub(crate) fn push(&self, record: Record) {
         self.tail.lock().push(record);
+    }
+
+    pub(crate) fn omit_body(&self, position: u64, readers: Vec<ReplicaId>) {
+        self.tail.lock().omit_body(position, readers);
     }
 
     pub(crate) fn seal(&self, batches: &[SealedBatch]) {

@@ -9,12 +9,14 @@
 //! | `requests.rs` | the format of requests and responses |
 //! | `repair.rs` | listings and reports of repair passes |
 //! | `feed.rs` | streams the local journal to one peer |
+//! | `round_trip.rs` | the round trip of a link without its queues |
 //! | `seals.rs` | signed batches of the peers' journals, for receipts |
 
 pub(crate) mod feed;
 mod links;
 pub(crate) mod repair;
 pub(crate) mod requests;
+pub(crate) mod round_trip;
 pub(crate) mod seals;
 
 use std::time::Duration;
@@ -34,6 +36,15 @@ pub struct LinkClosed;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a request to another member failed: {0}")]
 pub struct RequestFailed(pub String);
+
+/// The recent round trips of a link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RoundTrips {
+    /// Their median.
+    pub median: Duration,
+    /// The shortest, which probably met no queue.
+    pub shortest: Duration,
+}
 
 /// A connection to a peer.
 pub trait Link: Send + Sync {
@@ -58,4 +69,9 @@ pub trait Link: Send + Sync {
 
     /// How long a message takes to the peer and back, if it was measured.
     fn round_trip(&self) -> Option<Duration>;
+
+    /// The same, together with the shortest round trip.
+    fn round_trips(&self) -> Option<RoundTrips> {
+        self.round_trip().map(|median| RoundTrips { median, shortest: median })
+    }
 }

@@ -44,6 +44,7 @@ impl World {
 
     /// A request had no effect. Its client soon sends another.
     pub(crate) fn rejected(&mut self, at: usize, (client, operation): Asker, why: Rejection) {
+        self.take_batch(operation).into_iter().for_each(|part| self.rejected(at, part, why));
         self.life(at).into_iter().for_each(|life| _ = life.dequeue((client, operation)));
         self.trace
             .say(self.queue.now(), || format!("r{at} rejects {operation} of client {client}: {why:?}", at = at + 1));
@@ -108,6 +109,7 @@ impl World {
 
     /// Nobody will answer an operation: its client need not wait.
     pub(crate) fn never_answered(&mut self, (client, operation): (usize, usize)) {
+        self.take_batch(operation).into_iter().for_each(|part| self.never_answered(part));
         if self.clients[client].waiting.is_some_and(|waiting| waiting.operation == operation) {
             self.gave_up(client);
         }

@@ -66,7 +66,7 @@ impl World {
     /// Sends a request to a replica. Unlike a node, the simulator does not check readiness first, since that check is
     /// not atomic with the request and safety must not depend on it.
     pub(crate) fn ask(&mut self, client: usize, machine: usize, operation: usize) -> Checked {
-        let (now, clock) = (self.queue.now(), self.clock(machine));
+        let now = self.queue.now();
         let is_frozen = self.machines[machine].frozen.is_some();
         let Some(life) = self.machines[machine].life.as_mut().filter(|_| !is_frozen) else {
             self.turn_client(client, 5 * MS);
@@ -79,9 +79,8 @@ impl World {
         let asker = (client, operation);
         let is_alone = life.observed.readiness == Readiness::Alone;
         let is_write = matches!(asked.ask, Ask::Write(_));
-        if let Ask::Write(command) = &asked.ask {
-            life.queued.push(asker);
-            life.driver.handle_write(clock, submission(command), asker);
+        if is_write {
+            self.write_by_driver(machine, asker);
         }
         self.clients[client].waiting = Some(Waiting { operation, machine });
         self.turn_client(client, self.plan.patience);
@@ -120,12 +119,14 @@ impl World {
 
     /// A client is answered.
     pub(crate) fn answered(&mut self, (client, operation): (usize, usize), outcome: Option<&Outcome>) {
+        self.take_batch(operation).into_iter().for_each(|part| self.answered(part, None));
         self.coverage.answers += 1;
         if let (Some(outcome), Ask::Write(command)) = (outcome, &self.judge.history.operations[operation].ask) {
             self.mix.learn(command, outcome);
         }
         if self.clients[client].waiting.is_some_and(|waiting| waiting.operation == operation) {
             self.clients[client].waiting = None;
+            self.clients[client].answers += 1;
             self.turn_client(client, self.think(client));
         }
     }
@@ -156,7 +157,7 @@ impl World {
     /// A new client, which asks for one thing at one machine.
     pub(crate) fn visitor(&mut self, machine: usize, ask: Ask) -> Result<usize, Box<super::Violation>> {
         let client = self.clients.len();
-        self.clients.push(Client { home: machine, waiting: None, retries: None, turn: 0 });
+        self.clients.push(Client { home: machine, waiting: None, retries: None, turn: 0, answers: 0 });
         let slots = client::slots(&ask);
         let operation = self.judge.history.begin(self.queue.now(), ask, slots);
         self.ask(client, machine, operation)?;

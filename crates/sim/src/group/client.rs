@@ -6,6 +6,7 @@ use types::command::{
     Batch, Command, Condition, CopyObject, CreateBucket, DeleteBucket, DeleteItem, DeleteObjects, EtagMatch, Op,
     PutObject, RequestToken, SetVersioning, Source, Versioning,
 };
+use types::limits::INLINE_BODY_LEN_MAX;
 use types::object::{Body, Metadata};
 use types::transaction::{Compare, Operation, Transact};
 use types::{Outcome, SlotSet, Timestamp};
@@ -48,6 +49,8 @@ pub(crate) struct Client {
     pub(crate) retries: Option<usize>,
     /// Counts what it did; what was scheduled for an earlier turn is void.
     pub(crate) turn: u64,
+    /// The responses that it got while it waited.
+    pub(crate) answers: u64,
 }
 
 /// Makes what clients ask for.
@@ -65,6 +68,8 @@ pub(crate) struct Mix {
     made: u64,
     /// Whether some puts come in batches, as at a coordinator under load.
     has_batches: bool,
+    /// Whether half of the puts have large bodies, up to the largest that travel in a command.
+    pub(crate) has_large_bodies: bool,
 }
 
 const WEIGHTS: usize = 9;
@@ -95,6 +100,7 @@ impl Mix {
             etags: Vec::new(),
             made: 0,
             has_batches,
+            has_large_bodies: false,
         }
     }
 
@@ -144,6 +150,11 @@ impl Mix {
         let key = self.key(region);
         match self.random.weighted(&weights) {
             0 if self.has_batches && self.random.one_in(3) => self.batch(&principal, &bucket, region),
+            0 if self.has_large_bodies && self.random.one_in(2) => {
+                let len = 1 + self.random.index(INLINE_BODY_LEN_MAX);
+                let put = PutObject { bucket, ..self.sized_put(key, len) };
+                self.write(&principal, Op::PutObject(put))
+            }
             0 => {
                 let op = self.put(bucket, key, Condition::default());
                 self.write(&principal, op)
@@ -232,6 +243,13 @@ impl Mix {
     pub(crate) fn overwrite(&mut self, bucket: &str, key: &str) -> Ask {
         let op = self.put(bucket.to_owned(), key.to_owned(), Condition::default());
         self.write("guest", op)
+    }
+
+    /// A put of `len` bytes into the stable bucket.
+    pub(crate) fn sized_put(&mut self, key: String, len: usize) -> PutObject {
+        let bytes = Bytes::from(vec![self.random.bytes()[0]; len]);
+        let put = self.put_object(STABLE_BUCKET.to_owned(), key, Condition::default());
+        PutObject { len: len as u64, digest: *blake3::hash(&bytes).as_bytes(), body: Body::Inline(bytes), ..put }
     }
 
     fn copy(&mut self, bucket: String, key: String, region: usize) -> Op {

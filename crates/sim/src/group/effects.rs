@@ -23,6 +23,7 @@ impl World {
     fn perform(&mut self, at: usize, effect: Effect<Asker, Asker>) -> Checked {
         match effect {
             Effect::Append(epoch, record) => self.appended(at, epoch, record)?,
+            Effect::OmitBody { epoch, position, readers } => self.tail(at, epoch).omit_body(position, readers),
             Effect::Keep(epoch, kept) => self.machines[at].disk.append(epoch, Item::Kept(kept)),
             Effect::Flush => self.start_flush(at),
             Effect::Trim { epoch, base } => self.trim(at, epoch, base),
@@ -69,6 +70,7 @@ impl World {
             Effect::MeasureLinks => self.measure_links(at),
             // Simulated journals are not signed.
             Effect::PeerBatch { .. } => {}
+            Effect::Encode(askers) => self.encode(at, askers),
             Effect::Proposed { epoch, id, body, proposer } => self.proposed(at, (epoch, id), body, proposer)?,
             Effect::WriteRejected(asker, why) | Effect::ReadRejected(asker, why) => self.rejected(at, asker, why),
             Effect::Voided(id) => self.void(at, id)?,

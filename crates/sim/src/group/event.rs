@@ -48,6 +48,8 @@ pub(crate) enum Event {
     Arrival { from: usize, to: usize, arrival: Arrival },
     /// A process has a turn.
     Turn { at: usize, life: u64, turn: Turn },
+    /// A processor is free for the events that wait for it.
+    Work { at: usize },
     /// A client has a turn.
     Client { client: usize, turn: u64 },
     /// A paused process goes on.
@@ -75,6 +77,7 @@ impl Event {
             Self::Arrival { to, .. } => Some(*to),
             Self::Turn { at, .. } => Some(*at),
             Self::Client { .. }
+            | Self::Work { .. }
             | Self::Resume { .. }
             | Self::Restart { .. }
             | Self::Fault

@@ -61,6 +61,7 @@ impl World {
         self.queue.now()
             + 10_000 * MS
             + 200 * trip
+            + self.capacity.backlog(self.queue.now())
             + 5 * (self.plan.recover + self.plan.timers.suspect_max_ns)
             + self.plan.timers.rollback_check_ns
             + self.slewing_ns()
@@ -155,6 +156,7 @@ impl World {
         let now = self.queue.now();
         self.trace.say(now, || "everything is mended".to_owned());
         self.net.heal(now);
+        self.capacity.lift();
         if !self.options.is_calm && self.random.one_in(8) {
             let deaf = self.random.index(self.machines.len());
             if self.may_lose(deaf) {

@@ -199,7 +199,7 @@ impl World {
         self.leases.reading = first..first + self.leases.readers;
         for _ in 0..self.leases.readers {
             let home = self.leases.random.index(self.machines.len());
-            self.clients.push(Client { home, waiting: None, retries: None, turn: 0 });
+            self.clients.push(Client { home, waiting: None, retries: None, turn: 0, answers: 0 });
             self.turn_client(self.clients.len() - 1, self.leases.think);
         }
     }

@@ -58,6 +58,7 @@ impl World {
             let is_awake = self.machines[at].is_awake() && self.machines[peer].is_awake();
             if is_awake && self.hears(at, peer) && self.hears(peer, at) {
                 for (from, to) in [(at, peer), (peer, at)] {
+                    self.capacity.reconnect(from, to);
                     let (connection, up) = self.net.connect(from, to, &mut self.random);
                     self.queue.at(up, Event::Arrival { from, to, arrival: Arrival::Up(connection) });
                 }
@@ -84,7 +85,9 @@ impl World {
         let is_doubled = self.random.below(1000) < self.net.doubling;
         self.coverage.doubled += u64::from(is_doubled);
         for frame in [is_doubled.then(|| frame.clone()), Some(frame)].into_iter().flatten() {
-            let arrives = self.net.datagram(from, to, self.queue.now(), &mut self.random);
+            let now = self.queue.now();
+            let queued = self.capacity.transmit(now, (from, to), Lane::Urgent, &frame);
+            let arrives = self.net.datagram(from, to, now, &mut self.random) + queued;
             self.queue.at(arrives, Event::Arrival { from, to, arrival: Arrival::Stray(connection, Box::new(frame)) });
         }
     }
@@ -92,7 +95,10 @@ impl World {
     fn send_in_order(&mut self, from: usize, to: usize, lane: Lane, frame: Frame) {
         let connection = self.life(from).and_then(|life| life.transport.connections[to]);
         if let Some(connection) = connection.filter(|connection| self.net.carries(from, to, *connection)) {
-            let arrives = self.net.in_order(from, to, lane, &mut self.random);
+            let now = self.queue.now();
+            let leaves = now + self.capacity.transmit(now, (from, to), lane, &frame);
+            self.net.in_order(from, to, lane, &mut self.random);
+            let arrives = self.net.delay_until(from, to, lane, leaves + self.net.delay(from, to));
             self.queue.at(arrives, Event::Arrival { from, to, arrival: Arrival::InOrder(connection, Box::new(frame)) });
         }
     }
@@ -171,8 +177,9 @@ impl World {
         first: Vec<Frame>,
     ) {
         first.into_iter().for_each(|frame| self.send_in_order(at, to, Lane::Ordered, frame));
+        let feed = Feed::new(self.replica(to), session, after);
         let Some(life) = self.life(at) else { return };
-        life.transport.feeds.insert(session, (to, epoch, Feed::new(session, after)));
+        life.transport.feeds.insert(session, (to, epoch, feed));
         self.coverage.connections += 1;
         self.run_feeds(at, epoch);
     }
@@ -226,6 +233,7 @@ impl World {
             };
             if let Some(life) = machine.life.as_mut().filter(|life| life.transport.connections[peer].is_some()) {
                 life.driver.handle_round_trip(replica, Some(round_trip));
+                life.driver.handle_shortest_round_trip(replica, round_trip);
             }
         }
     }

@@ -6,6 +6,7 @@
 mod answers;
 mod asks;
 mod autopilot;
+mod capacity;
 pub(crate) mod check;
 mod client;
 mod clock;
@@ -24,6 +25,7 @@ mod loss;
 mod machine;
 mod net;
 mod observer;
+pub mod overload;
 pub(crate) mod panics;
 mod plan;
 mod process;
@@ -90,6 +92,8 @@ pub struct Options {
     pub is_skewed: bool,
     /// Some puts share a proposal.
     pub has_batches: bool,
+    /// Links have a bandwidth and members a limited CPU. Many clients write large objects, through admission.
+    pub is_narrow: bool,
     /// Nothing breaks.
     pub is_calm: bool,
     /// Whether to keep the lines of the trace.
@@ -112,6 +116,7 @@ impl Options {
             is_reconfigured: None,
             is_skewed: false,
             has_batches: false,
+            is_narrow: false,
             is_calm: false,
             trace: false,
         }

@@ -123,6 +123,13 @@ impl Net {
         *last
     }
 
+    /// Makes the frame that was just sent on a lane, and so all behind it, arrive no earlier than `arrival`.
+    pub(crate) fn delay_until(&mut self, from: usize, to: usize, lane: Lane, arrival: Instant) -> Instant {
+        let last = &mut self.links[from][to].last[lane as usize];
+        *last = arrival.max(*last);
+        *last
+    }
+
     /// Nothing passes for a while, and the stream is lost.
     pub(crate) fn cut(&mut self, from: usize, to: usize, until: Instant) {
         let link = &mut self.links[from][to];

@@ -76,10 +76,13 @@ impl World {
     /// What every core of a life is made with.
     fn set_up(&self) -> SetUp {
         let (timing, mutant) = (self.timing(), self.options.mutant);
-        let leases = self.leases.set_up();
+        let (leases, ignores_progress) = (self.leases.set_up(), self.capacity.ignores_progress);
         Arc::new(move |core: &mut Core| {
             core.set_timing(timing);
             leases(core);
+            if ignores_progress {
+                core.ignore_progress();
+            }
             if let Some(mutant) = mutant {
                 core.set_mutant(mutant);
             }

@@ -151,7 +151,7 @@ impl World {
     /// Clients that do nothing but what a siege tells them.
     pub(crate) fn begin_guests(&mut self) {
         for _ in 0..GUESTS {
-            self.clients.push(Client { home: 0, waiting: None, retries: None, turn: 0 });
+            self.clients.push(Client { home: 0, waiting: None, retries: None, turn: 0, answers: 0 });
         }
         let end = self.clients.len();
         self.leases.guests = end - GUESTS..end;

@@ -4,6 +4,7 @@ use driver::Timers;
 use types::{Epoch, GroupId, Now, ReplicaId};
 
 use super::autopilot::Flight;
+use super::capacity::Capacity;
 use super::check::{Checked, Judge, violation};
 use super::client::{Client, Mix};
 use super::clock::Clock;
@@ -48,6 +49,7 @@ pub(crate) struct World {
     pub(crate) queue: Queue<Event>,
     pub(crate) machines: Vec<Machine>,
     pub(crate) net: Net,
+    pub(crate) capacity: Capacity,
     pub(crate) clients: Vec<Client>,
     pub(crate) mix: Mix,
     pub(crate) judge: Judge,
@@ -68,16 +70,23 @@ impl World {
     pub(crate) fn new(options: Options) -> Self {
         let mut reconf = Reconfigs::new(&options);
         let nodes = options.nodes + reconf.spares;
-        let plan = Plan::new(options.seed, nodes, options.is_calm);
+        let mut plan = Plan::new(options.seed, nodes, options.is_calm);
+        let (mut mix, mut capacity) = (Mix::new(options.seed, nodes, options.has_batches), Capacity::unlimited(nodes));
+        if options.is_narrow {
+            (mix.has_large_bodies, capacity) = (true, Capacity::narrow(options.seed, nodes));
+            (plan.clients, plan.storm, plan.patience) = (4 * plan.clients, 2 * plan.storm, 2 * plan.patience);
+            reconf.epochs.entry(EPOCH).and_modify(|first| first.logic = catalog::LOGIC_VERSION);
+        }
         reconf.plan(&plan);
         let mut random = Random::new(options.seed, "group world");
         let net = Net::new(&plan.delays, plan.jitter.min(JITTER_CALM));
         let machines = (0..nodes).map(|_| Machine::new(clock(&mut random))).collect();
         let clients = (0..plan.clients)
-            .map(|_| Client { home: random.index(options.nodes), waiting: None, retries: None, turn: 0 })
+            .map(|_| Client { home: random.index(options.nodes), waiting: None, retries: None, turn: 0, answers: 0 })
             .collect();
         let mut world = Self {
-            mix: Mix::new(options.seed, nodes, options.has_batches),
+            mix,
+            capacity,
             judge: Judge::new(nodes, options.faults),
             trace: Trace::new(options.trace),
             coverage: Coverage::default(),
@@ -202,13 +211,13 @@ impl World {
             }
             let Some(event) = self.queue.pop() else { return Ok(enough(self)) };
             self.net.now = self.queue.now();
-            self.happen(event)?;
+            self.wait_for_cpu(event).map_or(Ok(()), |event| self.happen(event))?;
             self.lose_if_due()?;
         }
         Ok(enough(self))
     }
 
-    fn happen(&mut self, event: Event) -> Checked {
+    pub(crate) fn happen(&mut self, event: Event) -> Checked {
         if let Some(at) = event.machine()
             && self.machines[at].is_paused
         {
@@ -241,6 +250,7 @@ impl World {
                 }
                 Ok(())
             }
+            Event::Work { at } => self.work(at),
             Event::Fault => self.fault(),
             Event::Leases => self.change_mind(),
             Event::Siege => self.siege(),

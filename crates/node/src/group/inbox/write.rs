@@ -1,5 +1,7 @@
 //! Writes on their way into the loop, and who waits for them.
 
+use driver::admission::Ticket;
+use driver::leases::Leases;
 use tokio::sync::oneshot;
 use types::Command;
 use types::command::Batch;
@@ -23,6 +25,13 @@ impl Write {
         match self {
             Self::Alone(proposal) => &proposal.command,
             Self::Put(put) => &put.command,
+        }
+    }
+
+    pub(crate) fn ticket(&self, leases: &Leases) -> Ticket {
+        match self {
+            Self::Alone(proposal) => Ticket::new(&proposal.command, proposal.submission.body.len(), false, leases),
+            Self::Put(put) => Ticket::new(&put.command, put.len, true, leases),
         }
     }
 
@@ -58,11 +67,20 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// One proposal for the puts that `driver::batching` chose. Their clients get the error if there is none.
-    #[expect(clippy::vec_box, reason = "they wait in boxes, and only their commands are moved out")]
-    pub(crate) fn batch(puts: Vec<Box<Put>>) -> Option<Box<Self>> {
-        let parts_len = puts.iter().map(|put| put.len).sum();
-        let (commands, askers) = puts.into_iter().map(|put| (put.command, put.answer)).unzip();
+    /// One proposal for the writes that the driver has put together. Their clients get the error if there is none.
+    pub(crate) fn of(mut writes: Vec<Write>) -> Option<Box<Self>> {
+        if writes.len() == 1 {
+            return writes.pop()?.into_proposal();
+        }
+        let mut parts_len = 0;
+        let part = |write| match write {
+            Write::Put(put) => {
+                parts_len += put.len;
+                (put.command, put.answer)
+            }
+            Write::Alone(_) => unreachable!("only the ticket of a put allows a batch"),
+        };
+        let (commands, askers) = writes.into_iter().map(part).unzip();
         let command = Batch::command(commands);
         let submission = driver::batch_submission(&command, parts_len, random()).map_err(unencodable);
         Self::new(submission, command, Asker::Batch(askers))

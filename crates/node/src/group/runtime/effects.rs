@@ -13,7 +13,7 @@ use super::report;
 use super::run::{Loop, Reader};
 use super::sealing::SealingMessage;
 use crate::error::{StopReason, WriteError};
-use crate::group::inbox::Proposal;
+use crate::group::inbox::{Proposal, Write};
 use crate::group::readiness::refusal;
 use crate::host::clock;
 use crate::net::seals::PeerBatch;
@@ -40,15 +40,16 @@ impl Loop {
         Ok(())
     }
 
-    fn perform(
-        &mut self,
-        effect: Effect<Box<Proposal>, Reader>,
-        responses: &mut Responses<'_>,
-    ) -> Result<(), StopReason> {
+    fn perform(&mut self, effect: Effect<Write, Reader>, responses: &mut Responses<'_>) -> Result<(), StopReason> {
         match effect {
             Effect::Append(epoch, record) => {
                 self.waiting.said(&record);
                 self.batcher.append(&mut self.journals, self.driver.consensus(), epoch, record);
+            }
+            Effect::OmitBody { epoch, position, readers } => {
+                if let Some(tail) = self.journals.shared_tail(epoch) {
+                    tail.omit_body(position, readers);
+                }
             }
             Effect::Keep(epoch, kept) => self.batcher.keep(&mut self.journals, self.driver.consensus(), epoch, &kept),
             Effect::Flush => {
@@ -102,15 +103,15 @@ impl Loop {
             Effect::Heartbeat { epoch, beat, base } => {
                 self.journals.shared_tail(epoch).into_iter().for_each(|tail| tail.publish(beat, base));
             }
-            Effect::MeasureLinks => self.transport.report(&mut self.driver, &mut self.waiting.pacer),
-            Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),
-            Effect::Proposed { epoch, id, proposer: Proposer::Client(write), .. } => {
-                let Proposal { command, submission, answer } = *write;
-                self.executor.remember(id, submission.slots, command);
-                self.waiting.insert(epoch, id, answer);
+            Effect::MeasureLinks => {
+                self.transport.report(&mut self.driver);
+                self.group.host.metrics.set_queued(self.driver.queued_writes());
             }
+            Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),
+            Effect::Encode(writes) => self.encode(writes),
+            Effect::Proposed { epoch, id, proposer: Proposer::Client(write), .. } => self.proposed(epoch, id, write),
             Effect::Proposed { proposer: Proposer::Driver(_), .. } => {}
-            Effect::WriteRejected(write, why) => _ = write.answer.send(Err(error_of(why))),
+            Effect::WriteRejected(write, why) => self.reject(write, why),
             Effect::Voided(id) => self.resubmit(id),
             Effect::Covered(id) => {
                 self.executor.forget(id);
@@ -128,6 +129,27 @@ impl Loop {
             Effect::Stop(stop) => return Err(reason_of(stop)),
         }
         Ok(())
+    }
+
+    fn encode(&mut self, writes: Vec<Write>) {
+        let count = writes.len();
+        if let Some(proposal) = Proposal::of(writes) {
+            self.driver.handle_encoded(proposal.submission.clone(), Write::Alone(proposal), count);
+        }
+    }
+
+    fn proposed(&mut self, epoch: Epoch, id: CommandId, write: Write) {
+        let Some(proposal) = write.into_proposal() else { return };
+        let Proposal { command, submission, answer } = *proposal;
+        self.executor.remember(id, submission.slots, command);
+        self.waiting.insert(epoch, id, answer);
+    }
+
+    fn reject(&self, write: Write, why: Rejection) {
+        if why == Rejection::Overloaded {
+            self.group.host.metrics.shed();
+        }
+        let _ = write.into_asker().send(Err(error_of(why)));
     }
 
     fn flush(&mut self) -> Result<(), StopReason> {
@@ -191,7 +213,8 @@ impl Loop {
         let Some((command, answer)) = self.executor.forget(id).zip(self.waiting.take(id)) else { return };
         match submission(&command) {
             Ok(submission) => {
-                self.driver.handle_voided_write(submission.clone(), Box::new(Proposal { command, submission, answer }));
+                let proposal = Box::new(Proposal { command, submission, answer });
+                self.driver.handle_voided_write(proposal.submission.clone(), Write::Alone(proposal));
             }
             Err(error) => _ = answer.send(Err(error)),
         }
@@ -225,6 +248,9 @@ impl Loop {
 fn error_of(rejection: Rejection) -> WriteError {
     match rejection {
         Rejection::Core(error) => error.into(),
+        Rejection::Overloaded => {
+            WriteError::SlowDown("writes arrive faster than they can be sent to the other members")
+        }
         Rejection::Unavailable(readiness) => refusal(readiness).unwrap_or(WriteError::TimedOut),
         Rejection::MembersChanged => WriteError::NotReady("the members have changed".to_owned()),
         Rejection::Contended => WriteError::SlowDown("the listed keys keep changing"),

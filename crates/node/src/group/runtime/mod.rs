@@ -9,7 +9,6 @@
 mod batch;
 mod effects;
 mod following;
-mod gather;
 mod install;
 mod journals;
 pub(crate) mod recover;

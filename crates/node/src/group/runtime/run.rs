@@ -13,7 +13,6 @@ use types::{Epoch, ReplicaId};
 
 use super::batch::Batcher;
 use super::following::Followers;
-use super::gather::Gathered;
 use super::journals::Journals;
 use super::sealing::SealingMessage;
 use super::threads::end_loop;
@@ -21,7 +20,7 @@ use super::transport::Transport;
 use super::waiting::Waiting;
 use crate::error::{ChangeError, StopReason, WriteError};
 use crate::group::handle::Group;
-use crate::group::inbox::{Changing, Event, Heard, Proposal, Reading, Submitted, Write};
+use crate::group::inbox::{Changing, Event, Heard, Reading, Submitted, Write};
 use crate::host::clock;
 use crate::replica::executor::Executor;
 use crate::replica::overlay::View;
@@ -30,7 +29,7 @@ use crate::replica::overlay::View;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The driver, with this runtime's handles for writes and reads.
-pub(super) type Driver = driver::Driver<Box<Proposal>, Reader>;
+pub(super) type Driver = driver::Driver<Write, Reader>;
 
 /// A client that waits until the state may be read.
 pub(super) struct Reader {
@@ -49,7 +48,6 @@ pub(super) struct Loop {
     pub(super) transport: Transport,
     pub(super) sealing: Sender<SealingMessage>,
     pub(super) waiting: Waiting,
-    pub(super) gathered: Gathered,
     pub(super) followers: Followers,
 }
 
@@ -62,8 +60,7 @@ impl Loop {
         // Clients in `waiting` learn from their closed channels that the outcome is unknown.
         drop(self.waiting);
         let (writes, reads) = self.driver.into_waiting();
-        writes.for_each(|write| Submitted::Write(Write::Alone(write)).refuse(end.clone()));
-        self.gathered.take().into_iter().for_each(|put| put.refuse(end.clone()));
+        writes.for_each(|write| Submitted::Write(write).refuse(end.clone()));
         reads.for_each(|read| _ = read.answer.send(Err(end.clone())));
         self.followers.refuse(&end);
         let _ = self.sealing.send(SealingMessage::Stop);
@@ -80,7 +77,8 @@ impl Loop {
         }
         loop {
             self.end_turn()?;
-            let is_drained = self.waiting.is_empty() && self.gathered.is_empty() && !self.driver.has_voided_writes();
+            let is_drained =
+                self.waiting.is_empty() && self.driver.queued_writes() == 0 && !self.driver.has_voided_writes();
             if stop_at.is_some_and(|at| (is_drained && clock::now().mono_ns >= grants_end_ns) || at <= Instant::now()) {
                 return Ok(());
             }
@@ -94,11 +92,12 @@ impl Loop {
                 }
                 self.handle_event(event)?;
             }
-            self.gather(&mut requests);
             for request in requests.drain(..) {
+                // A small put has no effect before the end of the turn.
+                let is_put = matches!(request, Submitted::Write(Write::Put(_)));
                 self.handle_request(request);
                 // A single node proposes the whole batch first, so that it shares one append.
-                if !self.driver.is_alone() {
+                if !self.driver.is_alone() && !is_put {
                     self.drain(None)?;
                 }
             }
@@ -107,11 +106,9 @@ impl Loop {
 
     /// Waits for inputs, at most until something is due.
     fn take_inputs(&mut self, requests: &mut Vec<Submitted>, events: &mut Vec<Event>, last_turn: Instant) {
-        self.waiting.pacer.tick(clock::now().mono_ns);
-        let others = [self.batcher.deadline(&self.journals), self.gathered_due_ns()];
-        let deadline = others.into_iter().flatten().fold(self.driver.deadline(), u64::min);
+        let deadline = self.batcher.deadline(&self.journals).into_iter().fold(self.driver.deadline(), u64::min);
         let timeout = || Duration::from_nanos(deadline.saturating_sub(clock::now().mono_ns));
-        let pause = self.waiting.pacer.pause();
+        let pause = self.driver.pause();
         if !pause.is_zero() {
             std::thread::sleep(pause.saturating_sub(last_turn.elapsed()).min(timeout()));
         }
@@ -155,10 +152,13 @@ impl Loop {
 
     fn handle_request(&mut self, request: Submitted) {
         match request {
-            Submitted::Write(write) => {
+            Submitted::Write(write) if self.driver.is_alone() => {
                 if let Some(proposal) = write.into_proposal() {
-                    self.driver.handle_write(clock::now(), proposal.submission.clone(), proposal);
+                    self.driver.handle_write(clock::now(), proposal.submission.clone(), Write::Alone(proposal));
                 }
+            }
+            Submitted::Write(write) => {
+                self.driver.handle_request(clock::now(), write.ticket(&self.group.writes.leased), write);
             }
             Submitted::Read(Reading { slots, zone, keys, whole, since_ns, answer }) => {
                 let reader = Reader { needs_view: whole, answer };

@@ -14,7 +14,6 @@ use types::{Epoch, Incarnation};
 
 use super::batch::Batcher;
 use super::following::Followers;
-use super::gather::Gathered;
 use super::journals::{Journals, Opener};
 use super::recover::{Places, Recovered, agree, recover};
 use super::run::{Driver, Loop};
@@ -211,7 +210,6 @@ fn spawn(
         transport: Transport::new(tokio::runtime::Handle::current()),
         sealing,
         waiting: Waiting::default(),
-        gathered: Gathered::default(),
         followers: Followers::default(),
     };
     spawn_thread(group, "loop", move || loops.run())?;

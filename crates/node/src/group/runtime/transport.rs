@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use driver::Frame;
-use driver::pacing::Pacer;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use types::{GroupId, ReplicaId};
@@ -48,7 +48,7 @@ impl Transport {
         let Some(link) = self.links.get(&to).cloned() else { return };
         let (tail, reader) = (journal.tail.clone(), journal.writer.reader());
         let runtime = link.runtime().unwrap_or(&self.runtime).clone();
-        let task = FeedTask { feed: driver::Feed::new(session, after), link, tail, reader, group };
+        let task = FeedTask { feed: driver::Feed::new(to, session, after), link, tail, reader, group };
         let task = runtime.spawn(async move {
             let Err(error) = task.run(first).await;
             tracing::debug!(peer = %to, %error, "the journal stream to a peer has ended");
@@ -63,12 +63,13 @@ impl Transport {
     }
 
     /// Tells the driver the round trips, and which feeds have failed.
-    pub(super) fn report(&mut self, driver: &mut Driver, pacer: &mut Pacer) {
+    pub(super) fn report(&mut self, driver: &mut Driver) {
         for (peer, link) in &self.links {
-            let round_trip = link.round_trip();
-            driver.handle_round_trip(*peer, round_trip.and_then(|time| u64::try_from(time.as_nanos()).ok()));
-            if let Some(round_trip) = round_trip {
-                pacer.observe_round_trip(*peer, round_trip);
+            let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+            let round_trips = link.round_trips();
+            driver.handle_round_trip(*peer, round_trips.map(|measured| nanos(measured.median)));
+            if let Some(measured) = round_trips {
+                driver.handle_shortest_round_trip(*peer, nanos(measured.shortest));
             }
         }
         for (session, (peer, _)) in self.feeds.extract_if(.., |_, (_, task)| task.is_finished()) {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use driver::pacing::Pacer;
 use ledger::receipt::VOUCHERS_MAX;
 use store::journal::Flushed;
 use types::journal::{RecordHeader, RecordKind};
@@ -55,8 +54,6 @@ pub(crate) struct Waiting {
     /// Executed, and not answered before the commit is durable.
     executed: Vec<CommandId>,
     flushes: BTreeMap<Epoch, Flushes>,
-    /// Learns from the latency of each answer.
-    pub(super) pacer: Pacer,
 }
 
 impl Waiting {
@@ -68,11 +65,6 @@ impl Waiting {
     /// Removes the client of a command that will not be executed here.
     pub(crate) fn take(&mut self, id: CommandId) -> Option<Asker> {
         self.clients.remove(&id).map(|waits| waits.reply)
-    }
-
-    /// The number of unanswered proposals.
-    pub(crate) fn len(&self) -> usize {
-        self.clients.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -181,7 +173,6 @@ impl Waiting {
         for (index, waits) in replies.into_iter().enumerate() {
             if let Some(waits) = waits {
                 let answer = Answer::new(batch.clone(), index, course(&waits));
-                self.pacer.observe(waits.epoch, answer.executed().commands(), waits.proposed.elapsed());
                 // The receiver may be gone: its client went away. The write stands all the same.
                 let _ = waits.reply.send(Ok(answer));
             }

@@ -1,0 +1,112 @@
+//! Tells a slow journal from a failed member (`docs/consensus.md`, "Recovery").
+//!
+//! A timeout assumes that the awaited record will never come. If the record is only queued behind bodies, a recovery
+//! or a fetch adds to that queue, and so causes more timeouts. These rules only delay timeouts: safety does not depend
+//! on them.
+
+use types::journal::{RecordHeader, RecordKind};
+use types::{CommandId, ReplicaId};
+
+use crate::command::{Known, Lead, bit};
+use crate::config::Member;
+use crate::core::Core;
+
+/// How often the recovery of one command is postponed, each time by half the recovery timeout. The limit keeps a
+/// member that is busy but decides nothing from blocking the others for good.
+const POSTPONEMENTS_MAX: u8 = 16;
+
+/// How far the stream of a journal has come.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// When the last record about a command was read, on the monotonic clock.
+    advanced_ns: Option<u64>,
+    /// The writer's newest own command whose `Propose` was read, and the newest whose `Commit` was.
+    proposed: CommandId,
+    committed: CommandId,
+}
+
+impl Progress {
+    pub(crate) fn note(&mut self, writer: ReplicaId, header: &RecordHeader, mono_ns: u64) {
+        use RecordKind as K;
+        match header.kind {
+            // A member that hears nobody still writes these.
+            K::Open | K::Clock | K::LeaseRequest | K::LeaseGrant | K::Enter | K::Have | K::Prepare | K::Report => {
+                return;
+            }
+            K::Propose => self.proposed = self.proposed.max(header.id),
+            K::Commit if header.id.replica == writer => self.committed = self.committed.max(header.id),
+            _ => {}
+        }
+        self.advanced_ns = Some(mono_ns);
+    }
+}
+
+impl Core {
+    /// The other members that need no copy of a command's body in this replica's journal: those that have stored it,
+    /// or all, if the journal holds its `Propose`.
+    #[must_use]
+    pub fn holders_of(&self, id: CommandId) -> Vec<ReplicaId> {
+        let Some(known) = self.commands.at(id) else { return Vec::new() };
+        let is_own = id.replica == self.config.replica;
+        let holds = |member: &Member| is_own || known.attaches[*member].is_some_and(|attach| attach.durable);
+        self.others().filter(holds).map(|member| self.config.members[member]).collect()
+    }
+
+    /// Whether this replica has attached a command, and so has its body.
+    #[must_use]
+    pub fn has_attached(&self, id: CommandId) -> bool {
+        self.commands.at(id).is_some_and(|known| known.attached.is_some())
+    }
+
+    /// Makes timeouts fire whether or not streams advance, to show what that causes.
+    #[cfg(feature = "mutants")]
+    pub fn ignore_progress(&mut self) {
+        self.heeds_progress = false;
+    }
+
+    /// Whether the `Propose` of a command is still to come on a stream that advances.
+    pub(crate) fn is_proposal_on_its_way(&self, id: CommandId) -> bool {
+        let is_coming = |member| self.is_advancing(member) && self.journals[member].progress.proposed < id;
+        self.config.member(id.replica).is_some_and(is_coming)
+    }
+
+    /// Whether giving up on the fast quorum would gain nothing yet: too few acks are in for the slow path, and the
+    /// missing ones are expected on streams that advance.
+    pub(crate) fn are_acks_on_their_way(&self, known: &Known) -> bool {
+        let acked = known.acks(u64::MAX).fold(0_u64, |mask, (member, _)| mask | bit(member));
+        let mut missing = self.others().filter(|member| known.quorum & !acked & bit(*member) != 0).peekable();
+        let is_short = (acked.count_ones() as usize) < self.config.recovery_size();
+        is_short && !known.gave_up && missing.peek().is_some() && missing.all(|member| self.is_advancing(member))
+    }
+
+    /// Postpones the recovery of a command if the records that decide it are probably queued. Returns whether it did.
+    pub(crate) fn postpones_recovery(&mut self, id: CommandId) -> bool {
+        let Some((known, coordinator)) = self.commands.at(id).zip(self.config.member(id.replica)) else { return false };
+        let leader = known.joined.checked_sub(1).map_or(coordinator as u64, |ballot| ballot % self.config.n() as u64);
+        let Ok(leader) = Member::try_from(leader) else { return false };
+        let is_at_work = if leader == self.me {
+            let advancing = self.others().filter(|member| self.is_advancing(*member)).count();
+            known.lead != Lead::None && advancing + 1 >= self.config.recovery_size()
+        } else {
+            self.is_advancing(leader)
+        };
+        // Queues keep their order. If a later command is decided, this one waits for something else.
+        let is_overtaken = self.journals[coordinator].progress.committed > id;
+        if !is_at_work || is_overtaken || known.postponements >= POSTPONEMENTS_MAX {
+            return false;
+        }
+        self.commands.at_mut(id).expect("it was found above").postponements += 1;
+        self.recover_in(self.timing.recover_ns / 2, id);
+        true
+    }
+
+    fn is_advancing(&self, member: Member) -> bool {
+        let is_recent = |at_ns: u64| self.clock.mono_ns().saturating_sub(at_ns) < self.timing.recover_ns;
+        let is_trusted = self.heeds_progress && self.suspects & bit(member) == 0;
+        is_trusted && self.journals[member].progress.advanced_ns.is_some_and(is_recent)
+    }
+
+    fn others(&self) -> impl Iterator<Item = Member> + '_ {
+        (0..self.config.n()).filter(|member| *member != self.me)
+    }
+}
