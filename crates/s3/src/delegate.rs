@@ -28,13 +28,14 @@ impl S3Api {
     pub(crate) async fn delegate_upload(
         &self,
         (context, delegate): (&RequestContext, &Delegate),
-        (bucket, len): (&str, u64),
+        (bucket, principal, len): (&str, &str, u64),
         expected: &Expected,
         encryption: Encryption<'_>,
     ) -> S3Result<Stored> {
         let writer = if encryption.by_node { self.node.place_encrypted() } else { self.node.place() };
         let mut writer = writer.map_err(|error| error::write(&error))?;
         writer.set_bucket(bucket);
+        writer.set_principal(principal);
         let chunking = match &context.summary.payload {
             PayloadHash::Chunked(chunking) => Some(chunking.clone()),
             PayloadHash::Unsigned | PayloadHash::Sha256(_) => None,

@@ -139,7 +139,12 @@ impl S3Api {
         });
         let _permits = permits.transpose().map_err(|_| s3_error!(SlowDown, "Please reduce your request rate."))?;
         if let Some(delegate) = delegate {
-            let stored = Box::pin(self.delegate_upload((context, delegate), (bucket, len), &expected, encryption));
+            let stored = Box::pin(self.delegate_upload(
+                (context, delegate),
+                (bucket, &call.principal, len),
+                &expected,
+                encryption,
+            ));
             return Ok((stored.await?, expected.is_claimed()));
         }
         let payload = form_file.unwrap_or_else(|| context.take_payload(self.body_idle, PUT_LEN_MAX));
@@ -151,6 +156,7 @@ impl S3Api {
         let sink = Sink::with_customer_key(&self.node, len, expected.wanted(), encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
         sink.set_bucket(bucket);
+        sink.set_principal(&call.principal);
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;
         Ok((stored, expected.is_claimed()))
     }

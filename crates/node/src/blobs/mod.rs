@@ -1,6 +1,7 @@
 //! Large bodies. A body is split into chunks, and each chunk is stored on several members, or in the external vaults of
 //! its bucket, before a command refers to it.
 
+mod admission;
 mod cache;
 mod chunks;
 mod connection;
@@ -59,6 +60,7 @@ pub(crate) struct Blobs {
     bodies: Arc<Semaphore>,
     /// Permits for chunks on their way to the disk, beyond the first of each body.
     chunks_ahead: Arc<Semaphore>,
+    admission: admission::Admission,
     placed: Placed,
     replica: ReplicaId,
     catalog: Catalog,
@@ -95,6 +97,7 @@ impl Blobs {
             links,
             membership,
             bodies: Arc::new(Semaphore::new(BODIES_MAX)),
+            admission: admission::Admission::default(),
             placed: Placed::default(),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
@@ -14,6 +15,7 @@ use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
 
 use super::Blobs;
+use super::admission::Admitted;
 use super::grant::{ChunkGrant, KeyBytes};
 use super::successor::Successor;
 use super::topology::Stripe;
@@ -63,6 +65,8 @@ pub struct BodyWriter {
     /// The bucket whose placement rule applies, and its vaults as of the first chunk.
     bucket: String,
     stripe: Option<Arc<Stripe>>,
+    /// The access key whose share of the links the chunks use.
+    principal: String,
     /// A gateway cuts and encrypts the chunks.
     is_delegated: bool,
     /// For each announced chunk that a gateway may store, the task that watches its vaults.
@@ -93,6 +97,7 @@ impl BodyWriter {
             successor: None,
             bucket: String::new(),
             stripe: None,
+            principal: String::new(),
             is_delegated: false,
             watches: VecDeque::new(),
         })
@@ -101,6 +106,11 @@ impl BodyWriter {
     /// Stores the body as the placement rule of this bucket says, instead of the default. Call it before the first byte.
     pub fn set_bucket(&mut self, bucket: &str) {
         bucket.clone_into(&mut self.bucket);
+    }
+
+    /// Names the access key that uploads. Keys share narrow links equally.
+    pub fn set_principal(&mut self, principal: &str) {
+        principal.clone_into(&mut self.principal);
     }
 
     /// Takes the next bytes. Waits while the disk is behind.
@@ -254,6 +264,7 @@ impl BodyWriter {
     /// Sends the full chunk on its way, once there is room for it.
     async fn launch(&mut self) -> Result<(), WriteError> {
         let ahead = self.room().await?;
+        let admitted = Box::pin(self.admit()).await?;
         self.blobs.host.has_space()?;
         let index = self.launched;
         if index == 0 && !self.is_delegated {
@@ -277,12 +288,22 @@ impl BodyWriter {
             if let Some(slot) = slot.filter(|_| put.is_ok()) {
                 slot.stored();
             }
+            admitted.into_iter().for_each(|admitted| admitted.finish(put.is_ok()));
             drop(ahead);
             put
         });
         let arrival = async move { task.await.unwrap_or_else(|error| Err(WriteError::Body(error.to_string()))) };
         self.flying.push_back((index, arrival.boxed()));
         Ok(())
+    }
+
+    /// Waits until the links to the other members can take the full chunk, unless it goes to external vaults.
+    fn admit(&self) -> impl Future<Output = Result<Option<Admitted>, WriteError>> + use<> {
+        let is_first = self.launched == 0;
+        let has_rule = || self.blobs.stripe(&self.bucket).is_ok_and(|stripe| stripe.is_some());
+        let is_external = if is_first { has_rule() } else { self.stripe.is_some() };
+        let (blobs, len, flow) = (self.blobs.clone(), self.filling.len(), Flow::new(&self.principal, !is_first));
+        async move { if is_external { Ok(None) } else { blobs.admit_chunk(flow, len).await } }
     }
 
     /// Room for one more chunk on its way; waits for those before it where there is none. Gives the permit to be

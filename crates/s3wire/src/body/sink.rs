@@ -111,6 +111,15 @@ impl Sink {
         }
     }
 
+    /// Names the access key whose share of the links between members a large body uses.
+    pub fn set_principal(&mut self, principal: &str) {
+        match self {
+            Self::Inline { .. } => {}
+            Self::Placed(placing) => placing.writer.set_principal(principal),
+            Self::Customer(sink) => sink.inner.set_principal(principal),
+        }
+    }
+
     /// Adds bytes.
     pub async fn push(&mut self, bytes: Bytes) -> Result<(), WriteError> {
         match self {
