@@ -39,6 +39,24 @@ groups:
           summary: The cluster of {{ $labels.instance }} cannot lose another member
           runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
 
+      - alert: EntangleClockOffset
+        expr: abs(entangle_clock_offset_seconds) > 0.3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from those of the other members
+          runbook_url: docs/troubleshooting.md#entangleclockoffset
+
+      - alert: EntangleClusterTimeOffset
+        expr: abs(entangle_cluster_time_offset_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The timestamps of writes differ from the clock of {{ $labels.instance }}
+          runbook_url: docs/troubleshooting.md#entangleclustertimeoffset
+
       - alert: EntangleServerErrors
         expr: |-
           sum by (job, instance) (rate(entangle_s3_requests_total{status=~"500|503"}[5m]))

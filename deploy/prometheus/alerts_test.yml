@@ -63,6 +63,34 @@ tests:
               summary: The cluster of bad cannot lose another member
               runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
 
+  - name: EntangleClockOffset
+    interval: 1m
+    input_series:
+      - { series: 'entangle_clock_offset_seconds{instance="bad"}', values: -2+0x90 }
+      - { series: 'entangle_clock_offset_seconds{instance="good"}', values: 0.02+0x90 }
+    alert_rule_test:
+      - alertname: EntangleClockOffset
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The clock of bad differs from those of the other members
+              runbook_url: docs/troubleshooting.md#entangleclockoffset
+
+  - name: EntangleClusterTimeOffset
+    interval: 1m
+    input_series:
+      - { series: 'entangle_cluster_time_offset_seconds{instance="bad"}', values: 7200+0x90 }
+      - { series: 'entangle_cluster_time_offset_seconds{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleClusterTimeOffset
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The timestamps of writes differ from the clock of bad
+              runbook_url: docs/troubleshooting.md#entangleclustertimeoffset
+
   - name: EntangleServerErrors
     interval: 1m
     input_series:
