@@ -368,8 +368,17 @@ test("a limited key sees its limits, and loses its session with the key", async 
   expectRefusals(401);
 });
 
-test("shows a killed node within 5 s", async () => {
+test("shows the version, free space and clock offset of every member", async () => {
   await signIn(page, cluster.nodes[0].console, ADMIN);
+  await visit(page, "members");
+  for (const name of ["node-1", "node-2", "node-3"]) {
+    const row = page.getByRole("row").filter({ hasText: "Replica" }).filter({ hasText: name });
+    await expect(row).toContainText(/\d+\.\d+\.\d+.*[MGT]iB.*\d ms/);
+  }
+});
+
+test("shows a killed node within 5 s", async () => {
+  await visit(page, "overview");
   const health = page.getByRole("region", { name: "Health" });
   await expect(health).toContainText("Healthy");
   await cluster.request("PUT", "/traffic");

@@ -1,9 +1,12 @@
 // The status of the node, polled once for all pages, and what it means for the cluster.
 
 import { ApiError, get, repeat, unreachable } from "./api.js";
-import { bytes, counted } from "./format.js";
+import { bytes, counted, offset } from "./format.js";
 
 const POLL_MS = 2000;
+const ACTIVITY_POLL_MS = 3000;
+/** Clocks that differ by more may keep a member from writing. */
+const CLOCK_OFFSET_MS_MAX = 500;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
@@ -16,6 +19,15 @@ let latest;
 
 /** The newest status. It rejects while the node does not respond. */
 export const status = () => latest;
+
+/**
+ * The newest reports of the members that respond.
+ * @type {{ members: Activity[] }}
+ */
+export const activity = { members: [] };
+
+/** @param {Activity} report */
+export const isFull = (report) => report.disk_free < report.disk_reserve;
 
 /**
  * @param {AbortSignal} signal
@@ -34,6 +46,10 @@ export function watchStatus(signal, changed) {
     latest = next;
     if (!signal.aborted) changed();
   });
+  // This has its own loop, because a member that has just died delays it.
+  void repeat(ACTIVITY_POLL_MS, signal, async () =>
+    Object.assign(activity, await get("activity", signal).catch(() => ({ members: [] }))),
+  );
 }
 
 /**
@@ -99,9 +115,10 @@ export function problemsOf(status) {
   const members = membersOf(status);
   if (!status.ready) {
     const hasQuorum = health.reachable > members.length / 2;
-    const advice = hasQuorum
+    let advice = hasQuorum
       ? "A member that has just started becomes ready by itself. A node that has only joined must be added as a member."
       : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
+    if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
     add("bad", `This node refuses requests: ${status.reason}`, advice);
   }
   for (const { name } of members.filter(({ up }) => !up)) {
@@ -110,6 +127,17 @@ export function problemsOf(status) {
       `${name} is unreachable`,
       "Restart it, or check the network. If its disk is lost, add a new node and replace it under Members.",
     );
+  }
+  for (const { name, replica, own } of members.filter(({ up }) => up)) {
+    const report = activity.members.find((report) => report.replica === replica);
+    if (!report) continue;
+    if (Math.abs(report.clock_offset_ms ?? 0) > CLOCK_OFFSET_MS_MAX)
+      add("warn", `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`, "Check NTP on that machine.");
+    else if (report.reason && !own) add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
+    if (report.disk_free < 2 * report.disk_reserve && !own) {
+      const advice = `Add space or delete objects. It refuses writes below ${bytes(report.disk_reserve)}.`;
+      add(isFull(report) ? "bad" : "warn", `Only ${bytes(report.disk_free)} is free on ${name}`, advice);
+    }
   }
   for (const { from, to, via, state, link } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
     const advice = "Check the network between them, including their mesh ports (UDP and TCP).";

@@ -44,6 +44,17 @@ export function duration(seconds) {
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`;
 }
 
+/**
+ * A clock offset, with its sign.
+ * @param {number | null | undefined} ms
+ */
+export function offset(ms) {
+  if (ms == null) return NONE;
+  const size = Math.abs(ms);
+  const text = size < 60_000 ? milliseconds(size) : duration(Math.round(size / 60_000) * 60);
+  return ms ? `${ms < 0 ? "−" : "+"}${text}` : text;
+}
+
 /** @param {number} unixMs */
 export const ago = (unixMs) =>
   Date.now() - unixMs < 5000 ? "just now" : `${duration((Date.now() - unixMs) / 1000)} ago`;

@@ -88,6 +88,7 @@ interface Status {
   region: string;
   ledger: { origin: string; size: number; root: string; cut_ms: number; witnessed_size: number };
   space: { disk_free: number; disk_reserve: number };
+  clock: { wrong: boolean };
   witnesses: {
     name: string;
     url: string;
@@ -116,6 +117,7 @@ interface Activity {
   reason: string | null;
   disk_free: number;
   disk_reserve: number;
+  clock_offset_ms?: number | null;
   traffic: {
     reads: number[];
     writes: number[];

@@ -1,18 +1,16 @@
 // Members, the links between them, and gateways.
 
 import { get, native } from "../api.js";
-import { membersOf, pairsOf, status } from "../cluster.js";
+import { activity, isFull, membersOf, pairsOf, status } from "../cluster.js";
 import { ask, confirm, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
-import { bytes, counted, duration, microseconds, words } from "../format.js";
+import { bytes, counted, duration, microseconds, offset, words } from "../format.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
-import { watchActivity } from "./overview.js";
 
 /** @typedef {Members["nodes"][0]} DirectoryNode */
 
 /** @param {View} view */
 export function membersPage({ session, signal }) {
-  const activity = watchActivity(signal);
   const draw = async () => {
     /** @type {[Status, Members]} */
     const [now, directory] = await Promise.all([status(), get("members", signal)]);
@@ -32,12 +30,19 @@ export function membersPage({ session, signal }) {
         ],
         name(member.region),
         [
-          h("div", "inline", state, isInMaintenance && badge("info", "Maintenance")),
+          h(
+            "div",
+            "inline",
+            state,
+            report && isFull(report) && badge("bad", "Disk full"),
+            isInMaintenance && badge("info", "Maintenance"),
+          ),
           h("div", "muted small", report?.reason),
         ],
         report?.version ?? "–",
         report ? duration((Date.now() - report.started_ms) / 1000) : "–",
         bytes(report?.disk_free),
+        offset(report?.clock_offset_ms),
         session.admin &&
           members.length > 1 && [
             button("Replace", () => replace(member), { style: "quiet", about }),
@@ -55,6 +60,7 @@ export function membersPage({ session, signal }) {
         "–",
         "–",
         "–",
+        "–",
         action,
       ];
     };
@@ -65,6 +71,7 @@ export function membersPage({ session, signal }) {
       ["Version"],
       ["Uptime", "number"],
       ["Free space", "number"],
+      ["Clock offset", "number"],
       ["Actions", "tools"],
     ]);
     const note = `Epoch ${directory.epoch}, cluster version ${directory.logic}, configured to tolerate ${counted(directory.faults, "failure")}`;

@@ -2,7 +2,7 @@
 
 import { get, repeat } from "../api.js";
 import { bars, diagram, legend, mean, rateChart } from "../charts.js";
-import { limitOf, membersOf, problemsOf, status, verdictOf } from "../cluster.js";
+import { activity, limitOf, membersOf, problemsOf, status, verdictOf } from "../cluster.js";
 import { h } from "../dom.js";
 import { bytes, count, counted, decimal, microseconds } from "../format.js";
 import { icon } from "../icons.js";
@@ -10,22 +10,8 @@ import { badge, card, heading, live, name, stat, table } from "../ui.js";
 
 /** @typedef {import("../cluster.js").Member} Member */
 
-/**
- * Polls the activity of all members. It has its own loop, because a member that has just died delays it.
- * @param {AbortSignal} signal
- */
-export function watchActivity(signal) {
-  /** @type {{ members: Activity[] }} */
-  const activity = { members: [] };
-  void repeat(3000, signal, async () =>
-    Object.assign(activity, await get("activity", signal).catch(() => ({ members: [] }))),
-  );
-  return activity;
-}
-
 /** @param {View} view */
 export function overviewPage({ signal }) {
-  const activity = watchActivity(signal);
   /** @type {{ buckets?: Usage[] }} */
   const usage = {};
   // Usage needs a quorum. Without one, the last figures stay.
@@ -76,7 +62,7 @@ function health(now) {
     : "The cluster cannot lose another member.";
   if (now.members.length === 1)
     margin = "This is a single node, so it has no redundancy. Add two members to survive the loss of one.";
-  if (!now.ready) margin = "This node serves no reads or writes.";
+  if (!now.ready) margin = now.clock.wrong ? "Use another node." : "This node serves no reads or writes.";
   const problems = problemsOf(now).map(({ title, advice }) => h("li", "", h("strong", "", title, ". "), advice));
   const text = h("div", "", h("h2", "", word), h("p", "", margin), problems.length > 0 && h("ul", "", problems));
   return h("section", { class: `notice verdict ${tone}`, "aria-label": "Health" }, icon(tone), text);
