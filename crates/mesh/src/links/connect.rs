@@ -22,6 +22,10 @@ const UDP_GRACE_MIN: Duration = Duration::from_millis(300);
 /// How long a UDP check waits for responses, in addition to two round trips.
 const CHECK_WAIT: Duration = Duration::from_millis(200);
 
+/// A connection that looks healthy is still checked once in this many intervals. A sender whose large packets are all
+/// dropped counts no loss, because that takes the acknowledgement of a later packet.
+const ROUTINE_CHECK_ROUNDS: u32 = 10;
+
 /// A QUIC endpoint with its socket.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
@@ -127,13 +131,14 @@ impl Connector {
     }
 
     /// Returns once the path of a UDP connection carries small datagrams but no large ones. Keepalives still pass on such a
-    /// path, so the connection would stall without timing out. The path is checked only while packets are being lost.
+    /// path, so the connection would stall without timing out. The other end must send something in every `interval`.
     pub(super) async fn mtu_too_small(&self, connection: &quinn::Connection, interval: Duration) {
-        let (mut lost, mut was_small) = (0, false);
+        let (mut stats, mut was_small, mut round) = (connection.stats(), false, 0);
         loop {
             sleep(interval).await;
-            let lost_before = std::mem::replace(&mut lost, connection.stats().path.lost_packets);
-            let is_small = (lost > lost_before || was_small)
+            let before = std::mem::replace(&mut stats, connection.stats());
+            round = (round + 1) % ROUTINE_CHECK_ROUNDS;
+            let is_small = (round == 0 || was_small || is_struggling(&before, &stats))
                 && self.check_udp(connection.remote_address(), connection).await == Some(UdpFault::SmallMtu);
             // A full router queue also drops large datagrams first, so one result is not enough.
             if is_small && was_small {
@@ -174,6 +179,12 @@ impl Connector {
             connected => connected.map_err(|error| ConnectError::from(&error)),
         }
     }
+}
+
+/// Whether a connection has lost packets between two readings, or has received no payload.
+fn is_struggling(before: &quinn::ConnectionStats, now: &quinn::ConnectionStats) -> bool {
+    let payloads = |stats: &quinn::ConnectionStats| stats.frame_rx.stream + stats.frame_rx.datagram;
+    now.path.lost_packets > before.path.lost_packets || payloads(now) == payloads(before)
 }
 
 impl From<&quinn::ConnectionError> for ConnectError {

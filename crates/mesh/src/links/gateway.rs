@@ -27,8 +27,8 @@ pub const STREAMS_MAX: u32 = 4096;
 const IDLE_TIMEOUT: Duration = Duration::from_millis(transport::GATEWAY_IDLE_TIMEOUT_MS as u64);
 /// Time between two checks of whether a link on TCP can return to UDP.
 const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Time between two checks of a UDP path that loses packets.
-const MTU_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A UDP link is examined for a stall this often. It is twice the time between a member's heartbeats.
+const MTU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a gateway has no connection to a member.
 #[derive(Debug, thiserror::Error)]

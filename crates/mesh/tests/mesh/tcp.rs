@@ -86,16 +86,32 @@ async fn a_link_uses_tcp_while_udp_fails_and_every_node_learns_why() {
     }
 }
 
+async fn moves_to_tcp(nodes: u32, path: Path) {
+    let mut mesh = Mesh::linked(nodes, use_tcp).await;
+    direct_on(&mesh, Transport::Udp).await;
+    mesh.set(1, 2, path);
+    transfer(&mut mesh, b"after the change").await;
+    direct_on(&mesh, Transport::Tcp).await;
+}
+
 #[tokio::test]
-async fn a_link_that_is_up_moves_to_tcp_when_udp_stops_passing() {
-    // With three nodes a relay keeps the old link alive, and with a small MTU its probes do.
-    for (nodes, path) in [(2, NO_UDP), (3, NO_UDP), (2, SMALL_MTU)] {
-        let mut mesh = Mesh::linked(nodes, use_tcp).await;
-        direct_on(&mesh, Transport::Udp).await;
-        mesh.set(1, 2, path);
-        transfer(&mut mesh, b"after the change").await;
-        direct_on(&mesh, Transport::Tcp).await;
-    }
+async fn a_link_moves_to_tcp_when_udp_is_blocked_even_if_a_relay_keeps_it_up() {
+    tokio::join!(moves_to_tcp(2, NO_UDP), moves_to_tcp(3, NO_UDP));
+}
+
+#[tokio::test]
+async fn a_link_moves_to_tcp_when_the_mtu_shrinks() {
+    moves_to_tcp(2, SMALL_MTU).await;
+}
+
+/// Only node 1 knows an address, and it sends nothing large, so it loses nothing.
+#[tokio::test]
+async fn the_dialler_notices_that_the_other_end_has_stalled() {
+    let mesh = Mesh::linked(2, use_tcp).await;
+    direct_on(&mesh, Transport::Udp).await;
+    mesh.set(1, 2, SMALL_MTU);
+    let _ = mesh.link(2, 1).send_journal(vec![0; 4 * 1024 * 1024].into()).await;
+    direct_on(&mesh, Transport::Tcp).await;
 }
 
 #[tokio::test]
@@ -154,7 +170,7 @@ async fn member(cluster: &Cluster, sea: &Sea, role: Role) -> (Node, mpsc::Receiv
     let authority = Some(cluster.authority.clone());
     let config = Config { authority, porter: Some(porter()), gateways: Some(gateways), ..tcp_config(cluster) };
     let node = Node::bind(config, cluster.identity(1));
-    let address = sea.route(9, 1, node.address()).await.unwrap();
+    let address = sea.shared_route(9, 1, node.address()).await.unwrap();
     let grant = Grant { addresses: vec![address.to_string()], valid_s: 3600 };
     (node, accepted, cluster.authority.issue_token_for(role, &grant, &cluster.hands.clock()).unwrap(), address)
 }
@@ -190,6 +206,18 @@ async fn a_gateway_uses_tcp_and_returns_to_udp_without_breaking_its_streams() {
     let read = async { first.link.accept().await.unwrap().read_exact(&mut received).await };
     let (written, read) = within(async { tokio::join!(stream.write_all(&body), read) }).await;
     assert!(written.is_ok() && read.is_ok() && received == body);
+}
+
+#[tokio::test]
+async fn a_gateway_moves_to_tcp_when_the_mtu_shrinks() {
+    let (cluster, sea) = (Cluster::new(1), Sea::new(1));
+    let (_member, mut accepted, token, address) = member(&cluster, &sea, Role::Gateway).await;
+    let clock = cluster.hands.clock();
+    let (link, _control) = within(GatewayLink::dial(&token, address, &clock)).await.unwrap();
+    let _first = within(accepted.recv()).await.unwrap();
+    sea.set(1, 9, SMALL_MTU);
+    let (second, _control) = within(link.replacement(&token, &clock)).await;
+    assert_eq!((link.transport(), second.transport()), (Transport::Udp, Transport::Tcp));
 }
 
 #[tokio::test]
