@@ -4,6 +4,7 @@
 //! metrics and status on the admin port, and `console` the web console there.
 
 mod console;
+mod documents;
 pub mod limits;
 mod metrics;
 mod native;

@@ -12,7 +12,7 @@ use node::Node;
 use serving::{Metrics, metrics_response, plain_response};
 
 use crate::console::{self, Console};
-use crate::status::{LinksReport, Status};
+use crate::status::{self, LinksReport};
 
 /// The service of the admin port.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl AdminService {
                 Ok(()) => plain_response(StatusCode::OK, "text/plain", "ready\n"),
                 Err(error) => plain_response(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{error}\n")),
             },
-            "/status" => match serde_json::to_vec_pretty(&Status::of(&self.node, self.links.as_ref())) {
+            "/status" => match serde_json::to_vec_pretty(&status::of(&self.node, self.links.as_ref())) {
                 Ok(status) => plain_response(StatusCode::OK, "application/json", status),
                 Err(error) => plain_response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
             },

@@ -4,8 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use api::mesh::Mesh;
-use node::{MemberHealth, Node, NodeStatus};
-use serde::Serialize;
+use api::status::Status;
+use node::Node;
+
+use crate::documents;
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
 #[derive(Clone)]
@@ -36,24 +38,12 @@ impl fmt::Debug for LinksReport {
 }
 
 /// The status of a node, with its links if it belongs to a cluster.
-#[derive(Serialize)]
-pub(crate) struct Status {
-    #[serde(flatten)]
-    node: NodeStatus,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    member_health: Option<Vec<MemberHealth>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    mesh: Option<Mesh>,
+pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Status {
+    Status { mesh: links.map(LinksReport::read), ..documents::status(node.status()) }
 }
 
-impl Status {
-    pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Self {
-        Self { node: node.status(), member_health: None, mesh: links.map(LinksReport::read) }
-    }
-
-    /// Also asks every member for its health.
-    pub(crate) async fn with_members(node: &Node, links: Option<&LinksReport>) -> Self {
-        let member_health = Some(node.member_health().await);
-        Self { member_health, ..Self::of(node, links) }
-    }
+/// Like [`of`], and also asks every member for its health.
+pub(crate) async fn with_members(node: &Node, links: Option<&LinksReport>) -> Status {
+    let members = node.member_health().await;
+    Status { member_health: Some(members.into_iter().map(documents::member_health).collect()), ..of(node, links) }
 }

@@ -204,6 +204,8 @@ pub struct Counters {
     pub quorum_reads: u64,
     /// Writes forwarded to the home of their key range.
     pub forwarded_writes: u64,
+    /// Forwarded writes that the node coordinated itself, because their home failed or was slow. Since 0.3.0.
+    pub taken_over_writes: Option<u64>,
     /// How often a peer was suspected.
     pub suspicions: u64,
     /// How often a suspected peer responded on the same link.
@@ -216,12 +218,10 @@ pub struct Counters {
     pub expiries_refused: u64,
     /// How often a witness reported a contradiction.
     pub contradictions: u64,
-    /// Writes that admission rejected with `SlowDown`.
-    #[serde(default)]
-    pub shed_writes: u64,
-    /// Writes that wait for admission now.
-    #[serde(default)]
-    pub queued_writes: u64,
+    /// Writes refused with `SlowDown` because they could not be sent to the other members in time. Since 0.3.0.
+    pub shed_writes: Option<u64>,
+    /// Writes that wait for admission now. Since 0.3.0.
+    pub queued_writes: Option<u64>,
     /// Where writes spent their time.
     pub writes: WriteSteps,
 }

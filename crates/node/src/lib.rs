@@ -69,6 +69,7 @@ pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{AutopilotError, RecordedDecision};
 pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
+pub use api::{JournalStatus, LedgerStatus, SpaceStatus};
 pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;
 pub use blobs::vaults::VaultTraffic;

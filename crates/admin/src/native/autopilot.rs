@@ -13,6 +13,7 @@ use types::command::AutopilotMode;
 
 use super::keys::principal;
 use super::{NativeRoutes, document, no_such_route};
+use crate::documents;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
@@ -30,11 +31,12 @@ impl NativeRoutes {
                 .find(|(name, _)| name == parameter)
                 .map(|(_, value)| value.into_owned())
         };
+        // The pilot may run another release, so its JSON is passed on unparsed.
         let mut response = match (request.method.clone(), part) {
             (Method::GET, "") => {
                 let pilot = node.autopilot_overview().await.unwrap_or_default();
                 let ranges = pilot.get("ranges").cloned().unwrap_or_else(|| json!([]));
-                json!({ "local": node.autopilot(), "pilot": pilot["status"], "ranges": ranges })
+                json!({ "local": documents::autopilot_status(node.autopilot()), "pilot": pilot["status"], "ranges": ranges })
             }
             (Method::POST, "") => {
                 let SetMode { mode } = document(context, ("setting of the autopilot", SMALL_DOCUMENT_LEN_MAX))?;
@@ -54,7 +56,8 @@ impl NativeRoutes {
                 }
             }
             (Method::GET, "history") => {
-                json!({ "decisions": node.autopilot_history().await.map_err(|error| refused(&error))? })
+                let decisions = node.autopilot_history().await.map_err(|error| refused(&error))?;
+                json!({ "decisions": decisions.into_iter().map(documents::decision).collect::<Vec<_>>() })
             }
             (Method::GET, "trace") => {
                 let after_ms = parameter("after").map_or(Ok(0), |text| text.parse());

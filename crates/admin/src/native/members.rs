@@ -1,42 +1,16 @@
 //! Lists and changes the members of the cluster.
 
 use access::RequestContext;
-use api::cluster::{ChangeMembers, MemberChange};
+use api::cluster::{ChangeMembers, MemberChange, Members, Node as ListedNode};
 use http::StatusCode;
 use node::{Change, ChangeError, WriteError};
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde::Serialize;
 use types::ReplicaId;
 
 use super::{NativeRoutes, document, json};
+use crate::documents;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
-
-#[derive(Serialize)]
-struct Members {
-    epoch: u32,
-    faults: u32,
-    logic: u32,
-    /// The newest cluster version that this build supports.
-    logic_max: u32,
-    /// The member that holds the maintenance permit.
-    maintenance: Option<u32>,
-    members: Vec<u32>,
-    nodes: Vec<ListedNode>,
-    health: node::HealthStatus,
-}
-
-/// A node of the cluster's directory.
-#[derive(Serialize)]
-struct ListedNode {
-    replica: u32,
-    name: String,
-    region: String,
-    mesh: String,
-    member: bool,
-    /// A former member, which cannot rejoin.
-    departed: bool,
-}
 
 impl NativeRoutes {
     pub(super) fn list_members(&self) -> S3Result<S3Response<Body>> {
@@ -53,7 +27,7 @@ impl NativeRoutes {
                 region: row.node.region,
                 mesh: row.node.mesh,
                 member: membership.has(row.node.member.replica),
-                departed: departed.contains(&row.node.member.replica),
+                departed: Some(departed.contains(&row.node.member.replica)),
             })
             .collect();
         let members = membership.members.iter().map(|member| member.0).collect();
@@ -64,11 +38,11 @@ impl NativeRoutes {
                 epoch,
                 faults,
                 logic,
-                logic_max: catalog::LOGIC_VERSION,
+                logic_max: Some(catalog::LOGIC_VERSION),
                 maintenance,
                 members,
                 nodes,
-                health: node.health(),
+                health: Some(documents::health(node.health())),
             },
         )
     }

@@ -35,7 +35,7 @@ use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 use types::Epoch;
 
-use crate::status::{LinksReport, Status};
+use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
 pub use objects::rewrite_object_request;
@@ -222,9 +222,9 @@ impl NativeRoutes {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
             (Method::GET, Route::Status) if has_parameter(&request.uri, "members") => {
-                json(StatusCode::OK, &Box::pin(Status::with_members(&self.node, self.links.as_ref())).await)
+                json(StatusCode::OK, &Box::pin(status::with_members(&self.node, self.links.as_ref())).await)
             }
-            (Method::GET, Route::Status) => json(StatusCode::OK, &Status::of(&self.node, self.links.as_ref())),
+            (Method::GET, Route::Status) => json(StatusCode::OK, &status::of(&self.node, self.links.as_ref())),
             (Method::GET, Route::Activity) => {
                 let members = Box::pin(self.node.activity()).await;
                 json(StatusCode::OK, &serde_json::json!({ "members": members }))

@@ -1,15 +1,15 @@
 //! Scrubs, external vaults and placement rules.
 
 use access::RequestContext;
-use api::storage::{NewVault, PlacementChange, ScrubScope, StorageChange, VaultChange, VaultName};
+use api::storage::{NewVault, Placement, PlacementChange, ScrubScope, Storage, StorageChange, VaultChange, VaultName};
 use http::StatusCode;
 use node::StorageError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
-use serde_json::{Value, json};
 use types::storage::{Rule, VaultSpec};
 
 use super::{NativeRoutes, document, json};
+use crate::documents;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
@@ -25,16 +25,15 @@ impl NativeRoutes {
     pub(super) fn scrub_status(&self) -> S3Result<S3Response<Body>> {
         let none =
             || error::custom("NoSuchScrub", StatusCode::NOT_FOUND, "This node has run no scrub since it started.");
-        json(StatusCode::OK, &self.node.scrub_status().ok_or_else(none)?)
+        json(StatusCode::OK, &documents::scrub(self.node.scrub_status().ok_or_else(none)?))
     }
 
     pub(super) async fn storage(&self) -> S3Result<S3Response<Body>> {
         let node = &self.node;
         let (default, rules) = node.placements().await.map_err(|error| refused(&error))?;
-        let shown = |rule: &Rule| json!({ "vaults": rule.vaults, "data": rule.data, "parity": rule.parity });
-        let buckets: serde_json::Map<String, Value> =
-            rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
-        json(StatusCode::OK, &json!({ "default": shown(&default), "buckets": buckets, "health": node.health() }))
+        let shown = |rule: &Rule| Placement { vaults: rule.vaults.clone(), data: rule.data, parity: rule.parity };
+        let buckets = rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
+        json(StatusCode::OK, &Storage { default: shown(&default), buckets, health: documents::health(node.health()) })
     }
 
     pub(super) async fn change_storage(&self, context: &RequestContext, principal: &str) -> S3Result<S3Response<Body>> {

@@ -101,6 +101,12 @@ async fn responses_with_only_the_fields_of_a_release_are_understood() {
     change(&place, &first, &["zone", "s3://photos/", "--leases", "everyone"]);
     assert_eq!(place.run(&["scrub", "--endpoint", first.endpoint(), "--keys", "data-keys"]).code, 0);
 
+    // The server passes these on from other members without parsing them, so the compiler does not check their types.
+    let client = first.client();
+    let (activity, autopilot) = (client.api().activity().await.unwrap(), client.api().autopilot().await.unwrap());
+    assert_eq!(json!(*activity), activity.into_json());
+    assert_eq!(json!(*autopilot), autopilot.into_json());
+
     let mut checked = 0;
     for release in std::fs::read_dir("../../tests/releases").unwrap() {
         let Ok(surface) = std::fs::read(release.unwrap().path().join("surface.json")) else { continue };

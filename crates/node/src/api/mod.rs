@@ -52,7 +52,7 @@ pub use activity::MemberHealth;
 pub use audit::{LogPage, LogQuery};
 pub use membership::ZoneState;
 pub use peers::Peers;
-pub use status::NodeStatus;
+pub use status::{JournalStatus, LedgerStatus, NodeStatus, SpaceStatus};
 pub use storage::{HealthStatus, ScrubStatus, StorageError, VaultStatus};
 
 /// A running node. Cheap to clone; the node lives until [`Node::shutdown`] or the end of the process.

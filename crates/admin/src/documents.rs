@@ -1,0 +1,251 @@
+//! Converts what a node reports about itself into the response types of `api`.
+//!
+//! The conversions name the fields of both sides, so a field that is added to only one of them does not compile.
+
+use api::{autopilot, status, storage};
+use node::metrics::{MetricsSnapshot, WriteSteps};
+
+/// Moves each listed field from one struct into another, through an expression where one is given.
+macro_rules! convert {
+    ($value:expr, $($from:ident)::+ => $($to:ident)::+ { $($field:ident $(: $expression:expr)?),+ $(,)? }) => {{
+        let $($from)::+ { $($field),+ } = $value;
+        $($to)::+ { $($field $(: $expression)?),+ }
+    }};
+}
+
+/// The status without `member_health` and `mesh`, which do not come from [`node::NodeStatus`].
+pub(crate) fn status(node: node::NodeStatus) -> status::Status {
+    let node::NodeStatus {
+        version,
+        ready,
+        reason,
+        cluster,
+        group,
+        epoch,
+        members,
+        faults,
+        leader,
+        replica,
+        incarnation,
+        region,
+        started_ms,
+        data,
+        ledger,
+        journal,
+        space,
+        clock,
+        peers,
+        autopilot,
+        witnesses,
+        watchers,
+        health,
+        counters,
+    } = node;
+    status::Status {
+        version: version.to_owned(),
+        ready,
+        reason,
+        cluster,
+        group,
+        epoch,
+        members,
+        faults,
+        leader,
+        replica,
+        incarnation,
+        region,
+        started_ms,
+        data,
+        ledger: convert!(ledger, node::LedgerStatus => status::Ledger {
+            origin, size, root, cut_ms, witnessed_size, witnessed_cut_ms,
+        }),
+        journal: convert!(journal, node::JournalStatus => status::Journal { flushes, records, bytes, flush_us }),
+        space: convert!(space, node::SpaceStatus => status::Space {
+            disk_free, disk_reserve, state_len, overlay_len, cache_len,
+        }),
+        clock: Some(convert!(clock, node::ClockStatus => status::Clock { offset_ms, cluster_time_offset_ms, wrong })),
+        peers: peers.iter().map(peer).collect(),
+        autopilot: Some(autopilot_status(autopilot)),
+        witnesses: witnesses.into_iter().map(witness).collect(),
+        watchers,
+        health: Some(self::health(health)),
+        counters: self::counters(counters),
+        member_health: None,
+        mesh: None,
+    }
+}
+
+pub(crate) fn member_health(member: node::MemberHealth) -> status::MemberHealth {
+    convert!(member, node::MemberHealth => status::MemberHealth {
+        replica, responding, ready, reason, version, disk_free, disk_reserve, clock_offset_ms,
+    })
+}
+
+pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
+    convert!(health, node::HealthStatus => storage::Health {
+        reachable: reachable as u64,
+        unreachable, failures_tolerated, repair_is_current, scrubbed_ms, cache_bytes,
+        repair: repair.map(repair_report),
+        scrub: Some(convert!(scrub, node::ScrubPace => storage::ScrubPace {
+            period_seconds, needed_seconds, overdue_seconds, behind,
+        })),
+        vaults: vaults.into_iter().map(vault).collect(),
+        counters: convert!(counters, node::StorageCounters => storage::StorageCounters {
+            fetches, fetched_bytes, cache_hits, read_failures, scrubbed_bytes, damaged_copies, repaired_copies,
+            removed_copies,
+        }),
+    })
+}
+
+pub(crate) fn scrub(scrub: node::ScrubStatus) -> storage::Scrub {
+    let node::ScrubStatus { began_ms, scope, done, error, findings } = scrub;
+    storage::Scrub {
+        began_ms,
+        scope,
+        done,
+        error,
+        report: repair_report(findings.report),
+        objects: findings.objects.into_iter().map(affected_object).collect(),
+        problems: findings.problems.into_iter().collect(),
+    }
+}
+
+pub(crate) fn autopilot_status(status: node::AutopilotStatus) -> autopilot::AutopilotStatus {
+    convert!(status, node::AutopilotStatus => autopilot::AutopilotStatus {
+        mode: mode.into(),
+        leases_held: leases_held as u64,
+        placements: placements as u64,
+        piloting: piloting.map(pilot_state),
+        pilot, may_hold_leases, model, model_error, decisions, clock_jumps,
+    })
+}
+
+pub(crate) fn decision(decision: node::RecordedDecision) -> autopilot::Decision {
+    convert!(decision, node::RecordedDecision => autopilot::Decision {
+        order, time_ms, bucket, id, prefix, leases, home, before_ms, after_ms, model,
+        reason: reason.to_owned(),
+    })
+}
+
+fn pilot_state(piloting: node::Piloting) -> autopilot::Piloting {
+    convert!(piloting, node::Piloting => autopilot::Piloting {
+        ranges: ranges as u64,
+        fallback: fallback.map(autopilot::Fallback::from),
+        off_ms: Some(off_ms),
+        optimizer_ms: Some(optimizer_ms),
+        learned_ms: Some(learned_ms),
+        round_us,
+    })
+}
+
+fn peer(peer: &node::peer::PeerAccount) -> status::Peer {
+    convert!(*peer, node::peer::PeerAccount => status::Peer {
+        replica, suspected, suspected_after_ms, false_suspicions,
+        suspicion: Some(suspicion),
+    })
+}
+
+fn witness(witness: node::WitnessAccount) -> status::Witness {
+    convert!(witness, node::WitnessAccount => status::Witness { name, url, size, cosigned_ms, trouble, contradicted })
+}
+
+fn counters(counters: MetricsSnapshot) -> status::Counters {
+    convert!(counters, MetricsSnapshot => status::Counters {
+        executed, entries, cache_hits, cache_misses, placed_bytes, collected_bodies, installed_states,
+        fetched_state_bytes, ordered_reads, leased_reads, quorum_reads, forwarded_writes, suspicions, false_suspicions,
+        expired_versions, expired_uploads, expiries_refused, contradictions,
+        taken_over_writes: Some(taken_over_writes),
+        shed_writes: Some(shed_writes),
+        queued_writes: Some(queued_writes),
+        writes: convert!(writes, WriteSteps => status::WriteSteps {
+            count, slow, unstable, propose_us, quorum_us, commit_us, stability_us, ack_us,
+        }),
+    })
+}
+
+fn repair_report(report: node::RepairReport) -> storage::RepairReport {
+    let node::RepairReport {
+        checked_ms,
+        generation,
+        bodies,
+        bytes,
+        under_replicated,
+        unavailable,
+        lost,
+        moving,
+        repaired,
+        damaged,
+        surplus,
+        vault_bytes,
+        member_bytes,
+        running_percent,
+        vault_loads: _,
+    } = report;
+    let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();
+    storage::RepairReport {
+        checked_ms,
+        generation,
+        bodies,
+        bytes,
+        under_replicated,
+        unavailable,
+        lost,
+        moving,
+        repaired,
+        damaged,
+        surplus,
+        vault_bytes,
+        member_bytes,
+        running_percent,
+    }
+}
+
+fn vault(vault: node::VaultStatus) -> storage::Vault {
+    let node::VaultStatus {
+        name,
+        url,
+        endpoint,
+        folder,
+        region,
+        state,
+        trouble,
+        unrecognised,
+        monthly,
+        stored_bytes,
+        traffic,
+    } = vault;
+    let node::VaultTraffic { requests, errors, read_bytes, written_bytes, cross_region_bytes } = traffic;
+    let monthly = monthly.map(|upkeep| {
+        convert!(upkeep, node::VaultUpkeep => storage::VaultUpkeep { requests, listings, read_bytes, egress_bytes, reader })
+    });
+    storage::Vault {
+        name,
+        url,
+        endpoint,
+        folder,
+        region,
+        state: state.into(),
+        trouble,
+        unrecognised,
+        monthly,
+        stored_bytes,
+        requests,
+        errors,
+        read_bytes,
+        written_bytes,
+        cross_region_bytes,
+    }
+}
+
+fn affected_object(object: node::Affected) -> storage::AffectedObject {
+    convert!(object, node::Affected => storage::AffectedObject {
+        bucket, key, version, upload,
+        condition: match condition {
+            node::Condition::Healthy => storage::Condition::Healthy,
+            node::Condition::Moving => storage::Condition::Moving,
+            node::Condition::UnderReplicated => storage::Condition::UnderReplicated,
+            node::Condition::Unavailable => storage::Condition::Unavailable,
+            node::Condition::Lost => storage::Condition::Lost,
+        },
+    })
+}
