@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::stream::{self, StreamExt as _};
 use node::{Node, StorageConfig};
 use types::Op;
-use types::command::{CopyObject, Source};
+use types::command::{CopyObject, Erase, Source};
 
 use crate::cloud::{Cloud, code_over_three};
 use crate::cluster::{Group, within};
@@ -166,6 +166,21 @@ async fn the_nearest_member_reads_a_vault_for_the_scrub() {
     let report = scrub(group.node(1)).await.findings.report;
     assert_eq!((report.damaged, report.repaired), (1, 1));
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_does_not_wait_for_a_body_that_a_sweep_listed_before_it_was_removed() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = StorageConfig { grace: Duration::from_millis(1), repair_every: Duration::from_millis(20), ..eager() };
+    let node = Node::start(node::NodeConfig { storage, ..common::config(&folder) }).unwrap();
+    create_bucket(&node, "photos").await;
+    let clouds = code_over_three(&node, &[&node.config().keys]).await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    let erase = Erase { bucket: "photos".to_owned(), key: "o0".to_owned(), told: None };
+    let erasure = common::write(&node, Op::Erase(erase)).await.order;
+    within(TIMEOUT, async || node.erasure(erasure).await.unwrap().filter(node::Erasure::is_final)).await;
+    assert!(clouds.iter().all(|cloud| cloud.pieces().is_empty()));
+    node.shutdown().await;
 }
 
 /// Stores a body of a few bytes in the vaults, as only a gateway could.

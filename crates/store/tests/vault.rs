@@ -177,7 +177,7 @@ async fn a_vault_whose_disk_goes_away_takes_no_chunk() {
     let path = folder.path().join("vault");
     let vault = Vault::local(&path).unwrap().with_reserve(0);
     std::fs::rename(&path, folder.path().join("disk")).and_then(|()| std::fs::create_dir(&path)).unwrap();
-    let put = vault.put_chunk(types::object::PlacementId([1; 16]), types::Timestamp(1), 0, vec![1].into()).await;
+    let put = vault.put_chunk(PlacementId([1; 16]), Timestamp(1), 0, vec![1].into()).await;
     assert!(put.unwrap_err().to_string().contains("mounted"));
     assert_eq!(std::fs::read_dir(&path).unwrap().count(), 0);
 }

@@ -23,7 +23,8 @@ pub(crate) struct Garbage {
 pub(crate) struct Candidate {
     /// Since when the body is known to be unreferenced.
     pub(crate) since: Instant,
-    /// When its oldest piece was placed, once a listing has shown one.
+    /// When its oldest piece was placed, once a sweep has listed one. Erasures wait for such bodies, so the listings of
+    /// repair passes, which may be older than a deletion, do not set it.
     pub(crate) placed_at: Option<Timestamp>,
 }
 

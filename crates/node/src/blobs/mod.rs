@@ -125,6 +125,7 @@ impl Blobs {
     /// Makes the next call of `vaults` look at the data directory again.
     pub(crate) fn forget_vaults(&self) {
         *self.vaults.lock() = None;
+        self.health.survey.lock().last = None;
     }
 
     /// The vaults for a bucket's bodies; `None`: the disks of the members.

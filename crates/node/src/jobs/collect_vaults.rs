@@ -76,6 +76,10 @@ pub(super) async fn sweep(group: &Group, inherited: &[String]) -> Result<Left, S
     if let Some(failure) = vaults.own().find_map(|vault| vault.outage()).filter(|_| lists_all) {
         return Err(failure.into());
     }
+    if lists_all {
+        // Another member may have deleted them since.
+        health.garbage.lock().candidates.values_mut().for_each(|candidate| candidate.placed_at = None);
+    }
     sweep_own(group, &vaults, lists_all).await?;
     let mut left = Left::default();
     for vault in vaults.handles.iter().filter(|vault| !vault.is_own()) {
@@ -98,6 +102,9 @@ pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Res
         vault.list(&plan, |name, _| names.push(name)).await?;
         vault.delete(&names).await?;
     }
+    // A sweep may have listed them before, and the erasure would wait until it looks again.
+    let _turn = group.blobs.health.sweeping.lock().await;
+    group.blobs.health.garbage.lock().candidates.retain(|body, _| !bodies.contains(body));
     Ok(())
 }
 

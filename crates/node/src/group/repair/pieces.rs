@@ -107,7 +107,7 @@ impl Search<'_> {
                 }
             }
             None if has_all_bodies && vault.is_own() => {
-                self.group.blobs.health.garbage.lock().note(name.placement, Some(name.placed_at));
+                self.group.blobs.health.garbage.lock().note(name.placement, None);
             }
             None => {}
         });
