@@ -57,6 +57,11 @@ impl Health {
 
     /// A frame arrived. `is_read`: a journal of the peer is read here. `is_heartbeat`: the frame is a heartbeat of it.
     pub(crate) fn heard(&mut self, frame: &Frame, is_read: bool, is_heartbeat: bool, timers: &Timers, now_ns: u64) {
+        // A member that hears no quorum stops its heartbeats, but still probes clocks. It must be suspected, or writes that depend
+        // on its commands wait for it.
+        if matches!(frame, Frame::ClockProbe { .. } | Frame::ClockReply(_)) {
+            return;
+        }
         self.has_heartbeats &= is_read;
         if self.has_heartbeats {
             self.detector.heard(Duration::from_nanos(now_ns));
@@ -66,8 +71,7 @@ impl Health {
         self.has_heartbeats |= is_heartbeat;
         let may_precede_start =
             matches!(frame, Frame::Claims { .. } | Frame::Vouch { .. } | Frame::Unvouched { .. } | Frame::Stop { .. });
-        let is_about_clocks = matches!(frame, Frame::ClockProbe { .. } | Frame::ClockReply(_));
-        self.is_running |= !may_precede_start && !is_about_clocks;
+        self.is_running |= !may_precede_start;
     }
 
     /// Updates the suspicion. This replica did not listen for the last `stall_ns`, which so is not the peer's silence.
