@@ -167,7 +167,8 @@ impl Permission {
     /// Adds the actions that the operation or its headers imply.
     fn add_implied(&mut self, action: Action, headers: &HeaderMap) {
         let mut add = |asked: bool, action| self.actions.extend(asked.then_some(action));
-        let has = |name: &str| headers.contains_key(name);
+        // A request has few headers, so comparing their names is faster than hashing each name that is looked up.
+        let has = |name: &str| headers.keys().any(|sent| sent.as_str() == name);
         match action {
             Action::GetObjectAttributes => add(true, Action::GetObject),
             Action::GetObjectVersionAttributes => add(true, Action::GetObjectVersion),
@@ -195,7 +196,7 @@ impl Permission {
             }
             _ => {}
         }
-        let asks = |name: &&str| headers.get_all(*name).iter().any(|value| value != "*");
+        let asks = |name: &&str| has(name) && headers.get_all(*name).iter().any(|value| value != "*");
         if matches!(action, Action::PutObject | Action::DeleteObject | Action::DeleteObjectVersion)
             && REVEALING_CONDITIONS.iter().any(asks)
         {

@@ -102,7 +102,7 @@ impl S3Api {
         buckets.iter().try_for_each(|(bucket, growth)| self.check_growth(bucket, growth))
     }
 
-    fn has_quota(&self, bucket: &str) -> S3Result<bool> {
+    pub(crate) fn has_quota(&self, bucket: &str) -> S3Result<bool> {
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         Ok(row.is_some_and(|row| row.quota != Quota::default()))
     }

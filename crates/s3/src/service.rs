@@ -55,6 +55,7 @@ impl S3Access for AccessCheck {
         if is_upload
             && !context.has_form_file()
             && let (Some(key), Some(len)) = (&permission.object, context.payload_len())
+            && self.0.has_quota(&permission.bucket)?
         {
             self.0.check_growth(&permission.bucket, &Growth::object(key, len))?;
         }

@@ -1,10 +1,13 @@
 //! Error responses, and the headers that every response carries.
 
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use s3s::{Body, S3Error};
 
 use crate::error::default_message;
 use crate::request::RequestId;
+
+const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-amz-request-id");
+const SERVER_NAME: HeaderValue = HeaderValue::from_static("Entangle");
 
 /// The end of every error document from s3s.
 const ERROR_END: &str = "</Error>";
@@ -25,9 +28,9 @@ pub fn of_error(error: S3Error) -> Response<Body> {
 /// Adds the request ID and the server name.
 pub fn identify(headers: &mut HeaderMap, id: RequestId) {
     if let Ok(id) = HeaderValue::from_str(id.as_str()) {
-        headers.insert("x-amz-request-id", id);
+        headers.insert(REQUEST_ID_HEADER, id);
     }
-    headers.insert(header::SERVER, HeaderValue::from_static("Entangle"));
+    headers.insert(header::SERVER, SERVER_NAME);
 }
 
 /// A complete error response, for a request that reached no operation.

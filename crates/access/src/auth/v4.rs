@@ -63,7 +63,12 @@ impl<'a> Claimed<'a> {
         }
         let (access_key, scope) = split_credential(credential).ok_or_else(malformed)?;
         let headers = signed_headers(head, (scope, service), headers)?;
-        let date = dates::format_basic(signed_at(head, now)?);
+        let at = signed_at(head, now)?;
+        // Nearly every client sends the basic form, the only valid one without a colon. Formatting it again is slow.
+        let sent = head.headers.get("x-amz-date").and_then(|date| date.to_str().ok());
+        let date = sent
+            .filter(|date| !date.is_empty() && !date.contains(':'))
+            .map_or_else(|| dates::format_basic(at), str::to_owned);
         Ok(Self { access_key, scope, headers, signature, date, payload: b"", location: Location::Header })
     }
 
@@ -253,10 +258,11 @@ fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a st
     }
 }
 
-fn canonical_path(path: &str) -> String {
-    let mut canonical = String::with_capacity(path.len());
-    canonical.extend(percent_encode(&Cow::<[u8]>::from(percent_decode_str(path)), PATH_ESCAPES));
-    canonical
+fn canonical_path(path: &str) -> Cow<'_, str> {
+    match Cow::<[u8]>::from(percent_decode_str(path)) {
+        Cow::Borrowed(decoded) => percent_encode(decoded, PATH_ESCAPES).into(),
+        Cow::Owned(decoded) => Cow::Owned(percent_encode(&decoded, PATH_ESCAPES).collect()),
+    }
 }
 
 fn canonical_query(query: &Query) -> String {
