@@ -18,6 +18,8 @@ pub(in crate::links) struct Record {
     next: u64,
     /// Number and moment of those whose echo has not come, oldest first.
     open: VecDeque<(u64, Duration)>,
+    /// The same for the newest probes that count as lost.
+    overdue: VecDeque<(u64, Duration)>,
     round_trips: VecDeque<Duration>,
     /// Whether each of the last probes was echoed.
     fates: VecDeque<bool>,
@@ -33,6 +35,7 @@ impl Record {
         Self {
             next: 1,
             open: VecDeque::new(),
+            overdue: VecDeque::new(),
             round_trips: VecDeque::new(),
             fates: VecDeque::new(),
             suspicion: Suspicion::new(interval, now),
@@ -49,15 +52,24 @@ impl Record {
         while let Some((_, sent)) = self.open.front()
             && (self.open.len() >= MESH_PROBES_MAX || now.saturating_sub(*sent) > patience)
         {
-            self.open.pop_front();
+            if self.overdue.len() >= MESH_PROBES_MAX {
+                self.overdue.pop_front();
+            }
+            self.overdue.extend(self.open.pop_front());
             remember(&mut self.fates, false);
         }
         self.open.push_back((number, now));
         number
     }
 
-    /// An echo came. One that nobody waits for (given up, or made up) is ignored.
+    /// An echo came. One that matches no recent probe is ignored.
     pub(in crate::links) fn echoed(&mut self, number: u64, now: Duration) {
+        // A late echo still tells the round trip. Otherwise a path that is slower than the timeout would never be measured.
+        if let Some(at) = self.overdue.iter().position(|(overdue, _)| *overdue == number)
+            && let Some((_, sent)) = self.overdue.remove(at)
+        {
+            remember(&mut self.round_trips, now.saturating_sub(sent));
+        }
         let Some(at) = self.open.iter().position(|(open, _)| *open == number) else { return };
         if let Some((_, sent)) = self.open.remove(at) {
             remember(&mut self.round_trips, now.saturating_sub(sent));
@@ -69,6 +81,7 @@ impl Record {
     /// The link has moved to another path, whose round trips are different.
     pub(in crate::links) fn rerouted(&mut self) {
         self.open.clear();
+        self.overdue.clear();
         self.round_trips.clear();
         self.fates.clear();
     }
@@ -145,6 +158,17 @@ mod tests {
         let found = record.round_trip().unwrap();
         assert_eq!((found.min, found.p50, found.p90, found.p99), (ms(1), ms(50), ms(90), ms(99)));
         assert_eq!((found.samples, found.last), (100, ms(100)));
+        assert_eq!(record.loss(), 0.0);
+    }
+
+    #[test]
+    fn a_path_that_is_slower_than_the_timeout_is_measured() {
+        let mut record = Record::new(ms(50), Duration::ZERO);
+        for probe in 0..1_000 {
+            let number = record.sent(ms(probe * 50));
+            record.echoed(number.saturating_sub(40), ms(probe * 50));
+        }
+        assert_eq!(record.round_trip().unwrap().p50, ms(2_000));
         assert_eq!(record.loss(), 0.0);
     }
 
