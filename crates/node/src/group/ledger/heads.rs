@@ -4,6 +4,7 @@
 //! covers all earlier ones, so a lost message or an absent member costs only that signature.
 
 mod accusations;
+mod majority;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::error::StopReason;
 use crate::replica::seal::Head;
 use accusations::Accusations;
 use driver::SignedHead;
+use majority::Majority;
 
 /// Whose signatures make a head certified.
 #[derive(Clone, Copy, Debug)]
@@ -89,6 +91,7 @@ pub(crate) struct Heads {
     /// Whose signatures did not hold last.
     doubted: BTreeSet<ReplicaId>,
     accusations: Accusations,
+    majority: Majority,
     /// By member and rising: what it has signed of sizes to which the log here has not come yet. Not checked before it has.
     ahead: BTreeMap<ReplicaId, VecDeque<SignedHead>>,
     /// What the others are to be told next, rising; the newest is told again and again.
@@ -110,6 +113,7 @@ impl Heads {
             formed: VecDeque::new(),
             doubted: BTreeSet::new(),
             accusations: Accusations::default(),
+            majority: Majority::default(),
             ahead: BTreeMap::new(),
             to_tell: VecDeque::new(),
             certified: None,
@@ -328,6 +332,26 @@ mod tests {
     /// Size and number of cosignatures of what is certified now, if that is news.
     fn certified(heads: &mut Heads, quorum: &Quorum<'_>) -> Option<(u64, usize)> {
         heads.certify(quorum).map(|(head, lines)| (head.size, lines.len()))
+    }
+
+    #[test]
+    fn a_majority_is_heard_at_a_size_that_was_never_signed_here() {
+        let (members, epoch) = (Members::new(3), epoch(2, &[1, 2, 3], 3));
+        let quorum = Quorum::of(&epoch, 1);
+        let tell = |heads: &mut Heads, from: u32, signed: SignedHead| {
+            heads.hear(ReplicaId(from), members.key(from), std::slice::from_ref(&signed), &quorum).unwrap();
+            heads.majority_head(ReplicaId(from), &signed, &quorum)
+        };
+        let mut heads = members.heads();
+        members.forms(&mut heads, 10, &quorum).unwrap();
+        assert!(tell(&mut heads, 2, members.signs(2, 9, 8)).is_none(), "one member is no majority");
+        let forged = tell(&mut heads, 3, members.signs(2, 9, 8)).unwrap();
+        assert_eq!(heads.contradict(&forged, &quorum), Ok(()));
+        tell(&mut heads, 2, members.signs(2, 15, 8));
+        assert!(tell(&mut heads, 3, members.signs(3, 15, 8)).is_none(), "the ledger here is shorter");
+        members.forms(&mut heads, 20, &quorum).unwrap();
+        let head = tell(&mut heads, 2, members.signs(2, 30, 8)).unwrap();
+        assert_eq!(heads.contradict(&head, &quorum), Err(Diverged(15)));
     }
 
     #[test]

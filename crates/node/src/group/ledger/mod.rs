@@ -144,7 +144,13 @@ impl Ledger {
         self.write_evidence();
         heard?;
         self.certify();
-        Ok(())
+        signed.last().map_or(Ok(()), |newest| self.compare_with_majority(from, newest, &quorum))
+    }
+
+    fn compare_with_majority(&self, from: ReplicaId, newest: &SignedHead, quorum: &Quorum<'_>) -> Result<(), Diverged> {
+        let Some(head) = self.heads.lock().majority_head(from, newest, quorum) else { return Ok(()) };
+        let own = blocking_here(|| ledger::tree::root_at(&crate::replica::log::Files(&self.log), head.size));
+        if own.is_ok_and(|own| own != head.root) { self.heads.lock().contradict(&head, quorum) } else { Ok(()) }
     }
 
     /// The key that verifies what a member signs.
