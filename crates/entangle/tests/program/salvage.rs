@@ -100,3 +100,25 @@ async fn writes_that_only_one_member_has_are_admitted_listed_and_saved() {
     let nothing = salvage("second", &["--json"]);
     assert_eq!(nothing.json()["writes"], serde_json::json!([]), "{nothing:?}");
 }
+
+/// Such a member attaches commands long after they were ordered, and its journal does not say where that was.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_lagged_executes_no_write_twice() {
+    let place = Place::new();
+    let [first, _second, third] = three_members(&place).await;
+    third.signal(rustix::process::Signal::STOP);
+    for number in 0..10 {
+        write_at(&place, &first, "counter", number.to_string().as_bytes()).await;
+    }
+    third.signal(rustix::process::Signal::CONT);
+    write_at(&place, &third, "counter", b"last").await;
+    assert_eq!(read_at(&place, &first, "counter").await, b"last");
+    third.stop();
+    let at = ["--endpoint", first.endpoint(), "--keys", "data-keys", "--scratch", "."];
+    let found = place.run(&[&["--json", "cluster", "salvage", "--from", "third"], &at[..]].concat());
+    assert_eq!(found.json()["writes"], serde_json::json!([]), "{found:?}");
+    let rescued = place.run(&["cluster", "rescue", "--from", "third", "--data", "new", "--mesh", "127.0.0.1:9"]);
+    assert_eq!(rescued.code, 0, "{rescued:?}");
+    let new = place.serve(&["--data", "new", "--mesh", "127.0.0.1:0"]);
+    assert_eq!(read_at(&place, &new, "counter").await, b"last");
+}

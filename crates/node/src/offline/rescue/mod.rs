@@ -19,20 +19,20 @@ use catalog::query;
 use dace::{Membership, Reconfig, ReconfigError, StreamError, Vouch};
 use ledger::Entry;
 use serde::Serialize;
-use store::journal::Replayed;
+use store::journal::{KeptKind, Replayed};
 use store::log::LogFiles;
 use types::command::{Member, PutNode};
 use types::journal::RecordKind;
 use types::sign::Signer as _;
 use types::state::ReadError;
-use types::{ClusterId, Command, Epoch, Op, ReplicaId, Timestamp};
+use types::{ClusterId, Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::progress::Report;
 use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
 use crate::config::GroupConfig;
 use crate::error::StartError;
 use crate::group::identity::{GROUP, cluster_id};
-use crate::group::runtime::recover::{Recovered, recover};
+use crate::group::runtime::recover::{Recovered, kept_command, recover};
 use crate::host::clock;
 use crate::host::folder::{DataFolder, write_durably};
 use crate::host::keys::{Keys, random};
@@ -263,8 +263,8 @@ pub(super) fn replay(
     let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
     let signed = recovered.kept_head().map(|head| (head.size, head.root));
     // What was sealed and not made durable in the state says best where commands were ordered.
-    let sealed =
-        sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO).map_err(|error| unusable(&error))?;
+    let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
+        .map_err(|error| unusable(&error))?;
     let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
     let begun = left.go_on(sealed, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
@@ -337,7 +337,12 @@ struct Begun {
 }
 
 /// The commands that a log has from an index on, at or above a timestamp, and where they were ordered.
-fn sealed_from(log: &LogFiles, first: u64, from: Timestamp) -> Result<Decisions, StartError> {
+fn sealed_from(
+    log: &LogFiles,
+    first: u64,
+    from: Timestamp,
+    is_wanted: impl Fn(&CommandId) -> bool,
+) -> Result<Decisions, StartError> {
     let mut sealed = Decisions::new();
     let refused = |error: &dyn core::fmt::Display| StartError::Ledger(error.to_string());
     for index in (first..log.len()).rev() {
@@ -347,7 +352,7 @@ fn sealed_from(log: &LogFiles, first: u64, from: Timestamp) -> Result<Decisions,
             if entry.order.timestamp < from {
                 return Ok(sealed);
             }
-            if !entry.is_block() {
+            if !entry.is_block() && is_wanted(&entry.order.id) {
                 sealed.insert(entry.order.id, entry.order.timestamp);
             }
         }
@@ -389,19 +394,30 @@ impl Left {
         Ok(Begun { replica, epoch: began.epoch, taken_up })
     }
 
-    /// What the journals say of decisions. A member does not write down each that it hears of: others follow from what it
-    /// attached.
+    /// Where the commands of the journals were ordered, as far as the journals or the ledger tell. A member does not write
+    /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
+    /// attach for the decision would execute a command of the stored state again, over later writes.
     fn decisions(&self) -> Result<Decisions, Stuck> {
-        let mut decisions = Decisions::new();
+        let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
         for (_, journal) in self.recovered.journals.values() {
             for replayed in journal.reader().replay(GROUP) {
-                let replayed = replayed.map_err(|error| StartError::Journal(error.to_string()))?;
-                if let Replayed::Said(record) = replayed
-                    && matches!(record.header.kind, RecordKind::Commit | RecordKind::Raise)
-                {
-                    decisions.insert(record.header.id, record.header.timestamp);
+                let header = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
+                    Replayed::Said(record) => Some(record.header),
+                    Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
+                        kept_command(&kept.bytes).map(|command| command.header)
+                    }
+                    Replayed::Kept(_) => None,
+                };
+                match header.map(|header| (header.kind, header.id, header.timestamp)) {
+                    Some((RecordKind::Commit | RecordKind::Raise, id, at)) => _ = decisions.insert(id, at),
+                    Some((RecordKind::Propose, id, at)) => _ = proposed.insert(id, at),
+                    _ => {}
                 }
             }
+        }
+        // No command is ordered below its proposal.
+        if let Some(oldest) = proposed.values().min() {
+            decisions.extend(sealed_from(&self.recovered.log, 0, *oldest, |id| proposed.contains_key(id))?);
         }
         Ok(decisions)
     }
@@ -425,7 +441,8 @@ impl Left {
     /// Has everything decided that this member has attached, the smallest first, so that it is executed.
     fn take_up(&mut self, decisions: &Decisions) -> Result<(), Stuck> {
         let own = self.recovered.group.replica;
-        let mut sealed: Option<Decisions> = None;
+        // The commands of the ledger from this timestamp on.
+        let mut sealed: Option<(Timestamp, Decisions)> = None;
         let cut = self.recovered.sealer.cut();
         loop {
             let consensus = self.recovered.replica.consensus();
@@ -437,10 +454,10 @@ impl Left {
             let Some((epoch, id, attached)) = first else { return Ok(()) };
             let mut at = decisions.get(&id).copied().unwrap_or(attached);
             if at <= cut {
-                if sealed.is_none() {
-                    sealed = Some(sealed_from(&self.recovered.log, 0, at)?);
+                if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
+                    sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
                 }
-                let executed = sealed.as_ref().and_then(|sealed| sealed.get(&id)).copied();
+                let executed = sealed.as_ref().and_then(|(_, sealed)| sealed.get(&id)).copied();
                 // Not in the stored state: it was decided above that.
                 at = executed.unwrap_or(cut.next());
             }
