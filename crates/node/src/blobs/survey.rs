@@ -19,6 +19,8 @@ pub(crate) struct Survey {
     missed: BTreeMap<String, BTreeSet<u8>>,
     /// When the last pass took the new bodies, and under which epoch and generation of the rules.
     pub(crate) last: Option<(Instant, Epoch, u64)>,
+    /// When the vaults were last sampled.
+    sampled_at: Option<Instant>,
     /// Until then, commands of this member may name bodies that are not where their placement says.
     distrusted_until: Instant,
 }
@@ -26,7 +28,13 @@ pub(crate) struct Survey {
 impl Default for Survey {
     /// A member that has just started does not know what it wrote before.
     fn default() -> Self {
-        Self { unsettled: BodySet::default(), missed: BTreeMap::new(), last: None, distrusted_until: Instant::now() }
+        Self {
+            unsettled: BodySet::default(),
+            missed: BTreeMap::new(),
+            last: None,
+            sampled_at: None,
+            distrusted_until: Instant::now(),
+        }
     }
 }
 
@@ -39,6 +47,15 @@ impl Survey {
     /// For how long every body that this member's commands named has been where its placement says.
     pub(crate) fn trusted_for(&self) -> Duration {
         self.distrusted_until.elapsed()
+    }
+
+    /// Whether a pass should sample the vaults. A link that flaps causes many passes, and those must not each cost requests.
+    pub(crate) fn begin_sample(&mut self, interval: Duration) -> bool {
+        let is_due = self.sampled_at.is_none_or(|at| at.elapsed() >= interval / 2);
+        if is_due {
+            self.sampled_at = Some(Instant::now());
+        }
+        is_due
     }
 
     pub(crate) fn note_missed(&mut self, vault: &str, prefixes: impl IntoIterator<Item = u8>) {

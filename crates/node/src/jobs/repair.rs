@@ -19,6 +19,9 @@ const TICK: Duration = Duration::from_millis(200);
 const DETACH_EVERY: Duration = Duration::from_secs(2);
 /// After a pass that could not run, and between two reports of progress.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// In a cluster with vaults, a member waits this long, or `repair_after`, before it stands in for an earlier one. Its first
+/// pass lists every vault, which a brief suspicion must not cause.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
 /// Objects that one pass names in the log.
 const LOGGED_MAX: usize = 10;
 
@@ -101,12 +104,21 @@ impl Situation {
 
 async fn run_passes(background: Background) -> Option<()> {
     let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
+    let mut followed_at = Instant::now();
     loop {
         tokio::time::sleep(TICK).await;
         let group = background.begin()?;
         let situation = Situation::of(&group);
         if !group.members.is_first_alive() || group.readiness.check().is_err() {
-            known = None;
+            (known, followed_at) = (None, Instant::now());
+            continue;
+        }
+        let stands_in = group.members.current().members.first() != Some(&group.identity.replica);
+        let has_vaults = group.blobs.vaults().is_ok_and(|vaults| !vaults.handles.is_empty());
+        if stands_in
+            && has_vaults
+            && followed_at.elapsed() < TAKE_OVER_AFTER.min(group.host.config.storage.repair_after)
+        {
             continue;
         }
         let began = Instant::now();

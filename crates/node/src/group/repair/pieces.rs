@@ -76,7 +76,7 @@ impl Search<'_> {
         let is_moving =
             |body: &&Tracked| body.found.iter().any(|found| found.members.is_empty() == body.is_for_members);
         bodies.values().filter(is_moving).for_each(|body| wanted.insert(body.placement.id));
-        if *self.range.start() == 0 {
+        if *self.range.start() == 0 && survey.lock().begin_sample(self.group.host.config.storage.repair_every) {
             let working = self.vaults.own().filter(|vault| vault.trouble().is_none());
             let samples: Vec<_> = working.map(|vault| sample(vault, bodies, &wanted)).collect();
             if join_all(samples).await.iter().any(|is_there| matches!(is_there, Ok(false))) {
