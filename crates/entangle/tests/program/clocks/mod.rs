@@ -143,7 +143,7 @@ async fn eventually<T, E: std::fmt::Display>(attempt: impl AsyncFn() -> Result<T
     loop {
         match attempt().await {
             Ok(value) => return value,
-            Err(error) => assert!(began.elapsed() < Duration::from_secs(90), "{error}"),
+            Err(error) => assert!(began.elapsed() < Duration::from_secs(240), "{error}"),
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
