@@ -516,7 +516,9 @@ def main():
     packets = capture.end()
     udp, tcp = datagrams(packets)
     strangers = {garbage_port, classical_port}
-    mesh = [one for one in udp if not strangers & {one[0], one[1]}]
+    # A node that dials a peer that is down also sends UDP checks, which hold a random number and zeros.
+    is_check = lambda payload: payload.startswith(b"\x03UDPCHK") and not any(payload[16:])
+    mesh = [one for one in udp if not strangers & {one[0], one[1]} and not is_check(one[2])]
     total = sum(len(payload) for _, _, payload in mesh)
     check(total > 1_000_000, f"only {total} bytes were captured between nodes")
     print(f"{count + again} objects written and read; {len(mesh)} datagrams ({total / 1e6:.1f} MB) between nodes, none lost to the capture")
