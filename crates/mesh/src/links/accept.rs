@@ -11,7 +11,8 @@ use types::ReplicaId;
 use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_WELCOME_LEN_MAX};
 
 use super::config::{Admitted, Config, Newcomer};
-use super::conflict::{self, Conflict};
+use super::conflict;
+use super::conflict_report::Conflict;
 use super::event::Event;
 use super::frame::Kind;
 use super::greeting::{Hello, Welcome};

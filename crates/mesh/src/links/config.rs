@@ -124,7 +124,7 @@ pub struct Config {
     pub gateways: Option<tokio::sync::mpsc::Sender<super::gateway::Accepted>>,
     /// Receives signs that this endpoint is not the node that others take it for. They repeat, and are dropped when the
     /// channel is full.
-    pub conflicts: Option<tokio::sync::mpsc::Sender<super::conflict::Conflict>>,
+    pub conflicts: Option<tokio::sync::mpsc::Sender<super::conflict_report::Conflict>>,
     /// Path selection and relaying.
     pub routing: Routing,
     /// Keys from quantum key distribution.

@@ -1,7 +1,6 @@
 //! Signs that an endpoint is not the node that others take it for: members of another cluster dial its address, or a
 //! second process runs with its identity.
 
-use std::fmt;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use rustls::sign::CertifiedKey;
 use tokio::time::{Instant, sleep, timeout};
 use types::{ClusterId, ReplicaId};
 
+use super::conflict_report::ForeignCall;
 use super::link_state::LinkState;
 use super::{identity, transport};
 
@@ -23,33 +23,6 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long [`listen_for_members`] waits for the rest of one `ClientHello`, and for its socket to be released.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// See [`super::Config::conflicts`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Conflict {
-    /// This address was dialled as that of another cluster's node.
-    OtherCluster(ForeignCall),
-    /// This peer has a working link to another process with the identity of this endpoint.
-    AlreadyRunning(ReplicaId),
-}
-
-/// An attempt to reach a node of another cluster. It is not authenticated: anybody can make one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ForeignCall {
-    /// Where it came from.
-    pub from: SocketAddr,
-    /// The cluster that it named.
-    pub cluster: ClusterId,
-    /// The replica that it named.
-    pub replica: ReplicaId,
-}
-
-impl fmt::Display for ForeignCall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { from, cluster, replica } = self;
-        write!(f, "the node at {from} expects replica {replica} of cluster {cluster} at this mesh address")
-    }
-}
 
 /// Listens at an address at which a new cluster is about to start, and returns the first call of an existing cluster.
 /// If there is none, the address is free again when this returns.

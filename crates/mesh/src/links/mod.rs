@@ -28,6 +28,7 @@ mod accept;
 mod clock;
 mod config;
 mod conflict;
+mod conflict_report;
 mod congestion;
 mod connect;
 mod credentials;
@@ -62,7 +63,8 @@ mod version;
 
 pub use clock::Clock;
 pub use config::{Admitted, Config, Newcomer, Porter, Routing};
-pub use conflict::{Conflict, ForeignCall, listen_for_members};
+pub use conflict::listen_for_members;
+pub use conflict_report::{Conflict, ForeignCall};
 pub use endpoint::{BindError, Endpoint};
 pub use event::{Event, Events, Received};
 #[doc(hidden)]

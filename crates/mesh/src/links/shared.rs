@@ -10,7 +10,7 @@ use tokio_util::task::TaskTracker;
 use types::ReplicaId;
 
 use super::config::Config;
-use super::conflict::Conflict;
+use super::conflict_report::Conflict;
 use super::connect::{Connector, Target};
 use super::credentials::Credentials;
 use super::event::Event;
