@@ -32,7 +32,7 @@ pub(super) struct Directory {
 impl Directory {
     /// Until the node has ended. `heard` tells of newcomers.
     pub(super) async fn follow(self, mut heard: watch::Receiver<()>) {
-        let mut policies = None;
+        let (mut policies, mut has_caught_up) = (None, false);
         loop {
             match tokio::time::timeout(LOOK_EVERY, heard.changed()).await {
                 Ok(Ok(())) => self.endpoint.set_peers(peers(&self.record.lock())),
@@ -49,7 +49,10 @@ impl Directory {
             if let Err(reason) = said.map_err(ClusterError::from).and_then(|said| self.learn(said)) {
                 tracing::warn!(%reason, "cannot apply the cluster's list of nodes; trying again");
             }
-            if let Err(reason) = self.apply_qkd_policies(&mut policies) {
+            // Until the node has been ready once, its state can be older than the stored policies. It need not be ready
+            // now: a peer that applies `require` first can take the quorum away.
+            has_caught_up = has_caught_up || self.node.ready().is_ok();
+            if has_caught_up && let Err(reason) = self.apply_qkd_policies(&mut policies) {
                 tracing::warn!(%reason, "cannot apply the cluster's QKD policies; trying again");
             }
             self.tell().await;
@@ -58,8 +61,7 @@ impl Directory {
 
     /// Stores and applies the replicated policies, if they differ from those that were `applied` last.
     fn apply_qkd_policies(&self, applied: &mut Option<ClusterPolicies>) -> Result<(), ClusterError> {
-        // Until the node has caught up, its state can be older than the stored copy.
-        let Some(row) = self.node.qkd_policies()?.filter(|_| self.node.ready().is_ok()) else { return Ok(()) };
+        let Some(row) = self.node.qkd_policies()? else { return Ok(()) };
         let policies: ClusterPolicies = row.rules.into_iter().collect();
         if applied.as_ref() != Some(&policies) {
             qkd_policies::write(&self.keys, &policies)?;
