@@ -394,9 +394,15 @@ async fn a_repair_that_began_before_an_erasure_writes_nothing_after_it() {
 async fn garbage_in_a_vault_goes_at_its_second_sighting() {
     let folder = tempfile::tempdir().unwrap();
     let storage = StorageConfig { grace: Duration::from_millis(200), ..StorageConfig::default() };
-    let node = Node::start(node::NodeConfig { storage, ..common::config(&folder) }).unwrap();
+    let config = || node::NodeConfig { storage, ..common::config(&folder) };
+    let node = Node::start(config()).unwrap();
     create_bucket(&node, "photos").await;
     code_over_clouds(&node, folder.path()).await;
+    // The listing of a repair pass is a sighting too. After a restart just one pass lists, and this waits for it.
+    node.shutdown().await;
+    drop(node);
+    let node = Node::start(config()).unwrap();
+    reports(&node, |_| true).await;
     put(&node, "photos", "o0", &bytes(0, LEN)).await;
     let cloud = folder.path().join("cloud-a");
     let live = stored(&cloud).remove(0);

@@ -9,11 +9,11 @@ use tempfile::TempDir;
 use crate::cloud::{Cloud, code_over_three};
 use crate::cluster::within;
 use crate::common::{self, bytes, create_bucket, put};
-use crate::storage::{LEN, TIMEOUT, reads_all};
+use crate::storage::{LEN, TIMEOUT, eager, reads_all};
 
 async fn start() -> (TempDir, Node, [Cloud; 3]) {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(node::NodeConfig { storage: eager(), ..common::config(&folder) }).unwrap();
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     (folder, node, clouds)
