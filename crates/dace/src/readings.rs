@@ -81,7 +81,9 @@ impl Readings {
         let n = self.of.len();
         let low = |member: Member| if member == me { Some(own) } else { self.of[member]?.at(mono_ns) };
         let bound = |member: Member| self.bounds[member].filter(|_| member != me)?.at(mono_ns);
-        let high = |member: Member| low(member).max(bound(member));
+        // A bound alone does not make a member fresh. A replica that gets probes but no journals cannot finish a recovery,
+        // and would keep displacing the ballots of those that can.
+        let high = |member: Member| low(member).map(|low| bound(member).map_or(low, |bound| low.max(bound)));
         // Counting is enough in the usual case, which every proposal and heartbeat passes through.
         let (mut fresh, mut near, mut above) = (0, 0, 0);
         for member in 0..n {
