@@ -49,7 +49,11 @@ fn markers(path: &Path) -> Vec<PathBuf> {
 
 /// Makes the directories look as an earlier release left them.
 fn remove_markers(folder: &TempDir) {
-    CLOUDS.iter().flat_map(|name| markers(&cloud(folder, name))).for_each(|file| fs::remove_file(file).unwrap());
+    for marker in CLOUDS.iter().flat_map(|name| markers(&cloud(folder, name))) {
+        let own = marker.ancestors().nth(2).unwrap().to_str().unwrap();
+        fs::create_dir_all(format!("{}-test/probes", own.strip_suffix("-1-0").unwrap())).unwrap();
+        fs::remove_file(&marker).unwrap();
+    }
     fs::remove_dir_all(folder.path().join("data/marked")).unwrap();
 }
 
@@ -109,13 +113,14 @@ async fn a_vault_of_an_earlier_release_gets_its_marker_and_its_mount_point_does_
     let folder = tempfile::tempdir().unwrap();
     stop(with_objects(&folder, 3).await).await;
     remove_markers(&folder);
-    // That release has written one piece into the mount point of `b`.
+    // The repair of that release has written all pieces into the mount point of `b`.
     let (empty, stray) = (cloud(&folder, "a"), cloud(&folder, "b"));
-    let piece = stored(&stray).remove(0);
-    let content = fs::read(&piece).unwrap();
+    let pieces: Vec<_> = stored(&stray).into_iter().map(|piece| (fs::read(&piece).unwrap(), piece)).collect();
     unmount(&empty);
     unmount(&stray);
-    fs::create_dir_all(piece.parent().unwrap()).and_then(|()| fs::write(&piece, content)).unwrap();
+    for (content, piece) in pieces {
+        fs::create_dir_all(piece.parent().unwrap()).and_then(|()| fs::write(&piece, content)).unwrap();
+    }
     let node = start(&folder);
     unrecognised(&node, &["a", "b"]).await;
     assert!(try_put(&node).await.is_err());
@@ -132,11 +137,6 @@ async fn a_vault_of_an_earlier_release_gets_its_marker_and_its_mount_point_does_
 async fn an_unused_vault_of_an_earlier_release_is_known_by_its_test_folder() {
     let folder = tempfile::tempdir().unwrap();
     stop(with_objects(&folder, 0).await).await;
-    for name in ["a", "b"] {
-        let marker = markers(&cloud(&folder, name)).remove(0);
-        let own = marker.ancestors().nth(2).unwrap().to_str().unwrap();
-        fs::create_dir_all(format!("{}-test/probes", own.strip_suffix("-1-0").unwrap())).unwrap();
-    }
     remove_markers(&folder);
     unmount(&cloud(&folder, "c"));
     let node = start(&folder);

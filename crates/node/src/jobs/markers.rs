@@ -67,6 +67,9 @@ async fn is_evident(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) ->
             return Ok(true);
         }
     }
+    if is_directory && !has_test_folder(group, vault, &sources).await? {
+        return Ok(false);
+    }
     let (view, known, name) = (group.state.view(), vaults.clone(), vault.name().to_owned());
     let Ok(Ok(expected)) = blocking(move || expected_pieces(&view, &known, &name)).await else { return Ok(false) };
     let mut found = 0;
@@ -78,15 +81,22 @@ async fn is_evident(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) ->
             }
         }
     }
-    // An earlier release may have written a few pieces into an empty mount point, so a few prove nothing.
-    if 2 * found > expected.len() {
-        return Ok(true);
+    Ok(expected.is_empty() || found > 0)
+}
+
+/// Whether a directory has the test folder that `vault add` of an earlier release left, in this cluster or in one that it
+/// was restored from. Pieces alone prove nothing: the repair of such a release fills an empty mount point with all of them.
+async fn has_test_folder(group: &Group, vault: &Arc<Handle>, sources: &[&Arc<Handle>]) -> Result<bool, VaultFailure> {
+    let mut names = vec![peers::test_folder(group)];
+    for source in sources {
+        names.extend(source.row.folder.split_once('-').map(|(cluster, _)| format!("{cluster}-test")));
     }
-    // `vault add` of an earlier release left its test folder in a directory. A bucket has no mount point.
-    let test_folder = peers::test_folder(group);
-    let was_added =
-        !is_directory || vault.call(|client| async move { client.has_directory(&test_folder).await }).await?;
-    Ok(was_added && (expected.is_empty() || found > 0))
+    for name in names {
+        if vault.call(|client| async move { client.has_directory(&name).await }).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Some pieces that the placement rules put into a vault.
