@@ -298,6 +298,24 @@ async fn a_prefix_is_merged_into_a_bucket_in_use_and_only_its_data_is_downloaded
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_merge_writes_no_unconditional_delete_marker() {
+    let setup = Setup::new();
+    setup.create_versioned("/old").await;
+    setup.create_versioned("/live").await;
+    setup.put("/old/key", &[], b"first").await;
+    setup.delete("/old/key").await;
+    setup.delete("/old/key").await;
+    setup.put("/old/key", &[], b"second").await;
+    setup.back_up();
+    for (versions, markers) in [(2, 1), (0, 0)] {
+        let report = setup.restore(0, &["s3://old", "--into", "live", "--merge"])["report"].clone();
+        assert!(report["versions"] == versions && report["delete_markers"] == markers, "{report}");
+        assert!(report["skipped"] == 1 && report["skipped_versions"][0]["reason"] == "hides_nothing", "{report}");
+        assert_eq!(setup.text("/live/key").await, "second");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_restored_is_named_and_locks_return_only_on_request() {
     let setup = Setup::with_tls();
     setup.put("/vault", &[("x-amz-bucket-object-lock-enabled", "true")], b"").await;

@@ -87,9 +87,10 @@ pub(super) async fn run(
         "report": outcome,
     });
     // With --merge, keys that have changed since the backup are expected.
-    let is_complete = outcome.skipped == if args.merge { outcome.skipped_existing } else { 0 };
+    let is_complete =
+        outcome.skipped == if args.merge { outcome.skipped_existing + outcome.skipped_markers } else { 0 };
     let head = if is_complete && outcome.skipped > 0 {
-        console.style.good(&format!("{from} is merged into s3://{into}, except keys that have changed there."))
+        console.style.good(&format!("{from} is merged into s3://{into}, except what is listed above."))
     } else if is_complete {
         console.style.good(&format!("{from} is restored into s3://{into}."))
     } else {

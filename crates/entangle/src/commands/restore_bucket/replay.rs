@@ -31,6 +31,8 @@ pub(super) struct Outcome {
     pub(super) skipped: u64,
     /// Those among them with [`Reason::Exists`].
     pub(super) skipped_existing: u64,
+    /// Those among them with [`Reason::HidesNothing`].
+    pub(super) skipped_markers: u64,
     skipped_versions: Vec<Skipped>,
 }
 
@@ -48,6 +50,8 @@ pub(super) enum Reason {
     CustomerKey,
     Damaged,
     Exists,
+    /// A delete marker with no version directly below it, which cannot be written conditionally.
+    HidesNothing,
     Refused(String),
 }
 
@@ -57,6 +61,7 @@ impl Reason {
             Self::CustomerKey => "customer_key",
             Self::Damaged => "damaged",
             Self::Exists => "exists",
+            Self::HidesNothing => "hides_nothing",
             Self::Refused(_) => "refused",
         }
     }
@@ -68,6 +73,9 @@ impl fmt::Display for Reason {
             Self::CustomerKey => f.write_str("it is encrypted with a customer's key"),
             Self::Damaged => f.write_str("its body is missing or damaged in the repository"),
             Self::Exists => f.write_str("the key has other contents in the target"),
+            Self::HidesNothing => {
+                f.write_str("this delete marker hides nothing, and could cover another client's write")
+            }
             Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
         }
     }
@@ -97,6 +105,7 @@ impl<'a> Replay<'a> {
 
     /// Restores a key, of which the target holds `present`.
     pub(super) async fn key(&self, history: History, present: Vec<Present>) -> Result<(), Failure> {
+        let history = self.without_left_out(history, &present);
         let History { key, versions } = &history;
         let Some(restored) = self.already_restored(versions, &present) else {
             self.skip(key, versions, &Reason::Exists);
@@ -142,6 +151,30 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
+    /// Removes and reports what an earlier merge has left out, if the target's versions match the history only without it.
+    fn without_left_out(&self, mut history: History, present: &[Present]) -> History {
+        if self.destination.is_own || self.already_restored(&history.versions, present).is_some() {
+            return history;
+        }
+        let (mut kept, mut left_out) = (Vec::<ObjectRow>::new(), Vec::new());
+        for row in &history.versions {
+            if row.marker && kept.last().is_none_or(|below| below.marker) {
+                left_out.push((row, Reason::HidesNothing));
+            } else if row.attributes.customer_key.is_some() {
+                left_out.push((row, Reason::CustomerKey));
+            } else {
+                kept.push(row.clone());
+            }
+        }
+        if self.already_restored(&kept, present).is_some() {
+            for (row, reason) in left_out {
+                self.skip(&history.key, std::slice::from_ref(row), &reason);
+            }
+            history.versions = kept;
+        }
+        history
+    }
+
     /// The target's versions that stand for the first of `versions`. `None` if the key has another history there.
     fn already_restored<'p>(&self, versions: &[ObjectRow], present: &'p [Present]) -> Option<&'p [Present]> {
         let may_be_damaged = self.without_bodies && self.destination.is_own;
@@ -157,6 +190,10 @@ impl<'a> Replay<'a> {
 
     /// Writes a version or marker, and returns the key's ETag afterwards.
     async fn write(&self, key: &str, row: &ObjectRow, current: Option<&str>) -> Result<Option<String>, TransferError> {
+        if row.marker && current.is_none() && !self.destination.is_own {
+            self.skip(key, std::slice::from_ref(row), &Reason::HidesNothing);
+            return Ok(None);
+        }
         if row.marker {
             self.transfer.marker(key, current).await?;
             self.outcome.borrow_mut().delete_markers += 1;
@@ -176,6 +213,11 @@ impl<'a> Replay<'a> {
                 Err(error) => return Err(error),
             }
         };
+        if !self.destination.is_own {
+            // A delete marker in its place could hide a version that clients use.
+            self.skip(key, std::slice::from_ref(row), &reason);
+            return Ok(current.map(str::to_owned));
+        }
         // A delete marker takes its place, so that an older version does not pass for the current one.
         if self.destination.is_versioned {
             self.transfer.marker(key, current).await?;
@@ -195,6 +237,7 @@ impl<'a> Replay<'a> {
             self.transfer.advance(row.len);
             outcome.skipped += 1;
             outcome.skipped_existing += u64::from(matches!(reason, Reason::Exists));
+            outcome.skipped_markers += u64::from(matches!(reason, Reason::HidesNothing));
             if outcome.skipped_versions.len() < NAMED_MAX {
                 let skipped =
                     Skipped { key: key.to_owned(), version, reason: reason.code(), message: reason.to_string() };

@@ -116,7 +116,8 @@ impl<'a> Transfer<'a> {
         written
     }
 
-    /// Writes a delete marker on top of the version with the ETag `current`.
+    /// Writes a delete marker on top of the version with the ETag `current`. Without one the write is unconditional,
+    /// which is safe only in the restore's own bucket.
     pub(super) async fn marker(&self, key: &str, current: Option<&str>) -> Result<(), TransferError> {
         let mut delete = self.target.request(Method::DELETE, key);
         if current.is_some() {
