@@ -17,7 +17,6 @@ use super::erase::Progress;
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
 use crate::group::write::accept::{Wait, WriteRequest};
-use crate::host::clock;
 
 /// How long the log may take to go on.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,7 +70,7 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
 async fn advance_time(group: &Arc<Group>, erasure: &Mutex<Progress>) {
     let oldest = erasure.lock().unused_since;
     let due = oldest.plus_ns(COLLECT_AFTER_NS);
-    if oldest == Timestamp::ZERO || Timestamp(clock::now().wall_ns) <= due || group.ledger.head().cut > due {
+    if oldest == Timestamp::ZERO || group.host.cluster_clock.now() <= due || group.ledger.head().cut > due {
         return;
     }
     let (principal, request, judged) = (String::new(), None, Vec::new());

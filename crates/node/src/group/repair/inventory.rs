@@ -18,8 +18,8 @@ use super::{Findings, PassError, Purpose, peers};
 use crate::blobs::topology::{Piece, Stripe, has};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
+use crate::host::Host;
 use crate::host::lifetime::blocking;
-use crate::host::{Host, clock};
 use crate::net::repair::ChunkPage;
 use crate::net::requests::{AskError, Request, WireChunk};
 
@@ -87,7 +87,7 @@ impl Inventory {
         range: RangeInclusive<u8>,
         findings: &Mutex<Findings>,
     ) -> Result<Self, PassError> {
-        let taken_at = Timestamp(clock::now().wall_ns);
+        let taken_at = group.host.cluster_clock.now();
         group.reads.catch_up_everywhere().await?;
         let (membership, view) = (group.members.current(), group.state.view());
         let vaults = group.blobs.vaults_in(&view)?;

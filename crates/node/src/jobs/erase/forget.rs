@@ -103,7 +103,7 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
         *work = begin(group, erasure).await?;
     }
     let Some(begun) = work else { return Ok(()) };
-    if Timestamp(crate::host::clock::now().wall_ns) <= begun.outcomes_until {
+    if group.host.cluster_clock.now() <= begun.outcomes_until {
         return Err(EraseError::RetryWindow);
     }
     if begun.renewed.is_none() {
