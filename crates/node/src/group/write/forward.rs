@@ -16,14 +16,13 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::command::ForwardId;
 use types::limits::MESH_REQUEST_LEN_MAX;
-use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
+use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId};
 
 use super::Writes;
 use super::accept::Wait;
 use super::ack::Written;
 use crate::error::WriteError;
 use crate::group::ledger::receipts::{Answer, inclusion_receipt};
-use crate::host::clock;
 use crate::host::keys::random;
 use crate::net::Link;
 use crate::net::requests::{Request, decode, encode};
@@ -70,7 +69,7 @@ impl Writes {
         command: &Command,
     ) -> Result<Option<Written>, WriteError> {
         let has_id = command.logic >= catalog::LOGIC_WITH_FORWARD_IDS;
-        let id = has_id.then(|| ForwardId { sent: Timestamp(clock::now().wall_ns), nonce: random() });
+        let id = has_id.then(|| ForwardId { sent: self.host.cluster_clock.now(), nonce: random() });
         let command = Command { forwarded: id, ..command.clone() };
         let request = Request::Propose(ByteVec::from(command.to_bytes().map_err(unencodable)?)).to_bytes();
         if request.len() > MESH_REQUEST_LEN_MAX {
