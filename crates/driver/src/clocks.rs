@@ -23,10 +23,9 @@ const NOTICES_PER_PROBE: u64 = 2;
 const SAMPLES_MAX: usize = 8;
 /// A later reply is ignored. It may be meant for an earlier process.
 const ROUND_TRIP_NS_MAX: u64 = 30 * SECOND;
-/// The largest step that is followed at once. It covers a clock that was set in the wrong time zone.
-const PROMPT_STEP_NS_MAX: u64 = 26 * 3_600 * SECOND;
-/// How long the wall clocks must keep a larger step. A step cannot be taken back, and it ends retention periods.
-const LARGE_STEP_DELAY_NS: u64 = 30 * SECOND;
+/// The largest step that is followed. It covers a clock that was set in the wrong time zone. A step cannot be taken back,
+/// and it ends retention periods, so the operator confirms a larger one by restarting the members.
+const STEP_NS_MAX: u64 = 26 * 3_600 * SECOND;
 /// A node whose wall clock is further off than this rejects the signatures of clients with a correct one.
 const SIGNATURE_SKEW_NS_MAX: u64 = 15 * 60 * SECOND;
 
@@ -66,8 +65,10 @@ pub(crate) struct Clocks {
     /// The newest replies of each member, oldest first.
     samples: BTreeMap<ReplicaId, VecDeque<Sample>>,
     probe_due_ns: u64,
-    /// Since when the wall clocks of a majority seem to be far ahead of the hybrid clock, and whether by a large step.
-    behind_since: Option<(u64, bool)>,
+    /// Since when the wall clocks of a majority seem to be far ahead of the hybrid clock.
+    behind_since_ns: Option<u64>,
+    /// Whether they are too far ahead to be followed.
+    is_step_refused: bool,
     /// Since when the core finds its clock too far ahead.
     ahead_since_ns: Option<u64>,
     pub(crate) report: ClockReport,
@@ -126,7 +127,10 @@ impl Clocks {
         let is_ahead = clock.is_some_and(|clock| clock.is_ahead);
         self.ahead_since_ns = is_ahead.then(|| self.ahead_since_ns.unwrap_or(now.mono_ns));
         let measured = self.offsets(now);
-        let fault = if is_skewed(&measured, majority(context)) {
+        // A majority whose step is refused does not show that a clock which stayed with the cluster's time is wrong.
+        let has_stayed =
+            self.is_step_refused && clock.is_some_and(|clock| clock.reading.0.abs_diff(now.wall_ns) <= STEP_NS_MAX);
+        let fault = if !has_stayed && is_skewed(&measured, majority(context)) {
             Some(ClockFault::Skewed)
         } else {
             // Writes wait this long before they are refused.
@@ -145,25 +149,24 @@ impl Clocks {
         let now = context.now;
         let Some(clock) = context.consensus.read_clock(now) else { return };
         let step_ns = self.majority_wall_ns(context, 0).saturating_sub(clock.reading.0);
-        if step_ns <= CLOCK_AHEAD_NS_MAX {
-            self.behind_since = None;
+        let was_refused = core::mem::replace(&mut self.is_step_refused, step_ns > STEP_NS_MAX);
+        if self.is_step_refused && !was_refused {
+            context.observe(Observation::ClockStepRefused { by_ns: step_ns });
+        }
+        if step_ns <= CLOCK_AHEAD_NS_MAX || self.is_step_refused {
+            self.behind_since_ns = None;
             return;
         }
-        let is_large = step_ns > PROMPT_STEP_NS_MAX;
-        let since_ns = match self.behind_since {
-            Some((since_ns, was_large)) if was_large == is_large => since_ns,
-            _ => {
-                (self.behind_since, self.probe_due_ns) = (Some((now.mono_ns, is_large)), 0);
-                now.mono_ns
-            }
-        };
-        let confirm_ns = since_ns + if is_large { LARGE_STEP_DELAY_NS } else { 0 };
-        let time = self.majority_wall_ns(context, confirm_ns);
+        if self.behind_since_ns.is_none() {
+            self.probe_due_ns = 0;
+        }
+        let since_ns = *self.behind_since_ns.get_or_insert(now.mono_ns);
+        let time = self.majority_wall_ns(context, since_ns);
         let by_ns = time.saturating_sub(clock.reading.0);
-        if now.mono_ns >= confirm_ns && by_ns > CLOCK_AHEAD_NS_MAX {
+        if by_ns > CLOCK_AHEAD_NS_MAX {
             context.consensus.handle_clock_step(now, Timestamp(time));
             context.observe(Observation::ClockStepped { by_ns });
-            self.behind_since = None;
+            self.behind_since_ns = None;
         }
     }
 

@@ -158,6 +158,8 @@ pub enum Observation {
     ClockJumped { by_ns: u64 },
     /// The hybrid clock followed the wall clocks of a majority forward.
     ClockStepped { by_ns: u64 },
+    /// The wall clocks of a majority are too far ahead for the hybrid clock to follow.
+    ClockStepRefused { by_ns: u64 },
     /// The clock began, or ceased, to keep this replica from serving writes.
     ClockFault(Option<crate::ClockFault>),
     /// A read of many slots found no moment without writes, or its lease ended.

@@ -96,16 +96,28 @@ fn clocks_that_are_wrong_one_after_the_other_are_no_majority() {
 }
 
 #[test]
-fn a_step_of_days_is_followed_only_if_it_lasts() {
+fn a_step_of_days_is_followed_only_after_a_restart() {
     let (mut scene, year) = (ClockScene::new(0, (3, 1), 20).unwrap(), 365 * 24 * HOUR);
     scene.step(0..3, year);
-    scene.wait(20_000).unwrap();
+    scene.wait(40_000).unwrap();
+    // Timestamps gain an eighth of a second per second.
+    assert_normal(&mut scene, 0..3, 0..7_000);
     scene.step(0..3, -year);
-    scene.wait(25_000).unwrap();
+    scene.wait(50_000).unwrap();
     assert_normal(&mut scene, 0..3, around(0));
     scene.step(0..3, year);
-    scene.wait(33_000).unwrap();
+    scene.restart(0..3).unwrap();
+    scene.wait(10_000).unwrap();
     assert_normal(&mut scene, 0..3, around(year));
+}
+
+#[test]
+fn a_correct_clock_is_not_called_skewed_by_a_majority_that_is_days_ahead() {
+    let mut scene = ClockScene::new(0, (3, 1), 20).unwrap();
+    scene.step(0..2, 100 * 24 * HOUR);
+    scene.wait(40_000).unwrap();
+    assert_eq!([0, 1, 2].map(|at| scene.report(at).fault), [None; 3]);
+    assert!(scene.write(0).unwrap().offset_ms < 7_000);
 }
 
 #[test]

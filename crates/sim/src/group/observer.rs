@@ -136,6 +136,7 @@ impl World {
             Observation::Trusted { .. }
             | Observation::HealthUpdated
             | Observation::ClockStepped { .. }
+            | Observation::ClockStepRefused { .. }
             | Observation::ClockFault(_) => {}
         }
         Ok(())

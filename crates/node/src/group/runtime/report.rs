@@ -56,6 +56,12 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         Observation::ClockStepped { by_ns } => {
             tracing::warn!(by_ms = by_ns / NS_PER_MS, "the cluster's time followed the members' clocks forward");
         }
+        Observation::ClockStepRefused { by_ns } => {
+            tracing::warn!(
+                by_ms = by_ns / NS_PER_MS,
+                "the members' clocks are over 26 hours ahead of the cluster's time, which does not follow; correct them, or restart all members if they are right"
+            );
+        }
         Observation::ClockFault(Some(_)) => {
             tracing::warn!(
                 "this node is not ready, because its clock is far from the other members' clocks; check NTP"
