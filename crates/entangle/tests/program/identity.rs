@@ -173,6 +173,7 @@ async fn a_member_that_returns_in_time_is_not_displaced_by_its_namesake() {
 
     let namesake = place.serve(&["--data", "namesake", "--mesh", "127.0.0.1:0"]);
     until(&namesake, async || namesake.log().contains("member 3 has the same name and is running")).await;
+    assert!(namesake.log().contains("no longer asks to become a member"), "{}", namesake.log());
     assert_eq!(members(&place, &first), serde_json::json!([1, 2, 3]));
     change(&place, &first, &["replace", "third", "third"]);
     assert_eq!(members(&place, &first), serde_json::json!([1, 2, 4]));

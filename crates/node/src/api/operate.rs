@@ -17,6 +17,8 @@ use crate::net::requests::Request;
 
 /// Bytes of the response to [`Request::Promote`].
 const PROMOTED_LEN_MAX: usize = 64;
+/// Identifies [`ChangeError::Running`] in a member's refusal, which arrives as text.
+const NAMESAKE_RUNNING: &str = "has the same name and is running";
 
 /// Why an operator's request was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +35,9 @@ pub enum OperateError {
     /// No member could be asked, or the member refused.
     #[error("{0}")]
     NotPromoted(String),
+    /// The member whose name this node has is running.
+    #[error("{0}")]
+    NamesakeRunning(String),
     /// The command was not executed, or its outcome is unknown.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -102,6 +107,7 @@ impl Node {
         for link in self.group().links.nearest_first() {
             match link.request(Request::Promote.to_bytes(), PROMOTED_LEN_MAX).await {
                 Ok(_) => return Ok(()),
+                Err(error) if error.0.contains(NAMESAKE_RUNNING) => return Err(OperateError::NamesakeRunning(error.0)),
                 Err(error) => reason = error.to_string(),
             }
         }

@@ -48,15 +48,21 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     Ok(())
 }
 
-/// Asks the members to add this node, until they have.
+/// Asks the members to add this node, until they have, or until the member whose name it has turns out to be running.
 pub(crate) async fn request_membership(node: node::Node) {
     let mut logged = String::new();
     while !node.membership().has(node.replica()) {
-        if let Err(reason) = node.request_membership().await.map_err(|error| error.to_string())
-            && reason != logged
-        {
-            tracing::info!(%reason, "this node is not a member yet; asking again");
-            logged = reason;
+        match node.request_membership().await {
+            // A later request would evict that member during its next restart.
+            Err(node::OperateError::NamesakeRunning(reason)) => {
+                tracing::warn!(%reason, "this node no longer asks to become a member; stop it, or run `entangle cluster replace`");
+                return;
+            }
+            Err(error) if error.to_string() != logged => {
+                logged = error.to_string();
+                tracing::info!(reason = %logged, "this node is not a member yet; asking again");
+            }
+            _ => {}
         }
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }

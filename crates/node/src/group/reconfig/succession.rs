@@ -6,7 +6,7 @@ use types::ReplicaId;
 use types::state::ReadError;
 
 use super::{Change, change, learner};
-use crate::error::ChangeError;
+use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
 use crate::net::requests::{Request, ask_peer};
 
@@ -16,13 +16,26 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Makes a joined node a member at its own request: in place of the member whose name it has, or else in addition.
 pub(crate) async fn promote(group: &Group, node: ReplicaId) -> Result<(), ChangeError> {
     let Some(old) = predecessor(group, node)? else { return change(group, Change::Add(node), false).await.map(drop) };
-    let check_down = || if has_link(group, old) { Err(ChangeError::Running(old)) } else { Ok(()) };
-    check_down()?;
+    if old > node {
+        return Err(WriteError::NotReady(format!("member {old} has the same name and joined later")).into());
+    }
+    check_down(group, old).await?;
     // The snapshot may take minutes, in which a member that was only restarting comes back.
     learner::await_learned(&group.host, &group.links, node).await?;
-    check_down()?;
+    check_down(group, old).await?;
     tracing::info!(%old, new = %node, "replacing a member with the node that has joined under its name");
     change(group, Change::Replace(old, node), false).await.map(drop)
+}
+
+/// Only a response gives [`ChangeError::Running`], because the new node then stops asking.
+async fn check_down(group: &Group, old: ReplicaId) -> Result<(), ChangeError> {
+    if responds(group, old).await {
+        Err(ChangeError::Running(old))
+    } else if has_link(group, old) {
+        Err(WriteError::NotReady(format!("member {old} has the same name and is still connected")).into())
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether a node is this one, or is connected to it.
