@@ -20,6 +20,8 @@ const ADDRESS_CONFLICT: &str = "address-conflict";
 /// An empty file in the keys directory of a node that has stopped because a majority signed a different ledger.
 const DIVERGED: &str = "diverged";
 const QUEUE_MAX: usize = 16;
+/// How often a node that has never been ready is checked.
+const READY_POLL: Duration = Duration::from_millis(50);
 
 /// Refuses to bootstrap an empty node at an address that the members of an existing cluster dial. Creates nothing, so that
 /// the node can join that cluster instead.
@@ -44,12 +46,14 @@ pub(super) fn check_not_diverged(keys: &Path) -> Result<(), ClusterError> {
 pub(crate) struct Conflicts {
     reported: mpsc::Receiver<Conflict>,
     marker: PathBuf,
+    /// Whether this process has ever been ready.
+    was_ready: bool,
 }
 
 impl Conflicts {
     pub(super) fn new(keys: &Path) -> (mpsc::Sender<Conflict>, Self) {
         let (sender, reported) = mpsc::channel(QUEUE_MAX);
-        (sender, Self { reported, marker: keys.join(ADDRESS_CONFLICT) })
+        (sender, Self { reported, marker: keys.join(ADDRESS_CONFLICT), was_ready: false })
     }
 
     /// Listens again if the last process stopped for another cluster. Otherwise a supervisor that restarts the node would
@@ -68,10 +72,17 @@ impl Conflicts {
 
     /// Waits for a conflict that must stop the node.
     pub(crate) async fn fatal(&mut self, node: &Node) -> Stopped {
-        while let Some(conflict) = self.reported.recv().await {
+        loop {
+            let received = tokio::select! {
+                conflict = self.reported.recv() => Some(conflict),
+                () = tokio::time::sleep(READY_POLL), if !self.was_ready => None,
+            };
+            self.was_ready |= node.ready().is_ok();
+            let Some(received) = received else { continue };
+            let Some(conflict) = received else { break };
             match conflict {
-                // A process that serves is the original, even if a copy has reached one of its peers first.
-                Conflict::AlreadyRunning(by) if node.ready().is_err() => return Stopped::AlreadyRunning(by),
+                // A process that has served is the original, even if a copy took its links during a partition.
+                Conflict::AlreadyRunning(by) if !self.was_ready => return Stopped::AlreadyRunning(by),
                 // Anybody can make such a call, so it never stops a cluster that has something to lose.
                 Conflict::OtherCluster(call) if is_unused(node) => return self.stop_for(call),
                 Conflict::AlreadyRunning(_) | Conflict::OtherCluster(_) => {}
