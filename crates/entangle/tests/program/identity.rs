@@ -72,7 +72,6 @@ async fn a_reimaged_first_node_starts_no_second_cluster_and_nobody_stops_one_tha
 
     let elsewhere = place.serve(&["--data", "empty", "--mesh", "127.0.0.1:0"]);
     elsewhere.client().create_bucket("other").await.unwrap();
-    elsewhere.client().put_object("other", "dog", "a dog").await.unwrap();
     elsewhere.stop();
     let mut command = place.command(&["--json", "serve", "--data", "empty", "--mesh", &address]);
     command.args(["--s3", "127.0.0.1:0", "--admin", "off"]);

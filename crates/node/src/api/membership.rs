@@ -68,6 +68,12 @@ impl Node {
         succession::responds(self.group(), node).await
     }
 
+    /// Whether there is a bucket other than the named ones.
+    pub fn has_bucket_except(&self, names: &[String]) -> Result<bool, ReadError> {
+        let buckets = self.group().state.read(|rows| query::buckets(rows))?;
+        Ok(buckets.iter().any(|(name, _)| !names.contains(name)))
+    }
+
     /// Whether any bucket holds an object, a version or an uploaded part.
     pub fn has_objects(&self) -> Result<bool, ReadError> {
         self.group().state.read(|rows| {

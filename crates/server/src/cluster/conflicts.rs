@@ -48,12 +48,14 @@ pub(crate) struct Conflicts {
     marker: PathBuf,
     /// Whether this process has ever been ready.
     was_ready: bool,
+    /// The buckets that the command line creates, also on a reimaged machine.
+    start_buckets: Vec<String>,
 }
 
 impl Conflicts {
-    pub(super) fn new(keys: &Path) -> (mpsc::Sender<Conflict>, Self) {
+    pub(super) fn new(keys: &Path, start_buckets: Vec<String>) -> (mpsc::Sender<Conflict>, Self) {
         let (sender, reported) = mpsc::channel(QUEUE_MAX);
-        (sender, Self { reported, marker: keys.join(ADDRESS_CONFLICT), was_ready: false })
+        (sender, Self { reported, marker: keys.join(ADDRESS_CONFLICT), was_ready: false, start_buckets })
     }
 
     /// Listens again if the last process stopped for another cluster. Otherwise a supervisor that restarts the node would
@@ -84,7 +86,7 @@ impl Conflicts {
                 // A process that has served is the original, even if a copy took its links during a partition.
                 Conflict::AlreadyRunning(by) if !self.was_ready => return Stopped::AlreadyRunning(by),
                 // Anybody can make such a call, so it never stops a cluster that has something to lose.
-                Conflict::OtherCluster(call) if is_unused(node) => return self.stop_for(call),
+                Conflict::OtherCluster(call) if is_unused(node, &self.start_buckets) => return self.stop_for(call),
                 Conflict::AlreadyRunning(_) | Conflict::OtherCluster(_) => {}
             }
         }
@@ -106,9 +108,12 @@ impl Conflicts {
     }
 }
 
-/// Whether the cluster holds no objects, and no other node has ever joined it.
-fn is_unused(node: &Node) -> bool {
+/// Whether the cluster holds only the access key and the buckets that a start creates, and no other node has ever joined it.
+fn is_unused(node: &Node, start_buckets: &[String]) -> bool {
     let is_alone = node.membership().members == [node.replica()]
         && node.nodes().is_ok_and(|rows| rows.iter().all(|row| row.node.member.replica == node.replica()));
-    is_alone && node.has_objects().is_ok_and(|has_objects| !has_objects)
+    is_alone
+        && node.has_objects().is_ok_and(|has_objects| !has_objects)
+        && node.access_keys().is_ok_and(|keys| keys.len() <= 1)
+        && node.has_bucket_except(start_buckets).is_ok_and(|has_bucket| !has_bucket)
 }

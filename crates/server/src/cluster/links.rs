@@ -86,7 +86,7 @@ impl Links {
         config.porter = Some(admission.porter(Handle::current()));
         let (connecting, accepted) = mpsc::channel(ACCEPT_QUEUE_MAX);
         config.gateways = Some(connecting);
-        let (reporter, conflicts) = Conflicts::new(&keys);
+        let (reporter, conflicts) = Conflicts::new(&keys, server.buckets.clone());
         config.conflicts = Some(reporter);
         let threads = MeshThreads::start().map_err(ClusterError::Threads)?;
         let (endpoint, events) = {
