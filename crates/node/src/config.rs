@@ -118,6 +118,9 @@ pub struct NodeConfig {
     pub receipts: bool,
     /// How much journal may pile up before the state is synced and the journal trimmed, in bytes.
     pub checkpoint_len: u64,
+    /// The longest time from a start to the first checkpoint. It is short, because the journal of a member that is always
+    /// killed before then only grows.
+    pub first_checkpoint_after: Duration,
     /// Ledger entries that may be on their way at once; then writes are refused for a moment.
     pub unsealed_max: usize,
     /// How often the node looks whether the lifecycle of a bucket has something to do.
@@ -161,6 +164,7 @@ impl NodeConfig {
             ledger: true,
             receipts: true,
             checkpoint_len: 4 * types::limits::SEGMENT_LEN,
+            first_checkpoint_after: Duration::from_secs(5),
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),
             hold_leases: true,

@@ -58,7 +58,15 @@ fn start(folder: &Path, founders: u32, replica: u32) -> Node {
 
 /// Objects small and large, written at all members; all but the last member are lost then. Gives receipts.
 async fn filled_and_lost(members: u32, faults: u32) -> (Group, Vec<Vec<u8>>) {
-    let mut group = Group::start(members, faults, Duration::ZERO).await;
+    let mut group = Group::found(members, faults, Duration::ZERO);
+    // A checkpoint would trim the journals.
+    group.first_checkpoint_after = Some(Duration::from_secs(3_600));
+    for replica in 1..=members {
+        group.start_node(replica);
+    }
+    for replica in 1..=members {
+        group.is_ready(replica).await;
+    }
     create_bucket(group.node(1), "photos").await;
     let mut receipts = Vec::new();
     for round in 0..40u64 {

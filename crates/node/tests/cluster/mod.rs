@@ -160,6 +160,7 @@ pub struct Group {
     founders: usize,
     faults: u32,
     pub checkpoint_len: u64,
+    pub first_checkpoint_after: Option<Duration>,
     pub write_timeout: Duration,
     pub placement_renewal: Option<Duration>,
     pub engine: node::Engine,
@@ -227,6 +228,7 @@ impl Group {
             founders,
             faults,
             checkpoint_len: 256 << 20,
+            first_checkpoint_after: None,
             write_timeout: Duration::from_secs(20),
             placement_renewal: None,
             engine: node::Engine::Dace,
@@ -274,6 +276,7 @@ impl Group {
         let mut config = NodeConfig::new(self.folder.path().join(replica.to_string()));
         config.reserve_len = 0;
         config.checkpoint_len = self.checkpoint_len;
+        config.first_checkpoint_after = self.first_checkpoint_after.unwrap_or(config.first_checkpoint_after);
         config.write_timeout = self.write_timeout;
         config.placement_renewal = self.placement_renewal.unwrap_or(config.placement_renewal);
         config.lifecycle_every = Duration::from_millis(50);

@@ -24,9 +24,6 @@ use crate::replica::stagger::Stagger;
 
 /// At most this long between two checkpoints while something is sealed.
 const CHECKPOINT_AFTER: Duration = Duration::from_secs(60);
-/// At most this long until the first one after a start. Members that were killed again and again before it would never store anything:
-/// the journal that the next start reads would only grow, and the votes that nobody forgets until then.
-const FIRST_CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
 /// At most so many commands between two checkpoints of a larger group: members keep the votes on commands until enough of them have
 /// stored what these did, and take no more once they keep [`KNOWN_MAX`]. Then nothing more would be sealed either, and no other
 /// checkpoint came. The rest is room for what is written until enough of them have made theirs.
@@ -43,8 +40,8 @@ struct Since {
 }
 
 impl Since {
-    fn start(journal_len: u64, stagger: Stagger) -> Self {
-        Self { until: Instant::now() + stagger.time(FIRST_CHECKPOINT_AFTER), journal_len, commands: 0, stagger }
+    fn start(journal_len: u64, stagger: Stagger, delay: Duration) -> Self {
+        Self { until: Instant::now() + stagger.time(delay), journal_len, commands: 0, stagger }
     }
 
     fn checkpoint(journal_len: u64, stagger: Stagger) -> Self {
@@ -108,7 +105,8 @@ impl Sealing {
 
     fn serve(&mut self) -> Result<(), StopReason> {
         let stagger = Stagger::of(self.group.identity.replica);
-        let mut since = Since::start(self.group.host.journal_statistics().len, stagger);
+        let host = &self.group.host;
+        let mut since = Since::start(host.journal_statistics().len, stagger, host.config.first_checkpoint_after);
         let mut grouping = Grouping::default();
         loop {
             let (mut is_wanted, mut looked) = (false, None);
