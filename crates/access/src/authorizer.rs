@@ -16,7 +16,7 @@ use s3s::{S3Error, S3ErrorCode, S3Response, S3Result, s3_error};
 use s3wire::request::dates;
 use s3wire::{error, reads};
 use types::OrderKey;
-use types::command::Judged;
+use types::command::AccessVersion;
 
 use crate::action::Action;
 use crate::auth::Identities;
@@ -52,13 +52,13 @@ impl Authorizer {
     }
 
     /// Authorizes a permission, and returns the version of the bucket's rules that granted it.
-    pub async fn authorize(&self, permission: &Permission) -> S3Result<Judged> {
+    pub async fn authorize(&self, permission: &Permission) -> S3Result<AccessVersion> {
         let current = || -> S3Result<_> {
             let rules = if permission.is_in_bucket() { self.rules(&permission.bucket)? } else { None };
             Ok((self.identities.principal(&permission.caller)?, rules))
         };
         // Without a bucket the operation fails by itself; should one be created meanwhile, its version differs from the default.
-        let version = |rules: Option<Arc<Rules>>| Judged {
+        let version = |rules: Option<Arc<Rules>>| AccessVersion {
             bucket: permission.bucket.clone(),
             access: rules.map_or_else(OrderKey::default, |rules| rules.access),
         };

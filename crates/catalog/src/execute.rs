@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use types::command::{Batch, Command, ForwardId, Judged, Op};
+use types::command::{AccessVersion, Batch, Command, ForwardId, Op};
 use types::fact::Fact;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
@@ -97,7 +97,7 @@ pub(crate) struct Run<'a> {
 /// What the puts of a batch have read of buckets and identities. No put changes those rows, so each is decoded once.
 #[derive(Default)]
 struct BatchCache<'a> {
-    current: Vec<&'a Judged>,
+    current: Vec<&'a AccessVersion>,
     buckets: Vec<(String, Rc<BucketRow>)>,
 }
 

@@ -1,4 +1,4 @@
-//! Object lock: which versions cannot be removed, and who may say otherwise. Judged at execution, by the command's timestamp.
+//! Object lock: which versions cannot be removed, and who may say otherwise. AccessVersion at execution, by the command's timestamp.
 //!
 //! Whatever removes a version does it through [`crate::versions`], which asks here.
 

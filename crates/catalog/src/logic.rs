@@ -44,7 +44,7 @@ pub const LOGIC_WITH_BARRIERS: u32 = 2;
 pub const LOGIC_WITH_ZONES: u32 = 2;
 /// The version that knows what S3 keeps beside objects.
 const LOGIC_WITH_ATTRIBUTES: u32 = 3;
-/// The version that knows by what a command was judged ([`types::command::Judged`]). Before it nobody can say who may do what.
+/// The version that knows by what a command was judged ([`types::command::AccessVersion`]). Before it nobody can say who may do what.
 pub const LOGIC_WITH_ACCESS: u32 = 3;
 /// The version that erases objects.
 pub const LOGIC_WITH_ERASURE: u32 = 4;

@@ -272,7 +272,7 @@ impl BucketRow {
         self.created.timestamp.unix_ms()
     }
 
-    /// What names its rules of access: it differs whenever they may ([`types::command::Judged`]).
+    /// What names its rules of access: it differs whenever they may ([`types::command::AccessVersion`]).
     #[must_use]
     pub fn access(&self) -> OrderKey {
         self.access_changed.unwrap_or(self.created)

@@ -332,7 +332,7 @@ fn computed(name: &str) -> Option<String> {
         }
         "put-policy" => encoded(configure(BucketChange::Document(DocumentKind::Policy, Some(Document("{}".into()))))),
         "judged" => {
-            let judged = vec![Judged { bucket: "photos".to_owned(), access: order(3) }];
+            let judged = vec![AccessVersion { bucket: "photos".to_owned(), access: order(3) }];
             hex(&Command { judged, ..command(ops::delete("photos", "key", None)) }.to_bytes().unwrap())
         }
         "erase" => encoded(ops::erase("photos", "key", None)),

@@ -6,7 +6,7 @@ use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::{Node, NodeConfig, StartError, Wait, WriteError, WriteRequest};
 use tempfile::tempdir;
-use types::command::{DeleteItem, DeleteObjects, Judged};
+use types::command::{AccessVersion, DeleteItem, DeleteObjects};
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN};
 use types::{Op, OrderKey, Outcome, Refusal};
 
@@ -85,7 +85,7 @@ async fn what_was_judged_by_old_rules_comes_back_as_it_was() {
     let node = Node::start(config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     let write = async |op: &Op, access: OrderKey| {
-        let judged = vec![Judged { bucket: "photos".to_owned(), access }];
+        let judged = vec![AccessVersion { bucket: "photos".to_owned(), access }];
         let (principal, op) = ("tester".to_owned(), op.clone());
         node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged }).await.unwrap()
     };

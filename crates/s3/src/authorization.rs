@@ -5,7 +5,7 @@ use s3s::{S3Result, s3_error};
 use s3wire::{error, reads};
 use types::OrderKey;
 use types::attributes::CannedAcl;
-use types::command::{DeleteItem, Judged, Source};
+use types::command::{AccessVersion, DeleteItem, Source};
 
 use crate::call::{Call, Publishes};
 use crate::state::S3Api;
@@ -21,7 +21,7 @@ impl S3Api {
     }
 
     /// Authorizes all permissions of a write. Returns the versions of the key, role and bucket rules that allowed it.
-    pub(crate) async fn authorize_write(&self, call: &Call) -> S3Result<Vec<Judged>> {
+    pub(crate) async fn authorize_write(&self, call: &Call) -> S3Result<Vec<AccessVersion>> {
         let permission = call.context.permission()?;
         let mut versions = self.authorizer.identities.versions(&permission.caller)?;
         for permission in
@@ -47,7 +47,7 @@ impl S3Api {
         call: &Call,
         bucket: &str,
         items: &[DeleteItem],
-    ) -> S3Result<(Vec<Judged>, Vec<bool>)> {
+    ) -> S3Result<(Vec<AccessVersion>, Vec<bool>)> {
         let permission = call.context.permission()?;
         let mut versions = self.authorizer.identities.versions(&permission.caller)?;
         let is_granted = |principal: &Principal, rules: Option<&Rules>, item: &DeleteItem| {
@@ -79,7 +79,7 @@ impl S3Api {
             reads::catch_up(&self.node, bucket, "").await?;
             (access, granted) = evaluate()?;
         }
-        versions.push(Judged { bucket: bucket.to_owned(), access });
+        versions.push(AccessVersion { bucket: bucket.to_owned(), access });
         Ok((versions, granted))
     }
 }

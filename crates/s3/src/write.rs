@@ -7,7 +7,7 @@ use s3s::{S3Error, S3Result, s3_error};
 use s3wire::outcome::receipt_headers;
 use s3wire::{error, reads};
 use types::attributes::CannedAcl;
-use types::command::Judged;
+use types::command::AccessVersion;
 use types::{Op, Outcome, Refusal};
 
 use crate::call::Call;
@@ -48,7 +48,7 @@ impl S3Api {
         &self,
         call: &Call,
         op: Box<Op>,
-        versions: Vec<Judged>,
+        versions: Vec<AccessVersion>,
     ) -> S3Result<Result<(Outcome, HeaderMap), RulesChanged>> {
         let invocation = call.context.summary.invocation.as_ref().filter(|_| !call.is_follow_up);
         let request = invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?;

@@ -13,7 +13,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
 use types::OrderKey;
-use types::command::Judged;
+use types::command::AccessVersion;
 use types::identity::{ROLE_PREFIX, Rights};
 use types::state::StateRead;
 
@@ -160,13 +160,13 @@ impl Identities {
 
     /// The versions of the caller's key and role. A write carries them, and is refused if they have changed when it executes. Call this
     /// before authorizing the write, so that a change in between is noticed too.
-    pub fn versions(&self, caller: &Caller) -> S3Result<Vec<Judged>> {
+    pub fn versions(&self, caller: &Caller) -> S3Result<Vec<AccessVersion>> {
         let CallerRows { key, role } = self.valid_rows(caller)?;
         let session = caller.session();
         let key_id =
             session.and_then(|session| session.source.as_ref()).map_or(caller.name(), |source| &source.access_key);
-        let key = key.map(|key| Judged::key(key_id, key.order));
-        let role = role.zip(session).map(|(role, session)| Judged::role(&session.role, role.order));
+        let key = key.map(|key| AccessVersion::key(key_id, key.order));
+        let role = role.zip(session).map(|(role, session)| AccessVersion::role(&session.role, role.order));
         Ok(key.into_iter().chain(role).collect())
     }
 

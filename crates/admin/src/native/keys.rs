@@ -13,7 +13,7 @@ use node::{RotationError, Secret, Wait, WriteRequest};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use s3wire::request::dates;
 use s3wire::{error, reads};
-use types::command::{DeleteAccessKey, Judged};
+use types::command::{AccessVersion, DeleteAccessKey};
 use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
@@ -122,7 +122,7 @@ impl NativeRoutes {
     }
 
     /// The versions of the caller's key and role, as long as they make it an administrator.
-    pub(super) fn administrator_versions(&self, context: &RequestContext) -> S3Result<Vec<Judged>> {
+    pub(super) fn administrator_versions(&self, context: &RequestContext) -> S3Result<Vec<AccessVersion>> {
         let versions = self.authorizer.identities.versions(&context.caller)?;
         self.authorizer.expect_cluster_right(context, Action::Administer)?;
         Ok(versions)

@@ -9,7 +9,7 @@ pub mod ops;
 use bytes::Bytes;
 use catalog::testing::MemoryState;
 use catalog::{Execution, execute, query};
-use types::command::{Command, ForwardId, Judged, Op, RequestToken, VersionSelector};
+use types::command::{AccessVersion, Command, ForwardId, Op, RequestToken, VersionSelector};
 use types::outcome::{DeleteResult, Written};
 use types::{CommandId, Incarnation, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
@@ -25,7 +25,7 @@ pub struct World {
     /// The version of the logic that commands name.
     pub logic: u32,
     /// By what the next commands were judged.
-    pub judged: Vec<Judged>,
+    pub judged: Vec<AccessVersion>,
     /// The ID of the next commands, if they are copies of a forwarded command.
     pub forwarded: Option<ForwardId>,
     /// The last execution.

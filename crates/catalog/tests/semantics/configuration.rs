@@ -5,7 +5,7 @@ use catalog::rows::BucketRow;
 use types::attributes::{
     BucketChange, CannedAcl, ChangeObject, ConfigureBucket, Document, DocumentKind, ObjectChange, Ownership,
 };
-use types::command::{Batch, CreateBucket, Judged, VersionSelector, Versioning};
+use types::command::{AccessVersion, Batch, CreateBucket, VersionSelector, Versioning};
 use types::limits::{BUCKET_DOCUMENT_LEN_MAX, JUDGED_MAX};
 use types::{Command, Op, Outcome, Refusal};
 
@@ -39,8 +39,8 @@ fn bucket(world: &World) -> BucketRow {
 }
 
 /// What a gateway would say now that it judged by.
-fn judged(world: &World) -> Vec<Judged> {
-    vec![Judged { bucket: BUCKET.to_owned(), access: bucket(world).access() }]
+fn judged(world: &World) -> Vec<AccessVersion> {
+    vec![AccessVersion { bucket: BUCKET.to_owned(), access: bucket(world).access() }]
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_command_judged_by_rules_that_have_changed_is_refused_and_can_be_judged_agai
     // Nor is what was kept told to who may not ask any more.
     world.judged = Vec::new();
     assert_eq!(world.run(say(BUCKET, BucketChange::Acl(CannedAcl::PublicRead))), Outcome::Done);
-    world.judged = vec![Judged { bucket: BUCKET.to_owned(), access: bucket(&world).created }];
+    world.judged = vec![AccessVersion { bucket: BUCKET.to_owned(), access: bucket(&world).created }];
     assert_eq!(world.call(put("key", "2"), call.clone()), Outcome::Refused(Refusal::AccessChanged));
     world.judged = judged(&world);
     assert!(matches!(world.call(put("key", "2"), call), Outcome::Written(_)));
@@ -202,7 +202,7 @@ fn what_a_command_was_judged_by_is_bounded() {
     world.written(put("key", "x"));
     world.judged.push(one.clone());
     assert!(matches!(world.refused(put("key", "x")), Refusal::Invalid(_)));
-    world.judged = vec![Judged { bucket: "a\0b".to_owned(), ..one }];
+    world.judged = vec![AccessVersion { bucket: "a\0b".to_owned(), ..one }];
     assert!(matches!(world.refused(put("key", "x")), Refusal::Invalid(_)));
 }
 

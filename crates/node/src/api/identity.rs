@@ -41,7 +41,7 @@ impl Node {
     pub async fn change_identity(
         &self,
         principal: &str,
-        judged: Vec<types::command::Judged>,
+        judged: Vec<types::command::AccessVersion>,
         change: IdentityChange,
     ) -> Result<Outcome, WriteError> {
         let (principal, op) = (principal.to_owned(), Op::ChangeIdentity(Box::new(change)));

@@ -11,6 +11,7 @@ mod uploads;
 
 use minicbor::{Decode, Encode};
 
+pub use self::AccessVersion as Judged;
 pub use autopilot::{Autopilot, AutopilotMode, Decision, DecisionReason};
 pub use batch::Batch;
 pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
@@ -45,9 +46,9 @@ pub struct Command {
     /// The version of the logic that the group went by when this was proposed, from 3 on; 0: an older one. Execution may go by it.
     #[cbor(n(4), skip_if = "is_default")]
     pub logic: u32,
-    /// By what a gateway judged that the asker may do it. From version 3 of the logic on.
+    /// The versions of the access rules that allowed the request. From cluster version 3 on.
     #[cbor(n(5), skip_if = "is_default")]
-    pub judged: Vec<Judged>,
+    pub judged: Vec<AccessVersion>,
     /// Present if a member forwarded the command to its home, and may propose it a second time. From cluster version 6 on.
     #[n(6)]
     pub forwarded: Option<ForwardId>,
@@ -64,19 +65,19 @@ pub struct ForwardId {
     pub nonce: [u8; 16],
 }
 
-/// Who may do what with a bucket, as a gateway knew it when it let a command pass: if that has changed by the time of its
-/// execution, the command is refused ([`crate::Refusal::AccessChanged`]), and its gateway judges again.
+/// The version of a bucket's access rules, a key or a role that a request was checked against. If it has changed when the
+/// command is executed, the command is refused ([`crate::Refusal::AccessChanged`]) and the request is checked again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub struct Judged {
+pub struct AccessVersion {
     /// The bucket. From cluster version 5 on also `key:ID` or `role:NAME`: the identity that signed the request.
     #[n(0)]
     pub bucket: String,
-    /// The order key of the last command that changed who may do what with it, or that made it.
+    /// The order key of the command that created it or last changed its access rules.
     #[n(1)]
     pub access: OrderKey,
 }
 
-impl Judged {
+impl AccessVersion {
     /// The version of an access key.
     #[must_use]
     pub fn key(id: &str, order: OrderKey) -> Self {

@@ -177,14 +177,14 @@ pub(crate) async fn inclusion_receipt(ledger: &Ledger, order: OrderKey) -> Optio
 #[allow(clippy::unwrap_used)]
 mod tests {
     use store::state::MemState;
-    use types::command::{Batch, CreateBucket, Judged, PutObject};
+    use types::command::{AccessVersion, Batch, CreateBucket, PutObject};
     use types::{Command, CommandId, Epoch, Incarnation, Refusal, ReplicaId, Timestamp};
 
     use super::*;
     use crate::replica::apply::apply;
     use crate::replica::overlay::Overlay;
 
-    fn command(op: Op, judged: Vec<Judged>) -> Command {
+    fn command(op: Op, judged: Vec<AccessVersion>) -> Command {
         let logic = catalog::LOGIC_VERSION;
         Command { salt: [1; 32], principal: "tester".to_owned(), request: None, op, judged, logic, forwarded: None }
     }
@@ -193,7 +193,7 @@ mod tests {
     fn put(bucket: &str, key: &str, access: OrderKey) -> Command {
         let digest = *blake3::hash(b"").as_bytes();
         let put = PutObject { bucket: bucket.to_owned(), key: key.to_owned(), digest, ..PutObject::default() };
-        command(Op::PutObject(put), vec![Judged { bucket: "photos".to_owned(), access }])
+        command(Op::PutObject(put), vec![AccessVersion { bucket: "photos".to_owned(), access }])
     }
 
     #[test]

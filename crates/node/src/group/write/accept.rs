@@ -1,7 +1,7 @@
 //! Step *accept*: checks that the node can take the write, and turns it into a command within the limits.
 
 use tokio::sync::oneshot;
-use types::command::{Judged, RequestToken};
+use types::command::{AccessVersion, RequestToken};
 use types::transaction::Operation;
 use types::{Command, Op};
 
@@ -38,7 +38,7 @@ pub struct WriteRequest {
     /// When to answer.
     pub wait: Wait,
     /// By what a gateway judged that the asker may do it; empty for what needs no leave.
-    pub judged: Vec<Judged>,
+    pub judged: Vec<AccessVersion>,
 }
 
 /// A command that may be proposed, and the channel for its answer.
