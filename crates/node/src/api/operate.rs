@@ -13,12 +13,10 @@ use types::{Op, Outcome, Refusal, ReplicaId};
 use super::Node;
 use crate::error::{ChangeError, WriteError};
 use crate::group::reconfig::{self, Change};
-use crate::net::requests::Request;
+use crate::net::requests::{Request, decode};
 
 /// Bytes of the response to [`Request::Promote`].
 const PROMOTED_LEN_MAX: usize = 64;
-/// Identifies [`ChangeError::Running`] in a member's refusal, which arrives as text.
-const NAMESAKE_RUNNING: &str = "has the same name and is running";
 
 /// Why an operator's request was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -106,8 +104,11 @@ impl Node {
         let mut reason = "no member is reachable".to_owned();
         for link in self.group().links.nearest_first() {
             match link.request(Request::Promote.to_bytes(), PROMOTED_LEN_MAX).await {
-                Ok(_) => return Ok(()),
-                Err(error) if error.0.contains(NAMESAKE_RUNNING) => return Err(OperateError::NamesakeRunning(error.0)),
+                Ok(response) if response.is_empty() => return Ok(()),
+                Ok(response) => match decode(&response) {
+                    Ok(old) => return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string())),
+                    Err(error) => reason = error.to_string(),
+                },
                 Err(error) => reason = error.to_string(),
             }
         }

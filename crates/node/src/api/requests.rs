@@ -101,10 +101,10 @@ pub(super) async fn serve(
             encode(&group.transfer.learner.learn(is_member).await)
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
-        Request::Promote => {
-            Box::pin(succession::promote(group, peer)).await?;
-            Bytes::new()
-        }
+        Request::Promote => match Box::pin(succession::promote(group, peer)).await {
+            Err(crate::error::ChangeError::Running(old)) => encode(&old),
+            promoted => promoted.map(|()| Bytes::new())?,
+        },
         Request::Nodes => directory::answer(&group.members)?,
         Request::Observe(plan) => encode(&group.autopilot.report(peer, plan)),
         Request::Follow(plan) => {
