@@ -32,7 +32,6 @@ const BURST: Scenario = Scenario {
 
 fn holds(scenario: Scenario) -> Outcome {
     let outcome = run(scenario).unwrap_or_else(|violation| panic!("{scenario:?}: {violation:?}"));
-    println!("{outcome:?}");
     assert_eq!(outcome.failed, 0, "{outcome:?}");
     outcome
 }
@@ -55,7 +54,6 @@ fn a_burst_takes_little_more_than_its_link_time() {
 #[test]
 fn without_flow_control_a_group_does_not_recover_in_time() {
     let violation = run(Scenario { has_flow_control: false, ..NARROW }).unwrap_err();
-    println!("{violation:?}");
     assert_eq!(violation.check, "overload", "{violation:?}");
 }
 

@@ -102,7 +102,7 @@ pub(super) async fn serve(
         }
         Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
         Request::Promote => match Box::pin(succession::promote(group, peer)).await {
-            Err(crate::error::ChangeError::Running(old)) => encode(&old),
+            Err(ChangeError::Running(old)) => encode(&old),
             promoted => promoted.map(|()| Bytes::new())?,
         },
         Request::Nodes => directory::answer(&group.members)?,

@@ -27,8 +27,10 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// A gate for each open link that chunks were pushed over.
 #[derive(Default)]
 pub(super) struct Admission {
-    gates: Mutex<Vec<(Weak<dyn Link>, Arc<Gate>)>>,
+    gates: Mutex<Vec<LinkGate>>,
 }
+
+type LinkGate = (Weak<dyn Link>, Arc<Gate>);
 
 /// A chunk's part of the window. Dropping it admits the next chunks.
 pub(super) struct Admitted {
