@@ -330,7 +330,7 @@ impl World<'_> {
                     others.for_each(|to| self.send(at, to, Frame::Notice(notice.clone(), Vec::new())));
                 }
                 Effect::StartFeed { to, session, after, first, .. } => {
-                    member.feeds.insert(session, (to.0 as usize - 1, Feed::new(session, after)));
+                    member.feeds.insert(session, (to.0 as usize - 1, Feed::new(to, session, after)));
                     first.into_iter().for_each(|frame| self.send(at, to.0 as usize - 1, frame));
                 }
                 Effect::StopFeed { session } => drop(member.feeds.remove(&session)),
