@@ -80,7 +80,9 @@ impl Drill {
             let path = path.strip_prefix(self.place.path("third")).unwrap().to_string_lossy().into_owned();
             parts.iter().all(|part| path.contains(part))
         });
-        found.max_by_key(|path| used(path).len()).unwrap_or_else(|| panic!("no file like {parts:?}"))
+        // Chunk names begin with their time. Of two with one size, the older is from a failed attempt, and nothing refers to it.
+        let rank = |path: &PathBuf| (used(path).len(), path.file_name().map(ToOwned::to_owned));
+        found.max_by_key(rank).unwrap_or_else(|| panic!("no file like {parts:?}"))
     }
 
     fn receipt(&self, at: &Serving, key: &str) -> Ended {
@@ -121,6 +123,12 @@ fn flip(path: &Path, offset: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_changed_in_a_members_folder_is_noticed_and_never_served() {
     let (mut drill, third) = Drill::begin().await;
+    // `verify` checks the bodies of the stored state, which has a write only once the write is in the ledger.
+    let began = Instant::now();
+    while drill.receipt(&third, "first-5").code != 0 {
+        assert!(began.elapsed() < PATIENCE, "{}", third.log());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     third.stop();
     let sound = drill.verify();
     assert_eq!(sound.code, 0, "{sound:?}");
