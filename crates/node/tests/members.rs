@@ -219,8 +219,14 @@ async fn a_member_that_has_just_died_is_not_taken_for_an_old_build() {
     change(group.node(1), Change::Upgrade).await;
     // The link to it is still there, and whatever is asked over it fails.
     let third = group.nodes[2].take().unwrap();
+    let peers = third.peers().clone();
+    // The request for the cluster version (`docs/formats/peer.md`).
+    let responds = async || peers.request(ReplicaId(1), &[2, 0x82, 6, 0x80]).await.is_ok();
+    assert!(responds().await);
     third.shutdown().await;
     drop(third);
+    // In one process, a stopped node responds until its last task has ended.
+    within(PATIENCE, async || (!responds().await).then_some(())).await;
     // Nobody suspects it yet.
     let refused = group.node(1).change(Change::Remove(ReplicaId(2))).await.unwrap_err();
     assert!(matches!(refused, ChangeError::Consensus(_)), "too few would be left: {refused}");

@@ -54,10 +54,12 @@ async fn has_pieces(clouds: &[Cloud], count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_lists_nothing_while_all_is_well_and_notices_an_emptied_vault() {
     let (group, clouds) = start(StorageConfig { scrub_period: NEVER, ..eager() }, 4).await;
-    let node = group.node(1);
+    let (node, bodies) = (group.node(1), Cell::new(4_u64));
     within(2 * TIMEOUT, async || {
         clouds.iter().for_each(|cloud| cloud.state().requests.clear());
-        put(group.node(3), "photos", "new", &bytes(9, LEN)).await;
+        // Each attempt writes another key: an overwritten body would be garbage, which is listed and counted below.
+        bodies.set(bodies.get() + 1);
+        put(group.node(3), "photos", &format!("new-{}", bodies.get()), &bytes(9, LEN)).await;
         passes(node, 3).await;
         clouds
             .iter()
@@ -67,15 +69,19 @@ async fn repair_lists_nothing_while_all_is_well_and_notices_an_emptied_vault() {
     .await;
     assert!(clouds.iter().all(|cloud| !cloud.seen("HEAD", ".v1").is_empty()));
     let vault = node.health().vaults.remove(0);
-    assert!((350_000..360_000).contains(&vault.stored_bytes.unwrap()) && vault.monthly.is_some(), "{vault:?}");
+    let bodies = bodies.get();
+    assert!(
+        (70_000 * bodies..72_000 * bodies).contains(&vault.stored_bytes.unwrap()) && vault.monthly.is_some(),
+        "{vault:?}"
+    );
 
     clouds[0].state().objects.retain(|key, _| key.ends_with("marker"));
-    within(TIMEOUT, async || (clouds[0].pieces().len() == 5).then_some(())).await;
+    within(TIMEOUT, async || (clouds[0].pieces().len() as u64 == bodies).then_some(())).await;
     clouds[1].state().objects.clear();
     within(TIMEOUT, async || node.health().vaults[1].unrecognised.then_some(())).await;
-    reports(node, |report| report.under_replicated == 5).await;
+    reports(node, |report| report.under_replicated == bodies).await;
     within(TIMEOUT, async || group.node(3).adopt_vault("b").await.ok()).await;
-    within(TIMEOUT, async || (clouds[1].pieces().len() == 5).then_some(())).await;
+    within(TIMEOUT, async || (clouds[1].pieces().len() as u64 == bodies).then_some(())).await;
     group.stop().await;
 }
 
