@@ -6,17 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use autopilot::{Access, Change, Choice, Follower, Model, Observer, Pilot, Placement, Plan, Report};
+use autopilot::{Change, Choice, Follower, Observer, Pilot, Placement, Plan, Report};
 use dace::{LeaseTiming, Membership, Remains, Stored, Zone};
 use driver::leases::{CatalogZones, Check, Leases};
 use driver::{Config, Driver, Effect, Feed, FeedStep, Frame, Proposer, Read, Tail, Timers, TuningLimits};
-use rand::{Rng as _, SeedableRng as _};
-use rand_chacha::ChaCha8Rng;
 use types::command::{Autopilot, AutopilotMode, Genesis, PutObject};
 use types::{ClusterId, Command, CommandId, Epoch, GroupId, Now, Op, ReplicaId, Slot, SlotSet, Timestamp};
 
-use crate::fluid::Outcome;
-use crate::scenario::Trace;
+use crate::fluid::{Control, Outcome, id};
+use crate::trace::{BUCKET, Kind, Request, Trace};
 
 const MS: u64 = 1_000_000;
 const SECOND: u64 = 1000 * MS;
@@ -25,24 +23,16 @@ const START_NS: u64 = 4 * SECOND;
 const FLUSH_NS: u64 = MS;
 /// The gateway's share of a request, which is not simulated.
 const GATEWAY_NS: u64 = MS / 2;
-const BUCKET: &str = "data";
 const EPOCH: Epoch = Epoch(1);
 
-/// Who decides.
-#[derive(Clone, Copy)]
-pub enum Control<'a> {
-    Schedule(&'a [Choice]),
-    Pilot(AutopilotMode, Option<&'a Arc<Model>>),
-}
-
-/// A request, and the member whose client waits for it; `None` for a decision.
-type Waiter = Option<(u64, usize)>;
+/// A request and its time of arrival; `None` for a decision.
+type Waiter = Option<(u64, Request)>;
 
 enum Event {
     Tick,
     Frame(usize, Box<Frame>),
     Flushed(u64),
-    Request(Access, u32),
+    Request(Request),
     Forwarded(String, Waiter),
     Round(usize),
     Record,
@@ -85,7 +75,6 @@ struct World<'a> {
 
 /// The measured mean latency of a trace.
 pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
-    let model = if let Control::Pilot(_, model) = control { model.cloned() } else { None };
     let mut world = World {
         trace,
         control,
@@ -93,7 +82,7 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
         events: BTreeMap::new(),
         sequence: 0,
         now_ns: 0,
-        pilot: Pilot::new(model, 1),
+        pilot: Pilot::new(None, 1),
         pending: None,
         scheduled: Choice::default(),
         decisions: 0.0,
@@ -101,15 +90,11 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
         latency_ns: 0,
     };
     (0..trace.members).for_each(|at| world.turn(at));
-    let mut random = ChaCha8Rng::seed_from_u64(0);
     for (number, round) in trace.rounds.iter().enumerate() {
         let begin_ns = START_NS + number as u64 * SECOND;
         world.at(begin_ns, 0, Event::Round(number));
-        for (access, counts) in [(Access::Read, &round.actual.reads), (Access::Write, &round.actual.writes)] {
-            for at in counts.iter().enumerate().flat_map(|(at, count)| std::iter::repeat_n(at, *count as usize)) {
-                let request = Event::Request(access, random.random_range(0..trace.keys));
-                world.at(begin_ns + random.random_range(0..SECOND), at, request);
-            }
+        for request in &round.requests {
+            world.at(begin_ns + u64::from(request.offset_ns), request.member, Event::Request(*request));
         }
         world.play(begin_ns + SECOND);
     }
@@ -119,10 +104,6 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
     }
     assert_eq!(world.answered.max(1.0), trace.requests(), "every request is answered");
     Outcome { mean_ms: world.latency_ns as f64 / 1e6 / trace.requests(), decisions: world.decisions }
-}
-
-fn id(at: usize) -> ReplicaId {
-    ReplicaId(at as u32 + 1)
 }
 
 fn clocks(now_ns: u64) -> Now {
@@ -153,7 +134,7 @@ fn member(trace: &Trace, at: usize, control: Control<'_>) -> Member {
     };
     let leases = Arc::new(Leases::default());
     let mut driver = Driver::new(clocks(0), consensus.expect("a valid group"), leases.clone(), config);
-    driver.set_tuning((!matches!(control, Control::Pilot(AutopilotMode::Off, _))).then_some(TuningLimits::DEFAULT));
+    driver.set_tuning((!matches!(control, Control::Pilot(AutopilotMode::Off))).then_some(TuningLimits::DEFAULT));
     (0..trace.members).filter(|peer| *peer != at).for_each(|peer| driver.handle_link_up(clocks(0), id(peer)));
     Member {
         driver,
@@ -196,7 +177,7 @@ impl World<'_> {
                     member.is_flushing = false;
                     member.driver.handle_durable(now, EPOCH, position);
                 }
-                Event::Request(access, key) => self.request(at, access, format!("k{key}")),
+                Event::Request(request) => self.request(request),
                 Event::Forwarded(key, waiter) => self.put(at, key, waiter),
                 Event::Round(number) => self.round(number),
                 Event::Record => self.write(0, Op::Autopilot(Autopilot::Record(Vec::new())), None),
@@ -210,25 +191,29 @@ impl World<'_> {
         self.now_ns = until_ns;
     }
 
-    fn request(&mut self, at: usize, access: Access, key: String) {
-        let (now, member, waiter) = (clocks(self.now_ns), &mut self.members[at], Some((self.now_ns, at)));
-        member.observer.count(access, BUCKET, &key);
-        if access == Access::Write {
+    fn request(&mut self, request: Request) {
+        let (at, key) = (request.member, request.name());
+        let (now, member, waiter) = (clocks(self.now_ns), &mut self.members[at], Some((self.now_ns, request)));
+        request.count(&member.observer);
+        if request.kind == Kind::Write {
             return match member.leases.home(BUCKET, &key).map(|home| home.0 as usize - 1) {
                 Some(home) => self.at(self.now_ns + self.one_way_ns(at, home), home, Event::Forwarded(key, waiter)),
                 None => self.put(at, key, waiter),
             };
         }
-        let slot = Slot::of(BUCKET, &key);
-        let zone = match member.leases.check(slot, |_| true, || now) {
-            Check::Ready => return self.answer(at, waiter),
-            Check::Pending(zone) => Some(zone),
-            Check::Unleased => None,
+        let holds = |zone: &[u8]| catalog::zone::holds_key(zone, BUCKET, &key);
+        let (slot, is_atomic) = (Slot::of(BUCKET, &key), request.kind == Kind::List);
+        let (slots, zone) = if is_atomic {
+            (SlotSet::All, member.leases.held(holds, now.mono_ns))
+        } else {
+            match member.leases.check(slot, holds, || now) {
+                Check::Ready => return self.answer(at, waiter),
+                Check::Pending(zone) => (SlotSet::of(vec![slot]), Some(zone)),
+                Check::Unleased => (SlotSet::of(vec![slot]), None),
+            }
         };
-        let (slots, keys) = (SlotSet::of(vec![slot]), Some(Zone(format!("{BUCKET}/{key}").into())));
-        member
-            .driver
-            .handle_read(now, Read { slots, zone, keys, is_atomic: false, since_ns: now.mono_ns, reader: waiter });
+        let keys = Some(Zone(format!("{BUCKET}/{key}").into()));
+        member.driver.handle_read(now, Read { slots, zone, keys, is_atomic, since_ns: now.mono_ns, reader: waiter });
     }
 
     fn put(&mut self, at: usize, key: String, waiter: Waiter) {
@@ -253,18 +238,18 @@ impl World<'_> {
         let n = self.members.len();
         self.members.iter_mut().for_each(|member| member.driver.handle_stored(clocks(self.now_ns), member.cut));
         let change = match self.control {
-            Control::Pilot(AutopilotMode::Off, _) => None,
+            Control::Pilot(AutopilotMode::Off) => None,
             _ if self.pending.is_some() => None,
             Control::Schedule(schedule) => (schedule[number] != self.scheduled).then(|| (Vec::new(), schedule[number])),
-            Control::Pilot(mode, _) => {
+            Control::Pilot(mode) => {
                 let report = |at: usize| {
                     let round_trips_us = (0..n).map(|to| (id(to), (self.one_way_ns(at, to) / 500) as u32)).collect();
                     let counted = self.members[at].observer.take(self.now_ns, self.members[at].follower.plan());
                     (id(at), Report { round_trips_us, may_hold: true, ..counted })
                 };
                 let (members, reports): (Vec<ReplicaId>, _) = ((0..n).map(id).collect(), (0..n).map(report).collect());
-                let faults = self.trace.faults as u32;
-                let round = autopilot::Round { mode, members: &members, faults, reports, manual: &[], time_ms: 0 };
+                let (faults, time_ms) = (self.trace.faults as u32, self.now_ns / MS);
+                let round = autopilot::Round { mode, members: &members, faults, reports, manual: &[], time_ms };
                 Some((self.pilot.decide(round, || 0), Choice::default())).filter(|(changes, _)| !changes.is_empty())
             }
         };
@@ -277,8 +262,8 @@ impl World<'_> {
     }
 
     fn answer(&mut self, at: usize, waiter: Waiter) {
-        if let Some((since_ns, origin)) = waiter {
-            self.latency_ns += self.now_ns - since_ns + self.one_way_ns(at, origin) + GATEWAY_NS;
+        if let Some((since_ns, request)) = waiter {
+            self.latency_ns += self.now_ns - since_ns + self.one_way_ns(at, request.member) + GATEWAY_NS;
             self.answered += 1.0;
             return;
         }

@@ -1,45 +1,120 @@
 //! The fast model: each round costs what the autopilot's latency model predicts for the requests that arrive.
 
-use autopilot::{Choice, DECISION_MS, Forecast, Parameters, Policy, Position, SWITCH_LAG};
+use std::collections::BTreeMap;
 
-use crate::scenario::{Family, TRAINING, Trace};
+use autopilot::{Choice, DECISION_MS, Observer, Pilot, Placement, Plan, Position, Report, SWITCH_LAG};
+use types::ReplicaId;
+use types::command::AutopilotMode;
 
-/// The choice that is made before each round.
+use crate::trace::{self, BUCKET, Request, Round, Trace};
+
+/// One choice for the whole bucket, made before each round.
 pub type Schedule = Vec<Choice>;
 
-/// What a schedule gives.
+/// Who decides.
+#[derive(Clone, Copy)]
+pub enum Control<'a> {
+    Schedule(&'a [Choice]),
+    Pilot(AutopilotMode),
+}
+
+/// What a run gives.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Outcome {
     pub mean_ms: f64,
     pub decisions: f64,
 }
 
-impl Outcome {
-    /// What training and tuning minimise: the mean latency, with the price of the decisions.
-    pub fn objective(self, trace: &Trace) -> f64 {
-        self.mean_ms + self.decisions * DECISION_MS / trace.requests()
-    }
+/// The production pilot and observers, one round at a time.
+pub struct Flight {
+    mode: AutopilotMode,
+    pilot: Pilot,
+    observers: Vec<Observer>,
+    /// The plans of the previous round and of this one.
+    plans: [Plan; 2],
+    rounds: u64,
+    pub cost: f64,
+    pub decisions: f64,
 }
 
-pub fn outcome(trace: &Trace, schedule: &[Choice]) -> Outcome {
-    let (mut position, mut cost, mut decisions) = (Position::default(), 0.0, 0.0);
-    for (round, choice) in trace.rounds.iter().zip(schedule) {
-        decisions += f64::from(position.step(*choice));
-        cost += round.network.round_cost(&round.actual, position);
+pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
+    let (mut cost, mut decisions) = (0.0, 0.0);
+    match control {
+        Control::Schedule(schedule) => {
+            let mut position = Position::default();
+            for (round, choice) in trace.rounds.iter().zip(schedule) {
+                decisions += f64::from(position.step(*choice));
+                cost += round.network.round_cost(&round.load(), position);
+            }
+        }
+        Control::Pilot(mode) => {
+            let mut flight = Flight::new(mode, trace.members);
+            trace.rounds.iter().for_each(|round| flight.play(round, trace.faults));
+            (cost, decisions) = (flight.cost, flight.decisions);
+        }
     }
     Outcome { mean_ms: cost / trace.requests(), decisions }
 }
 
-/// The choices of a policy that sees each round only after it has passed.
-pub fn follow(trace: &Trace, policy: Policy<'_>, parameters: Parameters) -> Schedule {
-    let (mut forecast, mut position) = (Forecast::new(trace.members, parameters), Position::default());
-    let step = |round: &crate::scenario::Round| {
-        let choice = position.choice;
-        forecast.update(&round.seen);
-        position.step(policy.choose(&round.network, &forecast, position));
-        choice
-    };
-    trace.rounds.iter().map(step).collect()
+pub fn id(member: usize) -> ReplicaId {
+    ReplicaId(member as u32 + 1)
+}
+
+impl Flight {
+    pub fn new(mode: AutopilotMode, members: usize) -> Self {
+        let observers: Vec<Observer> = (0..members).map(|_| Observer::default()).collect();
+        observers.iter().for_each(|observer| drop(observer.take(0, &Plan::default())));
+        let pilot = Pilot::new(None, 1);
+        Self { mode, pilot, observers, plans: Default::default(), rounds: 0, cost: 0.0, decisions: 0.0 }
+    }
+
+    /// Charges for a round's requests, and then lets the pilot decide.
+    pub fn play(&mut self, round: &Round, faults: usize) {
+        let mut groups: BTreeMap<_, Vec<Request>> = BTreeMap::new();
+        for request in &round.requests {
+            request.count(&self.observers[request.member]);
+            let ranges = self.plans.each_ref().map(|plan| covering(plan, request.directory).map(|placed| placed.range));
+            groups.entry(ranges).or_default().push(*request);
+        }
+        for requests in groups.values() {
+            let [previous, choice] = self.plans.each_ref().map(|plan| choice_of(covering(plan, requests[0].directory)));
+            let load = trace::load(self.observers.len(), requests);
+            self.cost += round.network.round_cost(&load, Position { choice, previous, age: 0 });
+        }
+        self.rounds += 1;
+        if self.mode != AutopilotMode::Off {
+            self.decide(round, faults as u32);
+        }
+    }
+
+    fn decide(&mut self, round: &Round, faults: u32) {
+        let count = self.observers.len();
+        let report = |(from, observer): (usize, &Observer)| {
+            let round_trip = |to| (id(to), (round.network.round_trip_ms(from, to) * 1000.0) as u32);
+            let counted = observer.take(self.rounds * 1_000_000_000, &self.plans[1]);
+            (id(from), Report { round_trips_us: (0..count).map(round_trip).collect(), may_hold: true, ..counted })
+        };
+        let reports = self.observers.iter().enumerate().map(report).collect();
+        let (members, mode, time_ms): (Vec<ReplicaId>, _, _) =
+            ((0..count).map(id).collect(), self.mode, self.rounds * 1000);
+        let round = autopilot::Round { mode, members: &members, faults, reports, manual: &[], time_ms };
+        let changes = self.pilot.decide(round, || 0);
+        self.pilot.apply(&changes);
+        self.decisions += f64::from(!changes.is_empty());
+        self.plans.swap(0, 1);
+        self.plans[1] = self.pilot.plan().unwrap_or_default();
+    }
+}
+
+fn covering<'a>(plan: &'a Plan, directory: &str) -> Option<&'a Placement> {
+    plan.placements.iter().rev().find(|placed| directory.starts_with(&placed.prefix[BUCKET.len() + 1..]))
+}
+
+fn choice_of(placement: Option<&Placement>) -> Choice {
+    placement.map_or_else(Choice::default, |placed| Choice {
+        holders: placed.holders.iter().fold(0, |mask, holder| mask | 1 << (holder.0 - 1)),
+        home: placed.home.map(|home| home.0 as usize - 1),
+    })
 }
 
 /// Every choice. Those with the same holders are adjacent.
@@ -51,12 +126,13 @@ fn choices(members: usize) -> Vec<Choice> {
 
 /// The best single choice in hindsight.
 pub fn best_static(trace: &Trace) -> Schedule {
-    let cost = |choice| trace.rounds.iter().map(|round| round.network.cost(&round.actual, choice).total()).sum::<f64>();
+    let rounds: Vec<_> = trace.rounds.iter().map(|round| (&round.network, round.load())).collect();
+    let cost = |choice| rounds.iter().map(|(network, load)| network.cost(load, choice).total()).sum::<f64>();
     let costs = choices(trace.members).into_iter().map(|choice| (cost(choice), choice));
     vec![costs.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, choice)| choice).unwrap_or_default(); trace.rounds.len()]
 }
 
-/// The schedule with the lowest objective, by dynamic programming over the whole trace, known in advance.
+/// The schedule with the lowest cost, including the price of its decisions, by dynamic programming over the whole trace.
 pub fn oracle(trace: &Trace) -> Schedule {
     let (choices, homes) = (choices(trace.members), trace.members + 1);
     let mut totals = vec![f64::INFINITY; choices.len()];
@@ -64,7 +140,8 @@ pub fn oracle(trace: &Trace) -> Schedule {
     let mut sources: Vec<Vec<usize>> = Vec::new();
     let least = |a: &(f64, usize), b: &(f64, usize)| a.0.total_cmp(&b.0);
     for round in &trace.rounds {
-        let costs: Vec<_> = choices.iter().map(|choice| round.network.cost(&round.actual, *choice)).collect();
+        let load = round.load();
+        let costs: Vec<_> = choices.iter().map(|choice| round.network.cost(&load, *choice)).collect();
         // The cheapest way to leave each set of holders. What follows does not depend on the previous home.
         let leave = |from: usize| (totals[from] + SWITCH_LAG * costs[from].total() + DECISION_MS, from);
         let exits =
@@ -96,40 +173,23 @@ pub fn oracle(trace: &Trace) -> Schedule {
     schedule
 }
 
-/// Prints the optimizer's settings that do best on training traces.
-pub fn tune() {
-    let family = |seed: u64| -> Family { TRAINING[seed as usize % TRAINING.len()] };
-    let traces: Vec<Trace> = (0..120).map(|seed| Trace::new(family(seed), seed, &[3, 3, 5], 240)).collect();
-    let objective =
-        |trace: &Trace, parameters| outcome(trace, &follow(trace, Policy::Optimizer, parameters)).objective(trace);
-    let bounds: Vec<f64> = traces.iter().map(|trace| outcome(trace, &oracle(trace)).objective(trace)).collect();
-    let mut results = Vec::new();
-    for smoothing_rounds in [1.0, 1.5, 2.0, 3.0, 5.0, 8.0, 12.0, 20.0] {
-        for (margin, noise_margin) in
-            [0.0, 0.03, 0.1].into_iter().flat_map(|margin| [0.0, 0.5, 1.0, 2.0].map(|z| (margin, z)))
-        {
-            let parameters = Parameters { smoothing_rounds, margin, noise_margin };
-            let ratios = traces.iter().zip(&bounds).map(|(trace, bound)| objective(trace, parameters) / bound);
-            results.push((ratios.sum::<f64>() / traces.len() as f64, parameters));
-        }
-    }
-    results.sort_by(|a, b| a.0.total_cmp(&b.0));
-    results.iter().take(8).for_each(|(ratio, parameters)| println!("{ratio:.4} of the oracle: {parameters:?}"));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::{BURSTY, SLOW};
+    use crate::training::Family;
 
     #[test]
-    fn no_schedule_beats_the_oracle() {
-        for (seed, family) in (0..).zip(SLOW.into_iter().chain(BURSTY)) {
-            let trace = Trace::new(family, seed, &[3, 5], 60);
-            let objective = |schedule: Schedule| outcome(&trace, &schedule).objective(&trace);
-            let bound = objective(oracle(&trace)) - 1e-6;
-            assert!(bound <= objective(best_static(&trace)), "{family:?}");
-            assert!(bound <= objective(follow(&trace, Policy::Optimizer, Parameters::DEFAULT)), "{family:?}");
+    fn no_policy_beats_the_oracle_on_a_single_key_range() {
+        for (seed, family) in (0..).zip(Family::ALL).filter(|(_, family)| *family != Family::Directories) {
+            let trace = family.trace(seed, 60);
+            let objective = |control| {
+                let Outcome { mean_ms, decisions } = run(&trace, control);
+                mean_ms + decisions * DECISION_MS / trace.requests()
+            };
+            let (oracle, fixed) = (oracle(&trace), best_static(&trace));
+            let bound = objective(Control::Schedule(&oracle)) - 1e-6;
+            assert!(bound <= objective(Control::Schedule(&fixed)), "{family:?}");
+            assert!(bound <= objective(Control::Pilot(AutopilotMode::Optimizer)), "{family:?}");
         }
     }
 }

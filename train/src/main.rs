@@ -1,56 +1,43 @@
-//! Trains and evaluates the autopilot's learned policy. `README.md` describes the method.
+//! Evaluates the autopilot's policies. `README.md` describes the method.
 
+mod calibrate;
 mod cluster;
 mod evaluate;
 mod fluid;
-mod ppo;
-mod scenario;
+mod held_out;
 mod time;
+mod trace;
+mod training;
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use anyhow::{Context as _, Result};
-use autopilot::Model;
 use clap::Parser;
 
-/// Trains and evaluates the autopilot's learned policy.
+/// Evaluates the autopilot's policies.
 #[derive(Parser)]
 enum Command {
+    /// Compare the policies on the held-out families, on the real driver
+    Evaluate,
+    /// Compare the policies on the training families
+    Validate {
+        /// Traces of each family
+        #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+        seeds: u64,
+        /// Use the real driver instead of the fast model
+        #[arg(long)]
+        driver: bool,
+    },
     /// Compare the latency model with the real driver
     Calibrate,
-    /// Search for the optimizer's best settings on the training traces
-    Tune,
-    /// Measure how long the pilot takes to decide one range, with nine members and the built-in model
+    /// Measure how long the pilot takes to decide one range, with nine members
     Time,
-    /// Train a model, write it to a file, and show how it does on fresh traces of the training families
-    Train {
-        file: PathBuf,
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        #[arg(long, default_value_t = 1000)]
-        iterations: usize,
-    },
-    /// Compare a model with the other policies on the held-out traces
-    Evaluate { file: PathBuf },
 }
 
-fn main() -> Result<()> {
+fn main() {
     match Command::parse() {
-        Command::Calibrate => evaluate::calibrate(),
-        Command::Tune => fluid::tune(),
-        Command::Time => time::decisions(&Arc::new(Model::builtin().context("cannot use the built-in model")?)),
-        Command::Train { file, seed, iterations } => {
-            let bytes = ppo::train(seed, iterations)?;
-            std::fs::write(&file, bytes).with_context(|| format!("cannot write {}", file.display()))?;
-            evaluate::validate(&load(&file)?);
+        Command::Evaluate => evaluate::held_out(),
+        Command::Validate { seeds, driver } => {
+            evaluate::validate(seeds, if driver { cluster::run } else { fluid::run })
         }
-        Command::Evaluate { file } => evaluate::held_out(&load(&file)?),
+        Command::Calibrate => calibrate::latencies(),
+        Command::Time => time::decisions(),
     }
-    Ok(())
-}
-
-fn load(file: &Path) -> Result<Arc<Model>> {
-    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Ok(Arc::new(Model::from_bytes(&bytes).with_context(|| format!("cannot use {}", file.display()))?))
 }

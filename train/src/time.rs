@@ -1,15 +1,14 @@
 //! Times the pilot's rounds where they cost most: both policies run, and nine members all read and write every range.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use autopilot::{Access, Fallback, Model, Observer, Pilot, Report, Round, Statistics};
+use autopilot::{Access, Fallback, Observer, Pilot, Report, Round, Statistics};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use types::ReplicaId;
 use types::command::AutopilotMode;
 
-use crate::scenario::training_regions;
+use crate::trace::{TRAINING_REGIONS, random_regions};
 
 const MEMBERS: usize = 9;
 /// Rounds before the measurement, in which every member becomes a possible holder.
@@ -17,24 +16,24 @@ const WARM_UP_ROUNDS: u64 = 10;
 const ROUNDS: u64 = 100;
 
 /// Prints the time of `Pilot::decide`, divided by the number of ranges.
-pub fn decisions(model: &Arc<Model>) {
+pub fn decisions() {
     println!("| Ranges | Median per range, ms | Maximum per range, ms | Fallback |");
     println!("| ---: | ---: | ---: | --- |");
     for ranges in [1, 64] {
-        let (mut times_ms, fallback) = measure(model, ranges);
+        let (mut times_ms, fallback) = measure(ranges);
         times_ms.sort_by(f64::total_cmp);
         let (median, maximum) = (times_ms[times_ms.len() / 2], times_ms[times_ms.len() - 1]);
         println!("| {ranges} | {median:.3} | {maximum:.3} | {} |", fallback.map_or("none", Fallback::name));
     }
 }
 
-/// The milliseconds per range of each round, and the first reason why the model did not run, if there was one.
-fn measure(model: &Arc<Model>, ranges: usize) -> (Vec<f64>, Option<Fallback>) {
+/// The milliseconds per range of each round, and the first reason why the learned policy did not run, if there was one.
+fn measure(ranges: usize) -> (Vec<f64>, Option<Fallback>) {
     let mut random = ChaCha8Rng::seed_from_u64(0);
-    let round_trips_ms = training_regions(MEMBERS, &mut random);
+    let round_trips_ms = random_regions(TRAINING_REGIONS, MEMBERS, &mut random);
     let members: Vec<ReplicaId> = (1..).take(MEMBERS).map(ReplicaId).collect();
     let observers: Vec<Observer> = members.iter().map(|_| Observer::default()).collect();
-    let (mut pilot, began) = (Pilot::new(Some(model.clone()), 1), Instant::now());
+    let (mut pilot, began) = (Pilot::new(None, 1), Instant::now());
     let (mut times_ms, mut first_fallback) = (Vec::new(), None);
     for number in 0..WARM_UP_ROUNDS + ROUNDS {
         let (plan, mut reports) = (pilot.plan().unwrap_or_default(), Vec::new());

@@ -1,0 +1,156 @@
+//! The held-out families. No policy may be tuned on them: `README.md` has the rules.
+
+use std::f64::consts::TAU;
+
+use rand::seq::SliceRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use crate::trace::{HELD_OUT_REGIONS, Kind, Request, Round, Trace, log_uniform, random_regions};
+
+/// The evaluation uses consecutive seeds from this one.
+pub const FIRST_SEED: u64 = 7_000_000;
+pub const ROUNDS: usize = 240;
+/// The length of the files in `recorded/`.
+const RECORDED_ROUNDS: usize = 360;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Family {
+    /// Each region is busy in its own daytime. A day lasts 50 to 110 s, and no two days are equally busy.
+    DailyCycles,
+    /// Over a steady load, one to three crowds of readers arrive in a region within seconds, and fade.
+    FlashCrowds,
+    /// Beside steady readers, a job in one region first reads and then writes, every 25 to 60 s.
+    BatchJobs,
+    /// Three hosts back up to one repository, and prune, check and restore it.
+    Restic,
+    /// One site publishes a tree of files, and two mirror it.
+    Rclone,
+    /// Two sites append to a Delta table, and a third queries it.
+    Delta,
+}
+
+/// A member's reads and writes per second, in a round.
+type Rates = Box<dyn Fn(usize, usize) -> (f64, f64)>;
+
+impl Family {
+    pub const ALL: [Self; 6] =
+        [Self::DailyCycles, Self::FlashCrowds, Self::BatchJobs, Self::Restic, Self::Rclone, Self::Delta];
+
+    pub fn trace(self, seed: u64) -> Trace {
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        random.set_stream(100 + self as u64);
+        let members = [3, 5][seed as usize % 2];
+        let round_trips = random_regions(HELD_OUT_REGIONS, members, random);
+        let faults = random.random_range(1..=(members - 1) / 2);
+        let idle = (0..ROUNDS).map(|_| Round::idle(&round_trips, faults)).collect();
+        let rounds = match self {
+            Self::DailyCycles => draw(idle, &daily_cycles(members, random), random),
+            Self::FlashCrowds => draw(idle, &flash_crowds(members, random), random),
+            Self::BatchJobs => draw(idle, &batch_jobs(members, random), random),
+            Self::Restic => replay(idle, include_str!("../recorded/restic.csv"), random),
+            Self::Rclone => replay(idle, include_str!("../recorded/rclone.csv"), random),
+            Self::Delta => replay(idle, include_str!("../recorded/delta.csv"), random),
+        };
+        Trace { members, faults, rounds }
+    }
+}
+
+fn draw(idle: Vec<Round>, rates: &Rates, random: &mut ChaCha8Rng) -> Vec<Round> {
+    let keys = [30, 1000, 1000, 100_000][random.random_range(0..4)];
+    let round = |(second, round): (usize, Round)| round.draw(|member| rates(second, member), ("", keys), random);
+    idle.into_iter().enumerate().map(round).collect()
+}
+
+fn daily_cycles(members: usize, random: &mut ChaCha8Rng) -> Rates {
+    let (rate, write_share) = (log_uniform(random, (8.0, 80.0)), log_uniform(random, (0.03, 0.5)));
+    let (day, night) = (random.random_range(50.0..110.0), log_uniform(random, (0.01, 0.15)));
+    let region = |_| {
+        let (zone, size) = (random.random_range(0.0..1.0), log_uniform(random, (0.3, 1.0)));
+        (zone, [(); 8].map(|()| size * random.random_range(0.8..1.2)))
+    };
+    let regions: Vec<(f64, [f64; 8])> = (0..members).map(region).collect();
+    Box::new(move |second, member| {
+        let (zone, peaks) = regions[member];
+        let days = second as f64 / day + zone;
+        let daylight = (0.2 - (TAU * days).cos()).max(0.0) / 1.2;
+        let requests = rate * peaks[days as usize] * (night + daylight);
+        (requests * (1.0 - write_share), requests * write_share)
+    })
+}
+
+fn flash_crowds(members: usize, random: &mut ChaCha8Rng) -> Rates {
+    let (rate, write_share) = (log_uniform(random, (3.0, 20.0)), log_uniform(random, (0.1, 0.7)));
+    let weights: Vec<f64> = (0..members).map(|_| log_uniform(random, (0.03, 1.0))).collect();
+    let count = random.random_range(1..=3);
+    let crowd = |_| {
+        let (member, start) = (random.random_range(0..members), random.random_range(20.0..200.0));
+        let (ramp, fade) = (random.random_range(1.0..8.0), random.random_range(8.0..30.0));
+        (member, start, ramp, fade, log_uniform(random, (4.0, 15.0)))
+    };
+    let crowds: Vec<(usize, f64, f64, f64, f64)> = (0..count).map(crowd).collect();
+    Box::new(move |second, member| {
+        let height = |&(_, start, ramp, fade, peak): &(usize, f64, f64, f64, f64)| {
+            let since = (second as f64 - start).max(0.0);
+            peak * (since / ramp).min(1.0) * (-(since - ramp).max(0.0) / fade).exp()
+        };
+        let crowded: f64 = crowds.iter().filter(|crowd| crowd.0 == member).map(height).sum();
+        (rate * (weights[member] * (1.0 - write_share) + crowded), rate * weights[member] * write_share)
+    })
+}
+
+fn batch_jobs(members: usize, random: &mut ChaCha8Rng) -> Rates {
+    let (rate, period) = (log_uniform(random, (4.0, 25.0)), random.random_range(25..=60));
+    let (worker, job_rate) = (random.random_range(0..members), rate * log_uniform(random, (2.0, 8.0)));
+    let (reading, writing) = (random.random_range(2..=6), random.random_range(4..=12));
+    let weights: Vec<f64> = (0..members).map(|_| log_uniform(random, (0.05, 0.6))).collect();
+    let first = random.random_range(0..period);
+    // A scheduler starts a job up to two seconds late.
+    let starts: Vec<usize> = (first..ROUNDS).step_by(period).map(|due| due + random.random_range(0..=2)).collect();
+    Box::new(move |second, member| {
+        let (reads, writes) = (rate * weights[member], 0.03 * rate * weights[member]);
+        match starts.iter().rev().find_map(|start| second.checked_sub(*start)).filter(|_| member == worker) {
+            Some(since) if since < reading => (reads + job_rate, writes),
+            Some(since) if since < reading + writing => (reads, writes + job_rate),
+            _ => (reads, writes),
+        }
+    })
+}
+
+/// A random stretch of a recording, with its three sites at random members.
+fn replay(mut rounds: Vec<Round>, recording: &'static str, random: &mut ChaCha8Rng) -> Vec<Round> {
+    let mut members: Vec<usize> = (0..rounds[0].network.size()).collect();
+    members.shuffle(random);
+    let from_ms = random.random_range(0..(RECORDED_ROUNDS - ROUNDS) * 1000);
+    for line in recording.lines().skip(1) {
+        let cells: Vec<&'static str> = line.split(',').collect();
+        let number = |column: usize| cells[column].parse::<usize>().expect("a number");
+        let kind = match cells[2] {
+            "read" => Kind::Read,
+            "list" => Kind::List,
+            _ => Kind::Write,
+        };
+        if let Some(ms) = number(0).checked_sub(from_ms).filter(|ms| *ms < ROUNDS * 1000) {
+            let (offset_ns, member) = ((ms % 1000 * 1_000_000) as u32, members[number(1)]);
+            let request = Request { offset_ns, member, kind, directory: cells[3], key: number(4) as u32 };
+            rounds[ms / 1000].requests.push(request);
+        }
+    }
+    rounds
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_trace_has_reads_and_writes_and_depends_only_on_its_seed() {
+        for (family, seed) in Family::ALL.into_iter().flat_map(|family| (0..4).map(move |seed| (family, seed))) {
+            let requests = |seed| family.trace(seed).rounds.into_iter().flat_map(|round| round.requests);
+            for kind in [Kind::Read, Kind::Write] {
+                assert!(requests(seed).filter(|request| request.kind == kind).count() > 20, "{family:?} {kind:?}");
+            }
+            assert!(requests(seed).eq(requests(seed)) && !requests(seed).eq(requests(seed + 2)), "{family:?}");
+        }
+    }
+}
