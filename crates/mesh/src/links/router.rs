@@ -272,6 +272,7 @@ impl Routed {
             });
         };
         hop.packet_len_max.fetch_max(path.current_mtu.into(), Ordering::Relaxed);
+        hop.monitor.lock().observe_acks(stats.frame_rx.acks, is_direct, now);
         let is_due = hop.monitor.lock().is_probe_due(stats.udp_tx.bytes + stats.udp_rx.bytes, now);
         if is_due {
             hop.probe(socket, now);

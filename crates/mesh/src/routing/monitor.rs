@@ -9,10 +9,21 @@ use super::Measurement;
 const WINDOW: u32 = 128;
 /// A path without traffic and without loss is probed at this multiple of the interval.
 const IDLE_INTERVALS: u32 = 10;
+/// A path whose traffic is being acknowledged is probed at this multiple of the interval.
+const ACKNOWLEDGED_INTERVALS: u32 = 4;
+/// Acknowledgements excuse missing echoes for this many timeouts. They do not prove the way back, since the peer may send
+/// them through a relay.
+const ACKNOWLEDGED_TIMEOUTS: u32 = 5;
 /// A path is probed in every interval until it has this many probes.
 const PROBES_MIN: usize = 8;
 /// A link that carries this many bytes in one interval has traffic. Heartbeats stay well below it.
 const TRAFFIC_LEN_MIN: u64 = 1024;
+/// A link that carries this many bytes in one interval may fill a queue by itself.
+const HEAVY_TRAFFIC_LEN_MIN: u64 = 2048;
+/// A round trip this far above the shortest one has met a queue.
+const QUEUEING_MIN: Duration = Duration::from_millis(10);
+/// The probes on each side of a lost one that show whether it met a queue.
+const NEIGHBOURS: usize = 2;
 /// A path that loses more than this share of at least [`LOSS_SAMPLES_MIN`] probes counts as down.
 const USABLE_LOSS_PERMILLE_MAX: usize = 500;
 /// With fewer probes, one loss would look like a high loss rate.
@@ -23,6 +34,8 @@ struct Probe {
     number: u64,
     sent: Duration,
     round_trip: Option<Duration>,
+    /// Whether the link carried heavy traffic when it was sent.
+    is_under_load: bool,
 }
 
 /// Tracks the probes of one direct path.
@@ -43,6 +56,10 @@ pub(crate) struct PathMonitor {
     bandwidth_kib_per_s: u32,
     /// The bytes that the link had carried one interval ago.
     carried_len: u64,
+    is_under_load: bool,
+    /// The acknowledgements that the link had received one interval ago, and when it last received one on this path.
+    acks: u64,
+    last_ack: Option<Duration>,
 }
 
 impl PathMonitor {
@@ -61,25 +78,41 @@ impl PathMonitor {
             has_echo: false,
             bandwidth_kib_per_s: 0,
             carried_len: 0,
+            is_under_load: false,
+            acks: 0,
+            last_ack: None,
+        }
+    }
+
+    /// Records how many acknowledgements the link has received. `is_direct`: it sends on this path.
+    pub(crate) fn observe_acks(&mut self, acks: u64, is_direct: bool, now: Duration) {
+        if std::mem::replace(&mut self.acks, acks) != acks && is_direct {
+            self.last_ack = Some(now);
         }
     }
 
     /// Whether to send a probe in this interval. `carried_len` counts the bytes of the link in both directions.
     ///
-    /// A failure matters only to traffic, and traffic or a missing echo restores the full rate. So a write waits no
-    /// longer for a new route than if the path had failed just as the write began.
+    /// A failure matters only to traffic, and unacknowledged traffic or a missing echo restores the full rate. So a write
+    /// waits no longer for a new route than if the path had failed just as the write began.
     pub(crate) fn is_probe_due(&mut self, carried_len: u64, now: Duration) -> bool {
-        let before = std::mem::replace(&mut self.carried_len, carried_len);
-        if carried_len.saturating_sub(before) >= TRAFFIC_LEN_MIN || self.probes.len() < PROBES_MIN {
+        let traffic_len = carried_len.saturating_sub(std::mem::replace(&mut self.carried_len, carried_len));
+        self.is_under_load = traffic_len >= HEAVY_TRAFFIC_LEN_MIN;
+        let is_idle = traffic_len < TRAFFIC_LEN_MIN;
+        if self.probes.len() < PROBES_MIN || !(is_idle || self.last_ack == Some(now)) {
             return true;
         }
         let round_trip = self.round_trip();
         let timeout = round_trip + self.interval / 2;
-        let is_missing = |probe: &Probe| probe.round_trip.is_none() && probe.sent + timeout <= now;
-        let is_old = |last: &Probe| last.sent + self.interval * IDLE_INTERVALS <= now + self.interval / 2;
-        let is_due = self.probes.back().is_some_and(is_old) || self.probes.iter().any(is_missing);
+        let is_missing = |(at, probe): (usize, &Probe)| {
+            probe.round_trip.is_none() && probe.sent + timeout <= now && !self.met_own_queue(at, round_trip)
+        };
+        let pause = self.interval * if is_idle { IDLE_INTERVALS } else { ACKNOWLEDGED_INTERVALS };
+        let is_old = |last: &Probe| last.sent + pause <= now + self.interval / 2;
+        let is_due = self.probes.back().is_some_and(is_old) || self.probes.iter().enumerate().any(is_missing);
         if !is_due {
-            self.omitted_echo = now + round_trip;
+            // An acknowledgement stands in for an echo that has just arrived.
+            self.omitted_echo = self.omitted_echo.max(if is_idle { now + round_trip } else { now });
         }
         is_due
     }
@@ -90,7 +123,7 @@ impl PathMonitor {
         while self.probes.len() >= PROBES_MIN && self.probes.front().is_some_and(|first| first.sent + window <= now) {
             self.probes.pop_front();
         }
-        self.probes.push_back(Probe { number, sent: now, round_trip: None });
+        self.probes.push_back(Probe { number, sent: now, round_trip: None, is_under_load: self.is_under_load });
         self.sent_since_echo = self.sent_since_echo.saturating_add(1);
     }
 
@@ -100,7 +133,7 @@ impl PathMonitor {
         let Some(at) = self.probes.iter().rposition(is_open) else { return };
         self.probes[at].round_trip = Some(now.saturating_sub(self.probes[at].sent));
         // The probes of an outage say nothing about the loss rate after it.
-        if !self.has_echo || self.is_silent(now) {
+        if !self.has_echo || self.silence(now).is_some() {
             self.probes.drain(..at);
         }
         (self.last_echo, self.sent_since_echo, self.has_echo) = (now, 0, true);
@@ -112,10 +145,11 @@ impl PathMonitor {
         self.bandwidth_kib_per_s = self.bandwidth_kib_per_s.max(u32::try_from(rate).unwrap_or(u32::MAX));
     }
 
-    /// Whether no echo has arrived for the failure timeout.
+    /// Whether no echo has arrived for the failure timeout. A burst that overflows a router's queue also drops the probes,
+    /// so a path that delivers the link's own packets gets more time.
     pub(crate) fn is_silent(&self, now: Duration) -> bool {
-        let silence = now.saturating_sub(self.last_echo.max(self.omitted_echo));
-        self.sent_since_echo >= self.missed_max && silence >= self.timeout
+        let is_delivering = self.last_ack.is_some_and(|at| now < at + self.timeout / 2);
+        self.silence(now).is_some_and(|silence| !is_delivering || silence >= self.timeout * ACKNOWLEDGED_TIMEOUTS)
     }
 
     /// The time of the last echo, if the path is silent.
@@ -129,15 +163,29 @@ impl PathMonitor {
             return None;
         }
         let round_trip = self.round_trip();
-        let overdue = self.probes.iter().filter(|probe| probe.sent + 2 * round_trip + self.timeout <= self.last_echo);
-        let (count, lost) =
-            overdue.fold((0, 0), |(count, lost), probe| (count + 1, lost + usize::from(probe.round_trip.is_none())));
-        let loss_permille = lost * 1000 / count.max(LOSS_SAMPLES_MIN);
-        (loss_permille <= USABLE_LOSS_PERMILLE_MAX).then(|| Measurement {
+        let count = self.probes.partition_point(|probe| probe.sent + 2 * round_trip + self.timeout <= self.last_echo);
+        let lost = || (0..count).filter(|at| self.probes[*at].round_trip.is_none());
+        let permille = |lost: usize| lost * 1000 / count.max(LOSS_SAMPLES_MIN);
+        let loss_permille = permille(lost().filter(|at| !self.met_own_queue(*at, round_trip)).count());
+        (permille(lost().count()) <= USABLE_LOSS_PERMILLE_MAX).then(|| Measurement {
             round_trip_us: u32::try_from(round_trip.as_micros()).unwrap_or(u32::MAX),
             loss_permille: u16::try_from(loss_permille).unwrap_or(1000),
             bandwidth_kib_per_s: self.bandwidth_kib_per_s,
         })
+    }
+
+    /// For how long no echo has arrived, once that exceeds the timeout.
+    fn silence(&self, now: Duration) -> Option<Duration> {
+        let silence = now.saturating_sub(self.last_echo.max(self.omitted_echo));
+        (self.sent_since_echo >= self.missed_max && silence >= self.timeout).then_some(silence)
+    }
+
+    /// Whether a probe was sent into a queue that the link's own traffic explains. Its loss must not raise the path's cost:
+    /// the traffic would move to a relay, load two links instead of one, and overload those too.
+    fn met_own_queue(&self, at: usize, shortest: Duration) -> bool {
+        let mut near = self.probes.iter().take(at + NEIGHBOURS + 1).skip(at.saturating_sub(NEIGHBOURS));
+        self.probes[at].is_under_load
+            && near.any(|probe| probe.round_trip.is_some_and(|round_trip| round_trip >= shortest + QUEUEING_MIN))
     }
 
     fn round_trip(&self) -> Duration {
@@ -242,6 +290,57 @@ mod tests {
             }
             assert!(monitor.measurement(now).is_some(), "down in interval {number}");
         }
+    }
+
+    /// Like [`run`], while acknowledgements arrive in every interval.
+    fn run_acknowledged(
+        monitor: &mut PathMonitor,
+        intervals: Range<u64>,
+        len: u64,
+        round_trip_ms: impl Fn(u64) -> Option<u64>,
+    ) -> usize {
+        let is_probed = |number: &u64| {
+            monitor.observe_acks(monitor.acks + 1, true, ms(number * 50));
+            let is_due = monitor.is_probe_due(monitor.carried_len + len, ms(number * 50));
+            if is_due {
+                probe(monitor, *number..number + 1, &round_trip_ms);
+            }
+            is_due
+        };
+        intervals.filter(is_probed).count()
+    }
+
+    #[test]
+    fn acknowledged_traffic_needs_fewer_probes_and_a_cut_is_still_found_in_one_timeout() {
+        let mut monitor = monitor();
+        run_acknowledged(&mut monitor, 0..200, 5_000, |_| Some(20));
+        assert_eq!(run_acknowledged(&mut monitor, 200..400, 5_000, |_| Some(20)), 50);
+        assert_eq!(run(&mut monitor, 400..409, 5_000, false), 9);
+        assert!(monitor.is_silent(ms(400 * 50 + 400)));
+    }
+
+    #[test]
+    fn only_loss_in_the_links_own_queue_is_free() {
+        for (len, queue_ms, is_free) in [(6_000, 40, true), (6_000, 0, false), (1_500, 40, false)] {
+            let mut monitor = monitor();
+            let fate = |number: u64| (number % 5 != 0).then_some(if number % 7 == 1 { 20 } else { 20 + queue_ms });
+            run_acknowledged(&mut monitor, 0..600, len, fate);
+            let loss_permille = monitor.measurement(ms(30_000)).unwrap().loss_permille;
+            assert!(
+                if is_free { loss_permille == 0 } else { loss_permille > 150 },
+                "{len}, {queue_ms}: {loss_permille}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_path_that_delivers_traffic_survives_two_seconds_without_an_echo() {
+        let mut monitor = monitor();
+        run_acknowledged(&mut monitor, 0..200, 6_000, |_| Some(20));
+        run_acknowledged(&mut monitor, 200..230, 6_000, |_| None);
+        assert!(monitor.measurement(ms(230 * 50)).is_some());
+        run_acknowledged(&mut monitor, 230..250, 6_000, |_| None);
+        assert_eq!(monitor.measurement(ms(250 * 50)), None);
     }
 
     #[test]
