@@ -249,6 +249,22 @@ test("changes the settings of a bucket", async () => {
   await expect(page.getByText("2 buckets")).toBeVisible();
 });
 
+test("adds, drains and removes a disk", async () => {
+  const path = cluster.path("disk<b>");
+  const confirmed = { [`Type ${path} to confirm`]: path };
+  mkdirSync(path);
+  await visit(page, "storage");
+  await button("Add a disk").click();
+  await submit("Test and add", { Path: path });
+  await expect(row(path)).toContainText("Online");
+  await button(`Drain ${path}`).click();
+  await submit("Drain", confirmed);
+  await expect(row(path)).toContainText("Drained");
+  await button(`Remove ${path}`).click();
+  await submit("Remove", confirmed);
+  await expect(page.getByText("No disks")).toBeVisible();
+});
+
 test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
   await visit(page, "storage");
   for (const name of ["north", "south"]) {

@@ -49,6 +49,20 @@ interface Vault {
   monthly?: { requests: number; egress_bytes: number } | null;
 }
 
+interface Disk {
+  path: string;
+  state: string;
+  trouble: string | null;
+  draining: boolean;
+  drained: boolean;
+  drain_trouble: string | null;
+  shares_file_system_with: string | null;
+  total_bytes: number;
+  free_bytes: number;
+  stored_bytes: number | null;
+  errors: number;
+}
+
 interface Health {
   reachable: number;
   unreachable: number[];
@@ -56,6 +70,7 @@ interface Health {
   repair: RepairReport | null;
   scrubbed_ms: number | null;
   scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
+  disks?: Disk[];
   vaults: Vault[];
 }
 
@@ -118,6 +133,7 @@ interface Activity {
   reason: string | null;
   disk_free: number;
   disk_reserve: number;
+  disk_states?: Record<string, string>;
   clock_offset_ms?: number | null;
   traffic: {
     reads: number[];

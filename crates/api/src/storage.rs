@@ -107,6 +107,8 @@ pub struct Health {
     pub scrubbed_ms: Option<u64>,
     /// Whether the background scrub meets its period; absent before release 0.3.0.
     pub scrub: Option<ScrubPace>,
+    /// The disks of the node; absent before release 0.3.0.
+    pub disks: Option<Vec<crate::disks::Disk>>,
     /// The vaults.
     pub vaults: Vec<Vault>,
     /// Bytes in the disk cache of remote chunks.

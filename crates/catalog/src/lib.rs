@@ -33,6 +33,7 @@ pub mod zone;
 pub use check::is_bucket_name;
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
+pub use logic::LOGIC_WITH_DISKS;
 pub use logic::LOGIC_WITH_DRAINS;
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::LOGIC_WITH_KEY_STATE;

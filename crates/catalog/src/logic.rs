@@ -24,6 +24,8 @@ pub const LOGIC_VERSION: u32 = 6;
 pub const LOGIC_WITH_DRAINS: u32 = 6;
 /// The version that executes only one copy of a forwarded command ([`types::command::ForwardId`]).
 pub const LOGIC_WITH_FORWARD_IDS: u32 = 6;
+/// The version whose members may keep bodies on several disks.
+pub const LOGIC_WITH_DISKS: u32 = 6;
 /// The version that knows storage classes, customer-provided keys and the extended policy language.
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 /// The version that knows limited access keys, roles, quotas and key rotation.

@@ -15,6 +15,7 @@ mod autopilot;
 mod backup;
 mod batches;
 mod cosigned;
+mod disks;
 mod distance;
 mod echo;
 mod encryption;

@@ -73,6 +73,7 @@ async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Take
 
 fn wanted(root: &Path, name: &str) -> Restore {
     Restore {
+        disks: Vec::new(),
         backup: None,
         policy: None,
         data: root.join(name),

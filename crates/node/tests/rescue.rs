@@ -19,13 +19,14 @@ use crate::common;
 use crate::common::{bytes, create_bucket, delete, put};
 
 /// What to make of the folder of a member, in `new` beside it.
-fn of(group: &Group, replica: u32) -> Rescue {
+pub(crate) fn of(group: &Group, replica: u32) -> Rescue {
     let folder = group.folder();
     let keys = folder.join("new-keys");
     fs::create_dir_all(&keys).unwrap();
     fs::copy(folder.join("1-keys/cluster.key"), keys.join("cluster.key")).unwrap();
     Keys::open(&keys, true).unwrap();
     Rescue {
+        disks: Vec::new(),
         from: folder.join(replica.to_string()),
         from_keys: folder.join(format!("{replica}-keys")),
         group: group_of(folder, group.nodes.len() as u32, replica),

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { ago, bytes, count, counted, duration, placement, words } from "../format.js";
 import { href, objectHref, reload } from "../router.js";
 import { badge, button, card, empty, facts, heading, live, loaded, name, stat, table } from "../ui.js";
+import { disksCard } from "./disks.js";
 
 /** Affected objects that a scrub's result lists. */
 const AFFECTED_MAX = 100;
@@ -29,6 +30,7 @@ export function storagePage({ session, signal }) {
         stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
       ),
+      disksCard(health.disks ?? [], session),
       card(
         {
           title: "Vaults",

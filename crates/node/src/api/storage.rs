@@ -13,6 +13,7 @@ use types::storage::{ConfigureStorage, Rule, VaultSpec, VaultState, is_vault_nam
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
+use super::disks::DiskStatus;
 use super::upkeep::{ScrubPace, VaultUpkeep};
 use crate::blobs::health::StorageCounters;
 use crate::blobs::vaults::{Handle, VaultTraffic};
@@ -42,6 +43,8 @@ pub struct HealthStatus {
     pub scrubbed_ms: Option<u64>,
     /// Whether the background scrub meets its period.
     pub scrub: ScrubPace,
+    /// The disks of this node.
+    pub disks: Vec<DiskStatus>,
     /// The external vaults.
     pub vaults: Vec<VaultStatus>,
     /// Bytes in the disk cache of remote chunks.
@@ -183,6 +186,7 @@ impl Node {
             reachable: membership.members.len() - unreachable.len(),
             failures_tolerated: membership.f.saturating_sub(u32::try_from(unreachable.len()).unwrap_or(u32::MAX)),
             unreachable,
+            disks: self.disks(),
             vaults: statuses.collect(),
             repair_is_current: repair
                 .as_ref()

@@ -82,9 +82,13 @@ impl Health {
     }
 
     pub(crate) fn suspect(&self, chunk: WireChunk) {
+        self.suspect_index((chunk.placement, chunk.index));
+    }
+
+    pub(crate) fn suspect_index(&self, chunk: (PlacementId, u32)) {
         let mut suspects = self.suspects.lock();
         if suspects.len() < SUSPECTS_MAX {
-            suspects.insert((chunk.placement, chunk.index));
+            suspects.insert(chunk);
         }
     }
 
