@@ -24,7 +24,6 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 )]
 #[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
 #[x_kube(validation = Rule::new("has(self.join) == has(oldSelf.join)").message("join cannot be added or removed"))]
-#[x_kube(validation = Rule::new("!has(oldSelf.storage.disks) || (has(self.storage.disks) && self.storage.disks.count >= oldSelf.storage.disks.count)").message("storage.disks cannot be removed or reduced"))]
 #[x_kube(validation = Rule::new("!has(self.join) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to the whole store: set them in the resource that created it"))]
 #[x_kube(validation = Rule::new("!has(self.placement) || (has(self.vaults) && self.placement.data + self.placement.parity <= size(self.vaults))").message("placement needs at least data + parity vaults"))]
 #[serde(rename_all = "camelCase")]
@@ -146,28 +145,11 @@ pub struct Storage {
     pub class_name: Option<String>,
     /// Whether deleting the resource deletes the volumes and the credentials. Applies to those created from then on.
     pub delete_with_cluster: bool,
-    /// Further volumes of each member, for large objects.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub disks: Option<Disks>,
-}
-
-#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Disks {
-    /// Volumes for each member. Raising it restarts the members one at a time; it cannot be lowered.
-    #[schemars(range(min = 1, max = 64))]
-    pub count: u32,
-    /// The size of each new volume, such as `4Ti`.
-    #[schemars(pattern(r"^[1-9][0-9]*[MGTP]i?$"))]
-    pub size: String,
-    /// The storage class. The default is that of the Kubernetes cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub class_name: Option<String>,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false, disks: None }
+        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false }
     }
 }
 
