@@ -323,7 +323,8 @@ mod tests {
     fn only_loss_in_the_links_own_queue_is_free() {
         for (len, queue_ms, is_free) in [(6_000, 40, true), (6_000, 0, false), (1_500, 40, false)] {
             let mut monitor = monitor();
-            let fate = |number: u64| (number % 5 != 0).then_some(if number % 7 == 1 { 20 } else { 20 + queue_ms });
+            let fate =
+                |number: u64| (!number.is_multiple_of(5)).then_some(if number % 7 == 1 { 20 } else { 20 + queue_ms });
             run_acknowledged(&mut monitor, 0..600, len, fate);
             let loss_permille = monitor.measurement(ms(30_000)).unwrap().loss_permille;
             assert!(
