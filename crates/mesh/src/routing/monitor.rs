@@ -57,6 +57,8 @@ pub(crate) struct PathMonitor {
     /// The bytes that the link had carried one interval ago.
     carried_len: u64,
     is_under_load: bool,
+    /// Whether the link sends on this path.
+    is_direct: bool,
     /// The acknowledgements that the link had received one interval ago, and when it last received one on this path.
     acks: u64,
     last_ack: Option<Duration>,
@@ -79,6 +81,7 @@ impl PathMonitor {
             bandwidth_kib_per_s: 0,
             carried_len: 0,
             is_under_load: false,
+            is_direct: true,
             acks: 0,
             last_ack: None,
         }
@@ -86,6 +89,7 @@ impl PathMonitor {
 
     /// Records how many acknowledgements the link has received. `is_direct`: it sends on this path.
     pub(crate) fn observe_acks(&mut self, acks: u64, is_direct: bool, now: Duration) {
+        self.is_direct = is_direct;
         if std::mem::replace(&mut self.acks, acks) != acks && is_direct {
             self.last_ack = Some(now);
         }
@@ -97,15 +101,19 @@ impl PathMonitor {
     /// waits no longer for a new route than if the path had failed just as the write began.
     pub(crate) fn is_probe_due(&mut self, carried_len: u64, now: Duration) -> bool {
         let traffic_len = carried_len.saturating_sub(std::mem::replace(&mut self.carried_len, carried_len));
-        self.is_under_load = traffic_len >= HEAVY_TRAFFIC_LEN_MIN;
+        self.is_under_load = self.is_direct && traffic_len >= HEAVY_TRAFFIC_LEN_MIN;
         let is_idle = traffic_len < TRAFFIC_LEN_MIN;
-        if self.probes.len() < PROBES_MIN || !(is_idle || self.last_ack == Some(now)) {
+        let round_trip = self.round_trip();
+        // On a longer path, the echoes of the full rate would return too late when acknowledgements pause.
+        let is_acknowledged = self.last_ack == Some(now) && round_trip < self.timeout;
+        if self.probes.len() < PROBES_MIN || !(is_idle || is_acknowledged) {
             return true;
         }
-        let round_trip = self.round_trip();
         let timeout = round_trip + self.interval / 2;
         let is_missing = |(at, probe): (usize, &Probe)| {
-            probe.round_trip.is_none() && probe.sent + timeout <= now && !self.met_own_queue(at, round_trip)
+            probe.round_trip.is_none()
+                && probe.sent + timeout <= now
+                && !(is_acknowledged && self.met_own_queue(at, round_trip))
         };
         let pause = self.interval * if is_idle { IDLE_INTERVALS } else { ACKNOWLEDGED_INTERVALS };
         let is_old = |last: &Probe| last.sent + pause <= now + self.interval / 2;
@@ -133,8 +141,12 @@ impl PathMonitor {
         let Some(at) = self.probes.iter().rposition(is_open) else { return };
         self.probes[at].round_trip = Some(now.saturating_sub(self.probes[at].sent));
         // The probes of an outage say nothing about the loss rate after it.
-        if !self.has_echo || self.silence(now).is_some() {
+        if !self.has_echo || self.is_silent(now) {
             self.probes.drain(..at);
+        } else if self.silence(now).is_some() {
+            // The path stayed up. Its earlier probes still tell the round trip without a queue.
+            let echoed = self.probes.range(..at).rposition(|probe| probe.round_trip.is_some());
+            self.probes.drain(echoed.map_or(0, |echoed| echoed + 1)..at);
         }
         (self.last_echo, self.sent_since_echo, self.has_echo) = (now, 0, true);
     }
@@ -342,6 +354,34 @@ mod tests {
         assert!(monitor.measurement(ms(230 * 50)).is_some());
         run_acknowledged(&mut monitor, 230..250, 6_000, |_| None);
         assert_eq!(monitor.measurement(ms(250 * 50)), None);
+    }
+
+    #[test]
+    fn a_gap_in_the_echoes_keeps_the_shortest_round_trip() {
+        let mut monitor = monitor();
+        run_acknowledged(&mut monitor, 0..200, 6_000, |_| Some(20));
+        run_acknowledged(&mut monitor, 200..230, 6_000, |_| None);
+        run_acknowledged(&mut monitor, 230..260, 6_000, |_| Some(45));
+        assert_eq!(monitor.measurement(ms(260 * 50)).unwrap().round_trip_us, 20_000);
+    }
+
+    #[test]
+    fn a_large_write_into_a_cut_path_with_jitter_restores_the_full_rate() {
+        let mut monitor = monitor();
+        probe(&mut monitor, 0..100, |number| Some(if number < 90 { 20 } else { 40 }));
+        run(&mut monitor, 100..101, 6_000, false);
+        assert_eq!(run(&mut monitor, 101..108, 300, false), 7);
+    }
+
+    #[test]
+    fn relayed_traffic_excuses_no_loss() {
+        let mut monitor = monitor();
+        monitor.observe_acks(1, false, Duration::ZERO);
+        for number in 0..200 {
+            assert!(monitor.is_probe_due(monitor.carried_len + 6_000, ms(number * 50)));
+            probe(&mut monitor, number..number + 1, |number| [None, Some(20), Some(45)][number as usize % 3]);
+        }
+        assert!(monitor.measurement(ms(10_000)).unwrap().loss_permille > 300);
     }
 
     #[test]
