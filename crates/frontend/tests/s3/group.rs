@@ -5,7 +5,7 @@ use std::time::Duration;
 use node::{Change, Secret};
 
 use crate::access::{policy, statement};
-use crate::client::{Client, Request};
+use crate::client::{Answer, Client, Request};
 use crate::cluster::{Group, within};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 
@@ -27,13 +27,26 @@ pub(crate) async fn start() -> (Group, Vec<Server>) {
     (group, servers)
 }
 
+/// Sends a request again while it is refused as unavailable, as clients do. A node refuses requests once it has not heard from
+/// the others for a second, and on a busy machine messages are held back for longer than that.
+pub(crate) async fn send_until_served(request: Request) -> Answer {
+    let deadline = std::time::Instant::now() + PATIENCE;
+    loop {
+        let response = request.clone().send().await;
+        if response.status != 503 || std::time::Instant::now() > deadline {
+            return response;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Sends requests to the third node after the first has acknowledged a change that the third has not received.
 async fn ask_late(group: &Group, near: &Client, change: Request, asked: Vec<Request>) -> Vec<u16> {
     for from in [1, 2] {
         group.net.hold(from, 3, true);
     }
     change.send().await.expect_status(204);
-    let asked: Vec<_> = asked.into_iter().map(|request| tokio::spawn(request.send())).collect();
+    let asked: Vec<_> = asked.into_iter().map(|request| tokio::spawn(send_until_served(request))).collect();
     // The requests wait for the missing change, while more is written.
     near.put("/bkt/meanwhile").body("x").send().await.expect_status(200);
     tokio::time::sleep(Duration::from_millis(100)).await;

@@ -156,7 +156,7 @@ async fn an_acknowledged_revocation_holds_at_a_node_that_has_not_heard_of_it() {
         native(&boss, "POST", "keys", &json!({ "access_key": "backdoor" })),
         temporary.put("/bkt/forbidden"),
     ];
-    let sent = requests.map(|request| tokio::spawn(request.send()));
+    let sent = requests.map(|request| tokio::spawn(crate::group::send_until_served(request)));
     tokio::time::sleep(Duration::from_millis(200)).await;
     [1, 2].into_iter().for_each(|from| group.net.hold(from, 3, false));
     let [by_keys @ .., by_session] = sent;
