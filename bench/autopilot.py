@@ -14,8 +14,18 @@ import wan
 
 # When each request was due, in seconds, and its latency in milliseconds.
 Samples = list[tuple[float, float]]
-LOADS = {"sun": "follow the sun, 95 % reads", "writes": "writes only", "uniform": "half reads, half writes", "neighbour": ""}
+LOADS = {
+    "sun": "follow the sun, 95 % reads",
+    "writes": "writes only",
+    "uniform": "half reads, half writes",
+    "neighbour": "",
+    "hot": "five contended keys",
+}
+# The most that the autopilot's latency may be, as a multiple of the best other system's.
+TARGETS = {"sun": 0.5, "hot": 1.05}
 OBJECTS = {"objects": 1000, "run": 1}
+# All regions write five keys, each key every 10 ms. The first seconds do not count.
+HOT_KEYS, HOT_RATE, HOT_WARM_UP = {"objects": 5, "pick": "uniform", "run": 3}, 500, 5
 
 
 class Autopilot(systems.DaceTwoFaults):
@@ -51,6 +61,11 @@ def measure(system: Any, options: argparse.Namespace) -> dict[str, Samples]:
         for load, op, more in [("writes", "put", {}), ("uniform", "get=50,update=50", OBJECTS)]:
             if load in options.loads:
                 found[load] = [one for log in run(system, [(region, op, each | more) for region in regions], phase / 2) for one in log]
+    if "hot" in options.loads:
+        wan.bench(system, regions[0], "get", clients=64, requests=1, warm_up=0, **HOT_KEYS)()
+        hot = [(region, "update", HOT_KEYS | {"rate": HOT_RATE / len(regions)}) for region in regions]
+        logs = run(system, hot, HOT_WARM_UP + phase / 4)
+        found["hot"] = [(due, ms) for log in logs for due, ms in log if due >= HOT_WARM_UP]
     if "sun" in options.loads:
         found["sun"] = []
         for number, region in enumerate(regions):
@@ -66,7 +81,7 @@ def report(results: dict[str, dict[str, Samples]], path: pathlib.Path) -> bool:
     titles = {load: title for load, title in LOADS.items() if title} | {"neighbour writes": "writes beside a leased prefix"}
     for load, title in titles.items():
         others = [found[load] for name, found in means.items() if name != "autopilot" and load in found]
-        share = 0.5 if load == "sun" else 1.03
+        share = TARGETS.get(load, 1.03)
         verdict = "" if load not in own or not others else "pass" if own[load] <= share * min(others) else "FAIL"
         met &= verdict != "FAIL"
         rows.append([title, *(f"{found[load]:.1f}" if load in found else "" for found in means.values()), f"{share} x", verdict])
@@ -109,7 +124,7 @@ def main() -> None:
     parser.add_argument("--etcd", type=pathlib.Path, help="the directory of etcd and etcdctl")
     parser.add_argument("--set", default="gcp3", choices=list(wan.SETS), help="the regions")
     parser.add_argument("--systems", default=",".join(SYSTEMS), help="some of %(default)s")
-    parser.add_argument("--loads", default=",".join(LOADS), help="some of %(default)s")
+    parser.add_argument("--loads", default="sun,writes,uniform,neighbour", help="some of %(default)s,hot")
     parser.add_argument("--phase", type=float, default=120, help="seconds that the load stays in a region")
     parser.add_argument("--rate", type=float, default=60, help="requests a second in all")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table and the plot go")

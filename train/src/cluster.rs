@@ -82,7 +82,7 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
         events: BTreeMap::new(),
         sequence: 0,
         now_ns: 0,
-        pilot: Pilot::new(None, 1),
+        pilot: Pilot::new(1),
         pending: None,
         scheduled: Choice::default(),
         decisions: 0.0,
@@ -263,7 +263,9 @@ impl World<'_> {
 
     fn answer(&mut self, at: usize, waiter: Waiter) {
         if let Some((since_ns, request)) = waiter {
-            self.latency_ns += self.now_ns - since_ns + self.one_way_ns(at, request.member) + GATEWAY_NS;
+            let latency_ns = self.now_ns - since_ns + self.one_way_ns(at, request.member);
+            request.time(&self.members[request.member].observer, latency_ns);
+            self.latency_ns += latency_ns + GATEWAY_NS;
             self.answered += 1.0;
             return;
         }

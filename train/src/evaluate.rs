@@ -13,7 +13,7 @@ use crate::trace::Trace;
 use crate::{cluster, held_out, training};
 
 /// Paired seeds of each held-out family.
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 24;
 /// One seed in so many also runs without autopilot, with the best fixed choice and with the oracle.
 const BASELINE_SHARE: u64 = 4;
 /// The most by which the learned policy may be slower than the optimizer in any family, in percent.

@@ -64,8 +64,13 @@ impl Flight {
     pub fn new(mode: AutopilotMode, members: usize) -> Self {
         let observers: Vec<Observer> = (0..members).map(|_| Observer::default()).collect();
         observers.iter().for_each(|observer| drop(observer.take(0, &Plan::default())));
-        let pilot = Pilot::new(None, 1);
+        let pilot = Pilot::new(1);
         Self { mode, pilot, observers, plans: Default::default(), rounds: 0, cost: 0.0, decisions: 0.0 }
+    }
+
+    /// The choice for a directory in the next round.
+    pub fn choice(&self, directory: &str) -> Choice {
+        choice_of(covering(&self.plans[1], directory))
     }
 
     /// Charges for a round's requests, and then lets the pilot decide.

@@ -5,6 +5,7 @@ mod cluster;
 mod evaluate;
 mod fluid;
 mod held_out;
+mod stress;
 mod time;
 mod trace;
 mod training;
@@ -25,6 +26,10 @@ enum Command {
         #[arg(long)]
         driver: bool,
     },
+    /// Count the switches under steady loads, and measure the cost of loads that are designed to cause switches
+    Stability,
+    /// Measure five contended keys on the real driver
+    Contended,
     /// Compare the latency model with the real driver
     Calibrate,
     /// Measure how long the pilot takes to decide one range, with nine members
@@ -37,6 +42,8 @@ fn main() {
         Command::Validate { seeds, driver } => {
             evaluate::validate(seeds, if driver { cluster::run } else { fluid::run })
         }
+        Command::Stability => stress::stability(),
+        Command::Contended => stress::contended(),
         Command::Calibrate => calibrate::latencies(),
         Command::Time => time::decisions(),
     }

@@ -33,7 +33,7 @@ fn measure(ranges: usize) -> (Vec<f64>, Option<Fallback>) {
     let round_trips_ms = random_regions(TRAINING_REGIONS, MEMBERS, &mut random);
     let members: Vec<ReplicaId> = (1..).take(MEMBERS).map(ReplicaId).collect();
     let observers: Vec<Observer> = members.iter().map(|_| Observer::default()).collect();
-    let (mut pilot, began) = (Pilot::new(None, 1), Instant::now());
+    let (mut pilot, began) = (Pilot::new(1), Instant::now());
     let (mut times_ms, mut first_fallback) = (Vec::new(), None);
     for number in 0..WARM_UP_ROUNDS + ROUNDS {
         let (plan, mut reports) = (pilot.plan().unwrap_or_default(), Vec::new());

@@ -94,6 +94,14 @@ impl Request {
             Kind::Write => observer.count(Access::Write, BUCKET, &self.name()),
         }
     }
+
+    pub fn time(&self, observer: &Observer, latency_ns: u64) {
+        match self.kind {
+            Kind::Read => observer.time(Access::Read, BUCKET, &self.name(), latency_ns),
+            Kind::List => observer.time_listing(BUCKET, self.directory, latency_ns),
+            Kind::Write => observer.time(Access::Write, BUCKET, &self.name(), latency_ns),
+        }
+    }
 }
 
 /// The load of one second's requests, with their exact contention.

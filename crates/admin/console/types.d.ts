@@ -204,6 +204,15 @@ interface Explanation extends KeyRange {
   members: { replica: number; reads: number; writes: number }[];
   runner_up: Alternative | null;
   without: Alternative;
+  learning?: Learning | null;
+}
+
+interface Learning {
+  forecast: { replica: number; reads: number; writes: number }[];
+  weights: { name: string; reads: number; writes: number }[];
+  period_s: number | null;
+  is_barred: boolean;
+  last_change: { predicted_saving_ms: number; measured_saving_ms: number | null } | null;
 }
 
 interface Decision extends Choice {
@@ -220,7 +229,13 @@ interface Decision extends Choice {
 interface AutopilotStatus {
   mode: string;
   pilot: number | null;
-  piloting: { fallback: string | null; off_ms: number; optimizer_ms: number; learned_ms: number } | null;
+  piloting: {
+    fallback: string | null;
+    off_ms: number;
+    optimizer_ms: number;
+    learned_ms: number;
+    measured_ms?: number | null;
+  } | null;
 }
 
 interface Autopilot {

@@ -134,6 +134,9 @@ fn pilot_state(piloting: node::Piloting) -> autopilot::Piloting {
         off_ms: Some(off_ms),
         optimizer_ms: Some(optimizer_ms),
         learned_ms: Some(learned_ms),
+        periodic_ranges: Some(periodic_ranges as u64),
+        barred_ranges: Some(barred_ranges as u64),
+        measured_ms,
         round_us,
     })
 }

@@ -35,9 +35,9 @@ pub struct AutopilotStatus {
     pub leases_held: u64,
     /// The key ranges to which the autopilot has given lease holders or a home.
     pub placements: u64,
-    /// The SHA-256 of the node's model file.
+    /// The hash that identifies the node's learned policy. In 0.2.0, that of its model file.
     pub model: Option<String>,
-    /// Why the node has no model.
+    /// Why a node of 0.2.0 has no model. Later nodes need none.
     pub model_error: Option<String>,
     /// The decisions that the node has recorded since its start.
     pub decisions: u64,
@@ -66,7 +66,7 @@ open_enum! {
 pub struct Piloting {
     /// Tracked prefixes.
     pub ranges: u64,
-    /// Why the optimizer stands in for the model.
+    /// Why the optimizer stands in for the learned policy.
     pub fallback: Option<Fallback>,
     /// The predicted mean latency of recent requests without the autopilot.
     pub off_ms: Option<f64>,
@@ -74,20 +74,26 @@ pub struct Piloting {
     pub optimizer_ms: Option<f64>,
     /// The same under the learned policy.
     pub learned_ms: Option<f64>,
+    /// Their measured mean latency; `null` without requests, and before cluster version 6. Since 0.3.0.
+    pub measured_ms: Option<f64>,
+    /// Key ranges in whose load the learned policy has found a period. Since 0.3.0.
+    pub periodic_ranges: Option<u64>,
+    /// Key ranges that it leaves without leases and home, because they have cost more than they saved. Since 0.3.0.
+    pub barred_ranges: Option<u64>,
     /// The time that the last round of decisions took.
     pub round_us: u64,
 }
 
 open_enum! {
-    /// Why the optimizer stands in for the model.
+    /// Why the optimizer stands in for the learned policy.
     Fallback {
-        /// The pilot has no usable model.
+        /// A pilot of 0.2.0 has no usable model.
         NoModel = "no_model",
-        /// The model was not trained for this cluster's size or delays.
+        /// The model of a pilot of 0.2.0 was not trained for this cluster's size or delays.
         OutOfRange = "out_of_range",
-        /// The model was too slow.
+        /// The learned policy was too slow.
         Slow = "slow",
-        /// The model did worse than the optimizer.
+        /// The learned policy did worse than the optimizer.
         Worse = "worse",
     }
 }
@@ -176,6 +182,59 @@ pub struct ExplainedRange {
     pub without: Choice,
     /// The selected ranges inside this one.
     pub parts: Vec<Range>,
+    /// What the learned policy knows of it; `null` in mode `optimizer`. Since 0.3.0.
+    pub learning: Option<Learning>,
+}
+
+/// What the learned policy knows of a key range.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Learning {
+    /// The seconds that it has observed.
+    pub observed_s: u32,
+    /// The load that it expects in the next seconds.
+    pub forecast: Vec<MemberLoad>,
+    /// The forecasts that this is mixed from.
+    pub weights: Vec<Weight>,
+    /// The period of the load, if it has one.
+    pub period_s: Option<u64>,
+    /// The measured cost of conflicts between writes, as a multiple of the latency model's.
+    pub conflict_factor: f64,
+    /// The same for reads that wait for a write.
+    pub read_wait_factor: f64,
+    /// Whether the range gets no leases and no home, because they have cost more than they saved.
+    pub is_barred: bool,
+    /// The latest change of the choice under this pilot.
+    pub last_change: Option<LastChange>,
+}
+
+/// The share of one forecast in the mixture.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Weight {
+    /// What it is based on.
+    pub name: String,
+    /// For reads.
+    pub reads: f64,
+    /// For writes.
+    pub writes: f64,
+}
+
+/// What a change of the choice was predicted to save for each request, and what it has saved.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LastChange {
+    /// The seconds since then.
+    pub age_s: u32,
+    /// The previous lease holders.
+    pub previous_leases: Vec<u32>,
+    /// The previous home.
+    pub previous_home: Option<u32>,
+    /// On the forecast of that time.
+    pub predicted_saving_ms: Option<f64>,
+    /// The requests that have been timed since.
+    pub requests: u64,
+    /// Their mean latency.
+    pub measured_ms: Option<f64>,
+    /// The latency that the previous choice would have given them, less the measured one.
+    pub measured_saving_ms: Option<f64>,
 }
 
 /// The requests to a key range that arrive at one member.
@@ -221,7 +280,7 @@ pub struct Decision {
     pub before_ms: f64,
     /// The predicted mean latency of this one.
     pub after_ms: f64,
-    /// The SHA-256 of the model file, if the learned policy decided.
+    /// The hash that identifies the learned policy, if that policy decided.
     pub model: Option<String>,
 }
 

@@ -2,8 +2,9 @@
 
 use serde::Serialize;
 
-use crate::forecast::{MEDIUM, TUNED};
+use crate::forecast::MEDIUM;
 use crate::latency::{Choice, Load, ratio};
+use crate::learner::{Learner, Saving};
 use crate::optimizer::Scores;
 use crate::pilot::Pilot;
 use crate::ranges::Range;
@@ -79,6 +80,59 @@ pub struct Explanation {
     pub without: Alternative,
     /// The selected ranges inside this one.
     pub parts: Vec<RangeSummary>,
+    /// What the learned policy knows of it, unless the mode is `optimizer`.
+    pub learning: Option<Learning>,
+}
+
+/// What the learned policy knows of a key range.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Learning {
+    /// The seconds that it has observed.
+    pub observed_s: u32,
+    /// The load that it expects in the next seconds.
+    pub forecast: Vec<MemberLoad>,
+    /// The forecasts that this is mixed from.
+    pub weights: Vec<Weight>,
+    /// The period of the load, if it has one.
+    pub period_s: Option<usize>,
+    /// The measured cost of conflicts between writes, as a multiple of the latency model's.
+    pub conflict_factor: f64,
+    /// The same for reads that wait for a write.
+    pub read_wait_factor: f64,
+    /// Whether the range gets no leases and no home, because they have cost more than they saved.
+    pub is_barred: bool,
+    /// The latest change of the choice under this pilot.
+    pub last_change: Option<LastChange>,
+}
+
+/// The share of one forecast in the mixture.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+pub struct Weight {
+    /// What it is based on.
+    pub name: &'static str,
+    /// For reads.
+    pub reads: f64,
+    /// For writes.
+    pub writes: f64,
+}
+
+/// What a change of the choice was predicted to save for each request, and what it has saved.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct LastChange {
+    /// The seconds since then.
+    pub age_s: u32,
+    /// The previous lease holders.
+    pub previous_leases: Vec<u32>,
+    /// The previous home.
+    pub previous_home: Option<u32>,
+    /// On the forecast of that time.
+    pub predicted_saving_ms: f64,
+    /// The requests that have been timed since.
+    pub requests: u64,
+    /// Their mean latency.
+    pub measured_ms: Option<f64>,
+    /// The latency that the previous choice would have given them, less the measured one.
+    pub measured_saving_ms: Option<f64>,
 }
 
 impl Pilot {
@@ -93,21 +147,57 @@ impl Pilot {
     pub fn explain(&self, name: &str) -> Option<Explanation> {
         let containing = || self.ranges.by_prefix.iter().filter(|(prefix, _)| name.starts_with(*prefix));
         let (prefix, range) = containing().find(|(_, range)| range.is_selected).or_else(|| containing().next_back())?;
-        let load = &range.forecast.views[MEDIUM];
-        let members = self.members.iter().zip(load.reads.iter().zip(&load.writes));
-        let members = members.map(|(id, (&reads, &writes))| MemberLoad { replica: id.0, reads, writes });
-        let candidates = Scores::new(&self.network, &range.forecast).shortlist(range.position).candidates;
-        let runner_up = candidates.iter().find(|other| range.is_selected && other.choice != range.position.choice);
+        let current = range.position.choice;
+        let runner_up = match range.learner.as_ref().filter(|_| self.is_learner_in_control) {
+            Some(learner) => learner.runner_up(&self.delays.network, &range.forecast, current),
+            None => {
+                let best = Scores::new(&self.network, &range.forecast).shortlist(range.position).best;
+                best.into_iter().map(|(_, choice)| choice).find(|choice| *choice != current)
+            }
+        };
         let is_part =
             |(inner, part): &(&String, &Range)| part.is_selected && *inner != prefix && inner.starts_with(prefix);
         let parts = self.ranges.by_prefix.iter().filter(is_part);
         Some(Explanation {
             range: self.summary(prefix, range),
-            members: members.collect(),
-            runner_up: runner_up.map(|other| self.alternative(range, other.choice)),
+            members: self.by_member(&range.forecast.views[MEDIUM]),
+            runner_up: runner_up.filter(|_| range.is_selected).map(|other| self.alternative(range, other)),
             without: self.alternative(range, Choice::default()),
             parts: parts.map(|(inner, part)| self.summary(inner, part)).collect(),
+            learning: range.learner.as_ref().map(|learner| self.learning(range, learner)),
         })
+    }
+
+    fn learning(&self, range: &Range, learner: &Learner) -> Learning {
+        let last_change = |Saving { previous, predicted_ms, requests, measured_ms }| {
+            let (holders, home) = self.named(previous);
+            LastChange {
+                age_s: range.position.age,
+                previous_leases: holders.iter().map(|holder| holder.0).collect(),
+                previous_home: home.map(|home| home.0),
+                predicted_saving_ms: predicted_ms,
+                requests: requests.round() as u64,
+                measured_ms: measured_ms.map(|(latency_ms, _)| latency_ms),
+                measured_saving_ms: measured_ms.map(|(_, saving_ms)| saving_ms),
+            }
+        };
+        let weights = learner.weights().into_iter().map(|(name, [reads, writes])| Weight { name, reads, writes });
+        Learning {
+            observed_s: learner.rounds(),
+            forecast: self.by_member(learner.outlook()),
+            weights: weights.collect(),
+            period_s: learner.period_rounds(),
+            conflict_factor: learner.correction().conflicts,
+            read_wait_factor: learner.correction().read_waits,
+            is_barred: learner.is_barred(),
+            // The learner sees a change only in the round after it.
+            last_change: learner.saving().filter(|_| range.position.age > 0).map(last_change),
+        }
+    }
+
+    fn by_member(&self, load: &Load) -> Vec<MemberLoad> {
+        let members = self.members.iter().zip(load.reads.iter().zip(&load.writes));
+        members.map(|(id, (&reads, &writes))| MemberLoad { replica: id.0, reads, writes }).collect()
     }
 
     fn summary(&self, prefix: &str, range: &Range) -> RangeSummary {
@@ -129,9 +219,9 @@ impl Pilot {
 
     fn alternative(&self, range: &Range, choice: Choice) -> Alternative {
         // The optimizer's average fades within seconds of the last request.
-        let views = &range.forecast.views;
-        let load: &Load = &views[if views[TUNED].requests() > 0.1 { TUNED } else { MEDIUM }];
-        let (cost, (holders, home)) = (self.network.cost(load, choice), self.named(choice));
+        let load = Some(self.expected(range)).filter(|load| load.requests() > 0.1);
+        let load = load.unwrap_or(&range.forecast.views[MEDIUM]);
+        let (cost, (holders, home)) = (self.cost(range, load, choice), self.named(choice));
         Alternative {
             leases: holders.iter().map(|holder| holder.0).collect(),
             home: home.map(|home| home.0),

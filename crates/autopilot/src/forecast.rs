@@ -1,32 +1,27 @@
 //! Moving averages of one key range's load, over several time scales.
 
-use crate::latency::{Load, ratio};
-use crate::optimizer::Parameters;
+use crate::latency::Load;
 
-/// The average that the optimizer uses. The others are inputs of the model.
+/// The average that the optimizer uses.
 pub(crate) const TUNED: usize = 0;
 /// The newest round alone.
 pub(crate) const LAST: usize = 1;
-/// The round before it alone.
-pub(crate) const PREVIOUS: usize = 2;
-pub(crate) const FAST: usize = 3;
-pub(crate) const MEDIUM: usize = 4;
-pub(crate) const SLOW: usize = 5;
-pub(crate) const VIEWS: usize = 6;
+pub(crate) const MEDIUM: usize = 2;
+pub(crate) const SLOW: usize = 3;
+const VIEWS: usize = 4;
 
+/// The best time constant in a grid search on the training families `Phases`, `OnOff` and `Steady`.
+const TUNED_ROUNDS: f64 = 5.0;
 const SLOW_ROUNDS: f64 = 40.0;
 /// After this many rounds without a request, a lease or a home is given up.
 const IDLE_ROUNDS: u32 = 120;
 /// Recent requests that a new lease or home needs, so that an occasional request causes no decision.
-const EVIDENCE_MIN: f64 = 8.0;
+pub(crate) const EVIDENCE_MIN: f64 = 8.0;
 
 /// What is known of the load of one key range.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Forecast {
-    pub(crate) parameters: Parameters,
+pub(crate) struct Forecast {
     pub(crate) views: [Load; VIEWS],
-    /// How much the fast and the medium average have differed lately, from 0 to 1.
-    pub(crate) volatility: f64,
     /// Rounds since each member's last read.
     since_read: Vec<u32>,
     since_write: u32,
@@ -34,17 +29,14 @@ pub struct Forecast {
 
 impl Forecast {
     /// A range that has had no requests at any of `members`.
-    #[must_use]
-    pub fn new(members: usize, parameters: Parameters) -> Self {
+    pub(crate) fn new(members: usize) -> Self {
         let views = core::array::from_fn(|_| Load::idle(members));
-        Self { parameters, views, volatility: 0.0, since_read: vec![0; members], since_write: 0 }
+        Self { views, since_read: vec![0; members], since_write: 0 }
     }
 
     /// Adds the load of one round.
-    pub fn update(&mut self, load: &Load) {
-        self.views.swap(LAST, PREVIOUS);
-        let tuned = self.parameters.smoothing_rounds;
-        for (view, rounds) in [(TUNED, tuned), (LAST, 1.0), (FAST, 3.0), (MEDIUM, 10.0), (SLOW, SLOW_ROUNDS)] {
+    pub(crate) fn update(&mut self, load: &Load) {
+        for (view, rounds) in [(TUNED, TUNED_ROUNDS), (LAST, 1.0), (MEDIUM, 10.0), (SLOW, SLOW_ROUNDS)] {
             let approach = |average: &mut f64, new: f64| *average += (new - *average) / rounds;
             let view = &mut self.views[view];
             view.reads.iter_mut().zip(&load.reads).for_each(|(average, new)| approach(average, *new));
@@ -53,10 +45,6 @@ impl Forecast {
             approach(&mut view.write_pairs, load.write_pairs);
             approach(&mut view.read_pairs, load.read_pairs);
         }
-        let (fast, medium) = (&self.views[FAST], &self.views[MEDIUM]);
-        let pairs = fast.reads.iter().zip(&medium.reads).chain(fast.writes.iter().zip(&medium.writes));
-        let distance = pairs.map(|(fast, medium)| (fast - medium).abs()).sum();
-        self.volatility += (ratio(distance, fast.requests() + medium.requests()) - self.volatility) / SLOW_ROUNDS;
         let tick = |since: u32, rate: f64| if rate > 0.0 { 0 } else { since.saturating_add(1) };
         self.since_read.iter_mut().zip(&load.reads).for_each(|(since, reads)| *since = tick(*since, *reads));
         self.since_write = tick(self.since_write, load.writes.iter().sum());

@@ -1,30 +1,28 @@
-//! Takes control from a model that is slow, or that does worse than the optimizer would.
+//! Takes control from the learned policy if it is slow, or does worse than the optimizer would.
 
-/// The time that the model may take for one range.
-const INFERENCE_NS_MAX: u64 = 5_000_000;
-/// Slow rounds in a row that suspend the model. A single one may be a busy machine.
+/// The time that the learned policy may take for one range.
+const DECIDING_NS_MAX: u64 = 5_000_000;
+/// Slow rounds in a row that suspend it. A single one may be a busy machine.
 const SLOW_ROUNDS_MAX: u32 = 5;
 /// The time constant of the comparison with the optimizer.
 const COMPARED_ROUNDS: f64 = 300.0;
 /// Rounds with requests before the comparison counts.
 const COMPARED_ROUNDS_MIN: u32 = 60;
-/// The model may cost this much more than the optimizer.
+/// The learned policy may cost this much more than the optimizer.
 const TOLERANCE: f64 = 1.05;
 /// And this many milliseconds more in total, so that a few requests prove nothing.
 const SLACK_MS: f64 = 5_000.0;
+/// And this many standard deviations of the difference, because with few requests either policy can be lucky.
+const SLACK_DEVIATIONS: f64 = 3.0;
 /// How long a suspension lasts: an hour.
 const SUSPENDED_ROUNDS: u32 = 3600;
 
 /// Why the optimizer decides instead of the learned policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fallback {
-    /// No model could be loaded.
-    NoModel,
-    /// The group or its load is unlike anything that the model was trained on.
-    OutOfRange,
-    /// Inference took too long.
+    /// Deciding took too long.
     Slow,
-    /// The model's choices cost more than the optimizer's would have.
+    /// Its choices cost more than the optimizer's would have.
     Worse,
 }
 
@@ -33,8 +31,6 @@ impl Fallback {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::NoModel => "no_model",
-            Self::OutOfRange => "out_of_range",
             Self::Slow => "slow",
             Self::Worse => "worse",
         }
@@ -48,12 +44,20 @@ pub(crate) struct Tally {
     pub(crate) off: f64,
     pub(crate) optimizer: f64,
     pub(crate) learned: f64,
+    /// What the comparison leaves out of `learned`: the price of the decisions that only the optimizer makes, and the
+    /// loss in barred ranges, where the measurements may have contradicted the prediction.
+    pub(crate) excused: f64,
+    /// The requests whose latency was measured, and its sum.
+    pub(crate) timed: f64,
+    pub(crate) measured: f64,
 }
 
 #[derive(Default)]
 pub(crate) struct Guard {
     /// Decaying sums over the recent rounds.
     pub(crate) tally: Tally,
+    /// The decaying sum of the squared differences between the policies.
+    variance: f64,
     compared_rounds: u32,
     slow_rounds: u32,
     /// The reason, and the rounds left.
@@ -65,17 +69,22 @@ impl Guard {
         self.suspension.map(|(reason, _)| reason)
     }
 
-    /// Ends a round. `inference_ns` is the model's mean time for a range.
-    pub(crate) fn update(&mut self, round: Tally, inference_ns: u64) {
+    /// Ends a round. `deciding_ns` is the learned policy's mean time for a range.
+    pub(crate) fn update(&mut self, round: Tally, deciding_ns: u64) {
         let add = |sum: &mut f64, new: f64| *sum += new - *sum / COMPARED_ROUNDS;
         add(&mut self.tally.requests, round.requests);
         add(&mut self.tally.off, round.off);
         add(&mut self.tally.optimizer, round.optimizer);
         add(&mut self.tally.learned, round.learned);
+        add(&mut self.tally.excused, round.excused);
+        add(&mut self.tally.timed, round.timed);
+        add(&mut self.tally.measured, round.measured);
+        self.variance += (round.learned - round.optimizer).powi(2) - 2.0 * self.variance / COMPARED_ROUNDS;
         self.compared_rounds = self.compared_rounds.saturating_add(u32::from(round.requests > 0.0));
-        self.slow_rounds = if inference_ns > INFERENCE_NS_MAX { self.slow_rounds + 1 } else { 0 };
+        self.slow_rounds = if deciding_ns > DECIDING_NS_MAX { self.slow_rounds + 1 } else { 0 };
         self.suspension = self.suspension.and_then(|(reason, left)| Some((reason, left.checked_sub(1)?)));
-        let is_worse = self.tally.learned > self.tally.optimizer * TOLERANCE + SLACK_MS;
+        let slack = SLACK_MS + SLACK_DEVIATIONS * self.variance.sqrt();
+        let is_worse = self.tally.learned - self.tally.excused > self.tally.optimizer * TOLERANCE + slack;
         if self.slow_rounds >= SLOW_ROUNDS_MAX {
             self.suspension = Some((Fallback::Slow, SUSPENDED_ROUNDS));
         } else if is_worse && self.compared_rounds >= COMPARED_ROUNDS_MIN && self.suspension.is_none() {

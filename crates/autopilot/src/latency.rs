@@ -100,6 +100,22 @@ impl Cost {
     }
 }
 
+/// Factors on the predicted cost of contention.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Correction {
+    /// Of conflicts between writes, without a home.
+    pub(crate) conflicts: f64,
+    /// The same with a home.
+    pub(crate) home_conflicts: f64,
+    /// Of reads that wait for a pending write.
+    pub(crate) read_waits: f64,
+}
+
+impl Correction {
+    pub(crate) const NONE: Self = Self { conflicts: 1.0, home_conflicts: 1.0, read_waits: 1.0 };
+    pub(crate) const UNCONTENDED: Self = Self { conflicts: 0.0, home_conflicts: 0.0, read_waits: 0.0 };
+}
+
 /// The choice in effect for a key range, and its recent past.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
@@ -210,23 +226,29 @@ impl Network {
     /// The cost of a load under a choice that has taken effect.
     #[must_use]
     pub fn cost(&self, load: &Load, choice: Choice) -> Cost {
-        Demand::new(self, load).under(&self.leased(choice.holders)).cost(choice.home)
+        self.corrected_cost(load, choice, Correction::NONE)
     }
 
     /// The cost of the round that `position` has begun. After a change, the previous choice still serves a part of the
     /// round, and writes wait for the previous holders throughout.
     #[must_use]
-    pub fn round_cost(&self, load: &Load, Position { choice, previous, .. }: Position) -> f64 {
-        let settled = self.cost(load, choice);
+    pub fn round_cost(&self, load: &Load, position: Position) -> f64 {
+        self.corrected_round_cost(load, position, Correction::NONE)
+    }
+
+    pub(crate) fn corrected_cost(&self, load: &Load, choice: Choice, correction: Correction) -> Cost {
+        Demand::new(self, load, correction).under(&self.leased(choice.holders)).cost(choice.home)
+    }
+
+    pub(crate) fn corrected_round_cost(&self, load: &Load, position: Position, correction: Correction) -> f64 {
+        let Position { choice, previous, .. } = position;
+        let cost = |choice| self.corrected_cost(load, choice, correction);
+        let settled = cost(choice);
         if choice == previous {
             return settled.total();
         }
-        let writes = self.cost(load, Choice { holders: choice.holders | previous.holders, ..choice }).writes;
-        SWITCH_LAG * self.cost(load, previous).total() + (1.0 - SWITCH_LAG) * (settled.reads + writes)
-    }
-
-    pub(crate) fn mean_majority_ms(&self) -> f64 {
-        self.majority_ms.iter().sum::<f64>() / self.size().max(1) as f64
+        let writes = cost(Choice { holders: choice.holders | previous.holders, ..choice }).writes;
+        SWITCH_LAG * cost(previous).total() + (1.0 - SWITCH_LAG) * (settled.reads + writes)
     }
 
     pub(crate) fn leased(&self, holders: u32) -> Leased {
@@ -276,6 +298,7 @@ pub(crate) struct Leased {
 pub(crate) struct Demand<'a> {
     network: &'a Network,
     load: &'a Load,
+    correction: Correction,
     reads: f64,
     writes: f64,
     /// The cost of forwarding all writes to each member.
@@ -287,7 +310,7 @@ pub(crate) struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    pub(crate) fn new(network: &'a Network, load: &'a Load) -> Self {
+    pub(crate) fn new(network: &'a Network, load: &'a Load, correction: Correction) -> Self {
         let (reads, writes): (f64, f64) = (load.reads.iter().sum(), load.writes.iter().sum());
         let mut forwarding = [0.0; MEMBERS_MAX];
         let mut trips = 0.0;
@@ -297,7 +320,16 @@ impl<'a> Demand<'a> {
         }
         let rivals = ratio(load.write_pairs.max(0.0), writes) * CONFLICT_WINDOW_TRIPS * ratio(trips, writes) / 1000.0;
         let overwrites = ratio(load.read_pairs.max(0.0), reads);
-        Self { network, load, reads, writes, forwarding, conflict_trips: saturate(rivals) * trips, overwrites }
+        Self {
+            network,
+            load,
+            correction,
+            reads,
+            writes,
+            forwarding,
+            conflict_trips: saturate(rivals) * trips,
+            overwrites,
+        }
     }
 
     pub(crate) fn under<'b>(&'b self, leased: &'b Leased) -> Priced<'b> {
@@ -331,15 +363,20 @@ pub(crate) struct Priced<'a> {
 impl Priced<'_> {
     pub(crate) fn cost(&self, home: Option<usize>) -> Cost {
         let Self { demand, leased, .. } = self;
+        let Correction { conflicts, home_conflicts, read_waits } = demand.correction;
         let (commits, extra) = match home {
-            None => (dot(&demand.load.writes, &leased.commit_ms), self.trips_per_conflict() * demand.conflict_trips),
+            None => {
+                let delays = conflicts * self.trips_per_conflict() * demand.conflict_trips;
+                (dot(&demand.load.writes, &leased.commit_ms), delays)
+            }
             Some(home) => {
                 let forwarding = demand.forwarding[home] + demand.writes * demand.network.stall_ms(home);
-                (demand.writes * leased.commit_ms[home], forwarding + HOME_CONFLICT_TRIPS * demand.conflict_trips)
+                let delays = home_conflicts * HOME_CONFLICT_TRIPS * demand.conflict_trips;
+                (demand.writes * leased.commit_ms[home], forwarding + delays)
             }
         };
         let commit_ms = ratio(commits, demand.writes);
-        let wait_ms = saturate(demand.overwrites * commit_ms / 1000.0) * commit_ms;
+        let wait_ms = read_waits * saturate(demand.overwrites * commit_ms / 1000.0) * commit_ms;
         Cost {
             reads: self.unhindered_reads + self.waiting_reads * wait_ms,
             writes: commits + extra + demand.writes * (WRITE_MS + leased.stall_ms),

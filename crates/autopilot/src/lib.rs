@@ -14,9 +14,10 @@
 //! | `forecast` | moving averages of a range's load |
 //! | `latency` | predicts the latency of a choice |
 //! | `optimizer` | scores all choices, with hysteresis |
-//! | `model` | the neural network that corrects the scores, and its file |
-//! | `guard` | takes control from a model that is slow or does worse than the optimizer |
+//! | `learner` | the learned policy: online forecasts, corrections from measured latencies, and when to switch |
+//! | `guard` | takes control from the learned policy if it is slow or does worse than the optimizer |
 //! | `health` | which members respond, and their delays |
+//! | `policies` | runs both policies on a range |
 //! | `pilot` | one round, from reports to decisions |
 //! | `plan` | what members are told, and how they follow it |
 //! | `explain`, `trace` | what operators see, record and replay |
@@ -26,28 +27,28 @@ mod forecast;
 mod guard;
 mod health;
 mod latency;
-mod model;
+mod learner;
 mod observer;
 mod optimizer;
 mod pilot;
 mod plan;
+mod policies;
 mod ranges;
 mod trace;
 
 use types::command::AutopilotMode;
 
-pub use self::explain::{Alternative, Explanation, MemberLoad, RangeSummary, Scope};
-pub use self::forecast::Forecast;
+pub use self::explain::{Alternative, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight};
 pub use self::guard::Fallback;
 pub use self::latency::{Choice, Cost, Load, Member, Network, Position, SWITCH_LAG};
-pub use self::model::{CORRECTION_MAX, FEATURES, Layer, MODEL_LEN_MAX, Model, ModelError};
-pub use self::observer::{Access, Counts, Observer, Report};
-pub use self::optimizer::{CANDIDATES_MAX, Candidate, DECISION_MS, Parameters, Scores, Shortlist};
+pub use self::learner::{LESSONS_MAX, Lesson, learner_hash};
+pub use self::observer::{Access, Counts, Observer, Report, Timed};
+pub use self::optimizer::DECISION_MS;
 pub use self::pilot::{Change, Pilot, Round, Statistics};
 pub use self::plan::{Follower, Placement, Plan};
 pub use self::trace::{Frame, FrameError, Policy, RangeLoad, Replay};
 
 /// The mode that a new cluster starts with. `train/README.md` states the rule that selects it.
 pub const DEFAULT_MODE: AutopilotMode = AutopilotMode::Shadow;
-/// The time between two rounds, in milliseconds. All durations in rounds, and the trained model, assume it.
+/// The time between two rounds, in milliseconds. All durations in rounds assume it.
 pub const ROUND_MS: u64 = 1000;

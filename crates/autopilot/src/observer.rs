@@ -22,6 +22,11 @@ pub(crate) const PREFIX_LEN_MAX: usize = 256;
 pub(crate) const SKETCH_LEN: usize = 32;
 const ENTRIES_PER_DEPTH: usize = 128;
 const PROBES_MAX: usize = 16;
+/// A longer latency counts as this much, so that one stalled request does not outweigh all others.
+const LATENCY_US_MAX: u64 = 3_000_000;
+
+/// For reads and for writes: the timed requests per second, and the sum of their latencies in milliseconds.
+pub(crate) type Timings = [(f64, f64); 2];
 
 /// What a request did with a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,6 +93,20 @@ pub struct Counts {
     /// The sketch of the keys written.
     #[n(5)]
     pub write_keys: [i32; SKETCH_LEN],
+    /// The reads and the writes that have ended. From cluster version 6 on.
+    #[n(6)]
+    pub timed: Option<[Timed; 2]>,
+}
+
+/// Requests whose latency was measured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Timed {
+    /// How many.
+    #[n(0)]
+    pub requests: u32,
+    /// The sum of their latencies, in microseconds.
+    #[n(1)]
+    pub latency_us: u64,
 }
 
 /// The request counters of one member. It counts nothing until the first [`Observer::take`].
@@ -113,11 +132,19 @@ struct Entry {
     conflicts: AtomicU32,
     read_keys: [AtomicI32; SKETCH_LEN],
     write_keys: [AtomicI32; SKETCH_LEN],
+    /// The fields of [`Timed`], for reads and for writes.
+    timed: [(AtomicU32, AtomicU64); 2],
 }
 
 impl Observer {
     /// The most memory that the counters of one window take, in bytes.
     pub const LEN_MAX: usize = (DEPTH_MAX + 1) * ENTRIES_PER_DEPTH * (size_of::<Entry>() + PREFIX_LEN_MAX);
+
+    /// Whether requests are counted at present.
+    #[must_use]
+    pub fn is_counting(&self) -> bool {
+        self.window.load().is_some()
+    }
 
     /// Counts a request.
     pub fn count(&self, access: Access, bucket: &str, key: &str) {
@@ -137,6 +164,20 @@ impl Observer {
     /// Counts a listing as a read, for the deepest directory that contains all keys with `prefix`.
     pub fn count_listing(&self, bucket: &str, prefix: &str) {
         self.count(Access::Read, bucket, &key_under(prefix));
+    }
+
+    /// Adds the time for which a counted read or write has waited for consensus.
+    pub fn time(&self, access: Access, bucket: &str, key: &str, latency_ns: u64) {
+        let window = self.window.load();
+        let Some((entry, _)) = window.as_ref().and_then(|window| window.entry(bucket, key)) else { return };
+        let (requests, latency_us) = &entry.timed[usize::from(access != Access::Read)];
+        requests.fetch_add(1, Relaxed);
+        latency_us.fetch_add((latency_ns / 1000).min(LATENCY_US_MAX), Relaxed);
+    }
+
+    /// The same for a listing.
+    pub fn time_listing(&self, bucket: &str, prefix: &str, latency_ns: u64) {
+        self.time(Access::Read, bucket, &key_under(prefix), latency_ns);
     }
 
     /// Returns a report with the counts so far, and starts again. The ranges of `plan` get their entries first, so that
@@ -202,7 +243,12 @@ impl Window {
 impl Entry {
     fn counts(&self) -> Option<Counts> {
         let [reads, writes, conflicts] = [&self.reads, &self.writes, &self.conflicts].map(|count| count.load(Relaxed));
-        let prefix = self.prefix.get().filter(|_| reads > 0 || writes > 0 || conflicts > 0)?.clone();
+        let timed = self.timed.each_ref().map(|(requests, latency_us)| Timed {
+            requests: requests.load(Relaxed),
+            latency_us: latency_us.load(Relaxed),
+        });
+        let timed = Some(timed).filter(|timed| timed.iter().any(|timed| timed.requests > 0));
+        let prefix = self.prefix.get().filter(|_| reads > 0 || writes > 0 || conflicts > 0 || timed.is_some())?.clone();
         let load = |sketch: &[AtomicI32; SKETCH_LEN]| sketch.each_ref().map(|counter| counter.load(Relaxed));
         Some(Counts {
             prefix,
@@ -211,6 +257,7 @@ impl Entry {
             conflicts,
             read_keys: load(&self.read_keys),
             write_keys: load(&self.write_keys),
+            timed,
         })
     }
 }

@@ -2,20 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use types::ReplicaId;
 use types::command::{Autopilot, AutopilotMode, Decision, DecisionReason, PutZone};
 
-use crate::forecast::{LAST, SLOW, TUNED};
+use crate::forecast::{SLOW, TUNED};
 use crate::guard::{Fallback, Guard, Tally};
 use crate::health::Health;
-use crate::latency::{Choice, Network, Position, members_of, ratio};
-use crate::model::Model;
+use crate::latency::{Choice, Cost, Load, Network, Position, members_of, ratio};
+use crate::learner::{Delays, LESSONS_MAX, Learner, Lesson, learner_hash};
 use crate::observer::Report;
-use crate::optimizer::Scores;
 use crate::plan::{PLACEMENTS_MAX, Placement, Plan, is_prefix};
-use crate::ranges::{Range, Ranges, lineage};
+use crate::policies::{Policies, Verdict};
+use crate::ranges::{RANGES_MAX, Range, Ranges, lineage};
 use crate::trace::Frame;
 
 /// Rounds that are kept for a trace recorder to fetch.
@@ -24,6 +23,8 @@ const FRAMES_MAX: usize = 30;
 const LOOKUPS_MAX: usize = 32;
 /// How many times a placement's saving a new range must save to displace it, so that two ranges do not take turns.
 const DISPLACEMENT_FACTOR: f64 = 2.0;
+/// Rounds before a range's first lesson, and between two lessons of a busy and of an idle range.
+const LESSON_ROUNDS: [u32; 3] = [10, 60, 600];
 
 /// The inputs of a round.
 pub struct Round<'a> {
@@ -37,7 +38,7 @@ pub struct Round<'a> {
     pub reports: Vec<(ReplicaId, Report)>,
     /// The zones that were set by hand.
     pub manual: &'a [PutZone],
-    /// The time for the trace, in Unix milliseconds.
+    /// The time, in Unix milliseconds.
     pub time_ms: u64,
 }
 
@@ -55,7 +56,7 @@ pub struct Change {
 pub struct Statistics {
     /// Tracked prefixes.
     pub ranges: usize,
-    /// Why the optimizer stood in for the model in the last round.
+    /// Why the optimizer stood in for the learned policy in the last round.
     pub fallback: Option<Fallback>,
     /// The predicted mean latency of the recent requests without the autopilot.
     pub off_ms: f64,
@@ -63,6 +64,12 @@ pub struct Statistics {
     pub optimizer_ms: f64,
     /// The same under the learned policy's choices. It follows the optimizer while it does not run.
     pub learned_ms: f64,
+    /// The measured mean latency of the recent requests, if any were timed.
+    pub measured_ms: Option<f64>,
+    /// Selected ranges in whose load the learned policy has found a period.
+    pub periodic_ranges: usize,
+    /// Selected ranges that it leaves without leases and home, because they have cost more than they saved.
+    pub barred_ranges: usize,
 }
 
 /// The state of the member that decides.
@@ -70,8 +77,10 @@ pub struct Pilot {
     pub(crate) members: Vec<ReplicaId>,
     pub(crate) network: Network,
     pub(crate) ranges: Ranges,
+    pub(crate) delays: Delays,
+    /// Whether the learned policy decided in the last round.
+    pub(crate) is_learner_in_control: bool,
     health: Health,
-    model: Option<Arc<Model>>,
     guard: Guard,
     fallback: Option<Fallback>,
     /// Decisions that took effect before they could be recorded. At most one for each placement.
@@ -82,13 +91,14 @@ pub struct Pilot {
 impl Pilot {
     /// A pilot that takes over the members' plan in its first round. `seed` must be random.
     #[must_use]
-    pub fn new(model: Option<Arc<Model>>, seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self {
             members: Vec::new(),
             network: Network::new(Vec::new(), 0, Vec::new()),
             ranges: Ranges::new(seed),
             health: Health::default(),
-            model,
+            delays: Delays::default(),
+            is_learner_in_control: false,
             guard: Guard::default(),
             fallback: None,
             unrecorded: Vec::new(),
@@ -146,7 +156,7 @@ impl Pilot {
     }
 
     /// Runs a round, and returns the changes for one command. They take effect through [`Pilot::apply`]; otherwise the
-    /// next round decides anew. `clock_ns` reads a monotonic clock, to time the model.
+    /// next round decides anew. `clock_ns` reads a monotonic clock, to time the learned policy.
     pub fn decide(&mut self, round: Round<'_>, clock_ns: impl Fn() -> u64) -> Vec<Change> {
         let Round { mode, members, faults, mut reports, manual, time_ms } = round;
         if self.members != members {
@@ -156,8 +166,18 @@ impl Pilot {
         }
         self.health.update(members, reports);
         self.network = self.health.network(faults as usize);
+        self.delays.update(&self.network);
         self.ranges.update(&self.health, members.len());
-        self.ranges.select(&self.network, manual);
+        let wants_learner = matches!(mode, AutopilotMode::Shadow | AutopilotMode::Learned);
+        self.fallback = self.guard.suspension().filter(|_| wants_learner);
+        self.is_learner_in_control = mode == AutopilotMode::Learned && self.fallback.is_none();
+        if wants_learner && self.fallback != Some(Fallback::Slow) {
+            self.ranges.learn(&self.delays, time_ms, manual);
+        } else {
+            self.ranges.by_prefix.values_mut().for_each(|range| (range.learner, range.taught_rounds) = (None, 0));
+        }
+        let network = if self.is_learner_in_control { &self.delays.network } else { &self.network };
+        self.ranges.select(network, manual, self.is_learner_in_control);
         self.record(time_ms);
         let owed = self.unrecorded.iter().map(|decision| Change { decision: decision.clone(), urgency: f64::INFINITY });
         let mut changes: Vec<Change> = owed.collect();
@@ -182,17 +202,60 @@ impl Pilot {
         self.health.forget(&is_erased);
         let erased: Vec<_> = self.ranges.by_prefix.extract_if(.., |prefix, _| is_erased(prefix)).collect();
         for (prefix, range) in erased.iter().filter(|(_, range)| range.is_placed()) {
-            let Change { decision, .. } = self.change((prefix, range), Choice::default(), DecisionReason::Erased, None);
+            let Change { decision, .. } = self.change((prefix, range), Choice::default(), DecisionReason::Erased);
             self.unrecorded.push(decision);
+        }
+    }
+
+    /// A lesson for other members to keep, if one is due. Only the busiest ranges have lessons.
+    pub fn lesson(&mut self) -> Option<Lesson> {
+        let mut memorable: Vec<_> =
+            self.ranges.by_prefix.iter_mut().filter(|(_, range)| range.is_memorable()).collect();
+        let requests = |range: &Range| range.learner.as_ref().map_or(0.0, |learner| learner.requests());
+        memorable.sort_by(|a, b| b.1.is_selected.cmp(&a.1.is_selected).then(requests(b.1).total_cmp(&requests(a.1))));
+        memorable.into_iter().take(LESSONS_MAX).find_map(|(prefix, range)| {
+            let (learner, [first, busy, idle]) = (range.learner.as_ref()?, LESSON_ROUNDS);
+            let later = if range.forecast.is_idle() { idle } else { busy };
+            let due = if range.taught_rounds == 0 { first } else { range.taught_rounds.saturating_add(later) };
+            (learner.rounds() >= due).then(|| {
+                range.taught_rounds = learner.rounds();
+                learner.lesson(prefix, &self.members)
+            })
+        })
+    }
+
+    /// Continues from the lesson of an earlier pilot, unless it is for other members or this pilot knows more. Call it
+    /// after the first round.
+    pub fn resume(&mut self, lesson: &Lesson) {
+        let known = self.ranges.by_prefix.get(&lesson.prefix);
+        let fits = known.is_some() || self.ranges.by_prefix.len() < RANGES_MAX;
+        let rounds = known.and_then(|range| range.learner.as_ref()).map_or(0, |learner| learner.rounds());
+        if !fits || lesson.rounds <= rounds || lesson.members != self.members || !is_prefix(&lesson.prefix) {
+            return;
+        }
+        let learner = known.and_then(|range| range.learner.clone());
+        let mut learner = learner.unwrap_or_else(|| Box::new(Learner::new(self.members.len())));
+        if learner.resume(lesson) {
+            self.ranges.track(&lesson.prefix, self.members.len()).learner = Some(learner);
         }
     }
 
     /// The state in numbers.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
-        let Tally { requests, off, optimizer, learned } = self.guard.tally;
-        let [off_ms, optimizer_ms, learned_ms] = [off, optimizer, learned].map(|cost| ratio(cost, requests));
-        Statistics { ranges: self.ranges.by_prefix.len(), fallback: self.fallback, off_ms, optimizer_ms, learned_ms }
+        let Tally { requests, off, optimizer, learned, timed, measured, .. } = self.guard.tally;
+        let selected = || self.ranges.by_prefix.values().filter(|range| range.is_selected);
+        let learners = || selected().filter_map(|range| range.learner.as_ref());
+        Statistics {
+            ranges: self.ranges.by_prefix.len(),
+            fallback: self.fallback,
+            off_ms: ratio(off, requests),
+            optimizer_ms: ratio(optimizer, requests),
+            learned_ms: ratio(learned, requests),
+            measured_ms: (timed > 1e-9).then(|| measured / timed),
+            periodic_ranges: learners().filter(|learner| learner.period_rounds().is_some()).count(),
+            barred_ranges: learners().filter(|learner| learner.is_barred()).count(),
+        }
     }
 
     /// The recent rounds after a time, oldest first.
@@ -206,6 +269,20 @@ impl Pilot {
         (members_of(choice.holders).map(id).collect(), choice.home.map(id))
     }
 
+    /// The load on which the policy in control decides.
+    pub(crate) fn expected<'a>(&self, range: &'a Range) -> &'a Load {
+        let learner = range.learner.as_ref().filter(|_| self.is_learner_in_control);
+        learner.map_or(&range.forecast.views[TUNED], |learner| learner.outlook())
+    }
+
+    /// The cost that the policy in control predicts.
+    pub(crate) fn cost(&self, range: &Range, load: &Load, choice: Choice) -> Cost {
+        match range.learner.as_ref().filter(|_| self.is_learner_in_control) {
+            Some(learner) => self.delays.network.corrected_cost(load, choice, learner.correction()),
+            None => self.network.cost(load, choice),
+        }
+    }
+
     /// The inverse of [`Pilot::named`]. Nodes that are no longer members are left out.
     fn indexed(&self, holders: &[ReplicaId], home: Option<ReplicaId>) -> Choice {
         let index = |id: &ReplicaId| self.members.binary_search(id).ok();
@@ -215,7 +292,7 @@ impl Pilot {
 
     /// Starts over with other members, keeping only the placements.
     fn adopt(&mut self, members: &[ReplicaId], plan: Plan) {
-        self.members = members.to_vec();
+        (self.members, self.delays) = (members.to_vec(), Delays::default());
         self.ranges.by_prefix.clear();
         for placed in plan.placements.into_iter().filter(|placed| is_prefix(&placed.prefix)).take(PLACEMENTS_MAX) {
             let choice = self.indexed(&placed.holders, placed.home);
@@ -234,43 +311,20 @@ impl Pilot {
 
     /// Runs both policies on every range, and returns the changes of the one that is in control.
     fn choose(&mut self, mode: AutopilotMode, clock_ns: &dyn Fn() -> u64) -> Vec<Change> {
-        let wants_model = matches!(mode, AutopilotMode::Shadow | AutopilotMode::Learned);
-        let suspension = self.guard.suspension();
-        let model = self.model.as_deref().filter(|_| wants_model && suspension != Some(Fallback::Slow));
-        let mut policies = Policies {
-            network: &self.network,
-            model,
-            is_model_in_control: mode == AutopilotMode::Learned && model.is_some() && suspension.is_none(),
-            clock_ns,
-            tally: Tally::default(),
-            inferences: 0,
-            inference_ns: 0,
-            is_out_of_range: false,
-        };
+        let mut policies =
+            Policies::new(mode, (&self.network, &self.delays.network), self.is_learner_in_control, clock_ns);
         let verdicts: Vec<Verdict> = self.ranges.by_prefix.values_mut().map(|range| policies.run(range)).collect();
-        let Policies { tally, inferences, inference_ns, is_out_of_range, .. } = policies;
-        let mut changes = Vec::new();
-        for ((prefix, range), Verdict { choice, reason, model }) in self.ranges.by_prefix.iter().zip(verdicts) {
-            if choice != range.position.choice {
-                changes.push(self.change((prefix, range), choice, reason, model));
-            }
-        }
-        self.guard.update(tally, inference_ns / inferences.max(1));
-        let missing = self.model.is_none().then_some(Fallback::NoModel);
-        let fallback = missing.or(self.guard.suspension()).or(is_out_of_range.then_some(Fallback::OutOfRange));
-        self.fallback = fallback.filter(|_| wants_model);
-        changes
+        self.guard.update(policies.tally, policies.mean_deciding_ns());
+        let ranges = self.ranges.by_prefix.iter().zip(verdicts);
+        let changed = ranges.filter(|((_, range), verdict)| verdict.choice != range.position.choice);
+        changed
+            .map(|((prefix, range), Verdict { choice, reason })| self.change((prefix, range), choice, reason))
+            .collect()
     }
 
-    fn change(
-        &self,
-        (prefix, range): (&str, &Range),
-        choice: Choice,
-        reason: DecisionReason,
-        model: Option<[u8; 32]>,
-    ) -> Change {
-        let load = &range.forecast.views[TUNED];
-        let [before, after] = [range.position.choice, choice].map(|choice| self.network.cost(load, choice).total());
+    fn change(&self, (prefix, range): (&str, &Range), choice: Choice, reason: DecisionReason) -> Change {
+        let (load, model) = (self.expected(range), self.is_learner_in_control.then(learner_hash));
+        let [before, after] = [range.position.choice, choice].map(|choice| self.cost(range, load, choice).total());
         let [before_us, after_us] = [before, after].map(|cost| (ratio(cost, load.requests()) * 1000.0) as u32);
         let (holders, home) = self.named(choice);
         let bucket = prefix.split('/').next().unwrap_or_default().to_owned();
@@ -293,7 +347,7 @@ impl Pilot {
             } else if is_new {
                 let least = displaceable.next_if(|(saving, ..)| change.urgency > DISPLACEMENT_FACTOR * saving);
                 let Some((_, prefix, range)) = least else { continue };
-                admitted.push(self.change((prefix, range), Choice::default(), DecisionReason::Load, None));
+                admitted.push(self.change((prefix, range), Choice::default(), DecisionReason::Load));
             }
             admitted.push(change);
         }
@@ -310,77 +364,17 @@ impl Pilot {
         let mut found = Vec::new();
         for (prefix, range) in &self.ranges.by_prefix {
             if range.is_placed() && changes.iter().all(|change| change.decision.range != range.id) {
-                let cost = |view: usize, choice| self.network.cost(&range.forecast.views[view], choice).total();
-                let saving = |view| cost(view, Choice::default()) - cost(view, range.position.choice);
+                let cost = |load, choice| self.cost(range, load, choice).total();
+                let saving = |load| cost(load, Choice::default()) - cost(load, range.position.choice);
                 // The slow average protects a range during a short pause in its requests.
-                found.push((saving(TUNED).max(saving(SLOW)), prefix.as_str(), range));
+                found.push((
+                    saving(self.expected(range)).max(saving(&range.forecast.views[SLOW])),
+                    prefix.as_str(),
+                    range,
+                ));
             }
         }
         found.sort_by(|a, b| a.0.total_cmp(&b.0));
         found
-    }
-}
-
-/// What the policy in control wants for a range.
-struct Verdict {
-    choice: Choice,
-    reason: DecisionReason,
-    model: Option<[u8; 32]>,
-}
-
-/// Both policies, for the length of a round.
-struct Policies<'a> {
-    network: &'a Network,
-    model: Option<&'a Model>,
-    is_model_in_control: bool,
-    clock_ns: &'a dyn Fn() -> u64,
-    tally: Tally,
-    inferences: u64,
-    inference_ns: u64,
-    is_out_of_range: bool,
-}
-
-impl Policies<'_> {
-    fn run(&mut self, range: &mut Range) -> Verdict {
-        let before = range.position;
-        range.position.step(before.choice);
-        if !range.is_selected {
-            (range.optimizer, range.learned) = Default::default();
-            let reason = if range.is_manual { DecisionReason::Manual } else { DecisionReason::Regrouped };
-            return Verdict { choice: Choice::default(), reason, model: None };
-        }
-        // The policy in control continues from what is in effect, which differs if a change was not recorded.
-        *(if self.is_model_in_control { &mut range.learned } else { &mut range.optimizer }) = before;
-        if self.model.is_none() {
-            range.learned = range.optimizer;
-        }
-        let load = &range.forecast.views[LAST];
-        self.tally.requests += load.requests();
-        self.tally.off += self.network.cost(load, Choice::default()).total();
-        self.tally.optimizer += self.network.round_cost(load, range.optimizer);
-        self.tally.learned += self.network.round_cost(load, range.learned);
-        if !range.is_contested(self.network.size()) {
-            return Verdict { choice: Choice::default(), reason: DecisionReason::Idle, model: None };
-        }
-        let predict = if self.model.is_some() { Scores::for_model } else { Scores::new };
-        let scores = predict(self.network, &range.forecast);
-        let (plain, corrected) = (scores.shortlist(range.optimizer), scores.shortlist(range.learned));
-        let learned = self.model.and_then(|model| {
-            let began_ns = (self.clock_ns)();
-            let choice = corrected.learned(model);
-            self.inference_ns += (self.clock_ns)().saturating_sub(began_ns);
-            self.inferences += 1;
-            // Right after a change the choice stays anyway.
-            self.is_out_of_range |= choice.is_none() && !corrected.is_dwelling;
-            Some((choice?, model.hash()))
-        });
-        range.optimizer.step(plain.optimizer());
-        range.learned.step(learned.map_or_else(|| corrected.optimizer(), |(choice, _)| choice));
-        let (choice, forced, model) = if self.is_model_in_control {
-            (range.learned.choice, corrected.forced, learned.map(|(_, hash)| hash))
-        } else {
-            (range.optimizer.choice, plain.forced, None)
-        };
-        Verdict { choice, reason: forced.unwrap_or(DecisionReason::Load), model }
     }
 }

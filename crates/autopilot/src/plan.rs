@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 use types::ReplicaId;
 use types::command::{Holders, PutZone};
 
+use crate::learner::{LESSONS_MAX, Lesson};
 use crate::observer::PREFIX_LEN_MAX;
 
 /// Key ranges with a lease or a home.
@@ -18,6 +19,8 @@ const ERASED_ROUNDS: u32 = 6;
 const ERASED_MAX: usize = 256;
 /// Rounds after which the grants of a dropped lease have expired.
 const DRAIN_ROUNDS: u32 = 4;
+/// Rounds after which a member drops a lesson that the pilot has not renewed.
+const LESSON_ROUNDS: u32 = 900;
 
 /// The lease holders and homes that the autopilot has chosen.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -54,6 +57,8 @@ pub struct Follower {
     erased: Vec<(String, u32)>,
     /// Prefixes that left the plan, with the rounds for which their grants may still run.
     dropped: Vec<(String, u32)>,
+    /// For the next pilot, oldest first, with the rounds left.
+    lessons: Vec<(Lesson, u32)>,
     /// Rounds for which every directory counts as erased.
     overflow_rounds: u32,
     drain_rounds: u32,
@@ -75,6 +80,21 @@ impl Follower {
         self.replace(plan)
     }
 
+    /// Keeps a lesson for the next pilot, in place of the range's previous one or else of the oldest.
+    pub fn remember(&mut self, lesson: Lesson) {
+        self.lessons.retain(|(kept, _)| kept.prefix != lesson.prefix);
+        if is_prefix(&lesson.prefix) && !self.is_erased(&lesson.prefix) {
+            self.lessons.drain(..self.lessons.len().saturating_sub(LESSONS_MAX - 1));
+            self.lessons.push((lesson, LESSON_ROUNDS));
+        }
+    }
+
+    /// The lessons that this member keeps.
+    #[must_use]
+    pub fn lessons(&self) -> Vec<Lesson> {
+        self.lessons.iter().map(|(lesson, _)| lesson.clone()).collect()
+    }
+
     /// Whether a pilot has been heard recently.
     #[must_use]
     pub fn has_pilot(&self) -> bool {
@@ -90,6 +110,8 @@ impl Follower {
             names.iter_mut().for_each(|(_, rounds)| *rounds -= 1);
             names.retain(|(_, rounds)| *rounds > 0);
         }
+        self.lessons.iter_mut().for_each(|(_, rounds)| *rounds -= 1);
+        self.lessons.retain(|(_, rounds)| is_on && *rounds > 0);
         !self.has_pilot() && self.replace(Plan::default())
     }
 
@@ -103,6 +125,8 @@ impl Follower {
         if self.dropped.iter().any(|(prefix, _)| self.is_erased(prefix)) {
             self.drain_rounds = DRAIN_ROUNDS;
         }
+        let lessons = core::mem::take(&mut self.lessons);
+        self.lessons = lessons.into_iter().filter(|(lesson, _)| !self.is_erased(&lesson.prefix)).collect();
         self.replace(self.plan.clone())
     }
 

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use types::command::PutZone;
 
-use crate::forecast::Forecast;
+use crate::forecast::{Forecast, LAST};
 use crate::health::Health;
 use crate::latency::{Choice, Load, Network, Position, dot};
-use crate::observer::{Counts, DEPTH_MAX, SKETCH_LEN, mix};
-use crate::optimizer::{Parameters, Scores};
+use crate::learner::{Delays, Learner, Observation};
+use crate::observer::{Counts, DEPTH_MAX, SKETCH_LEN, Timings, mix};
+use crate::optimizer::Scores;
 use crate::plan::{is_prefix, overlaps};
 
 /// Tracked prefixes. The busiest ones and those with a placement are kept.
@@ -23,6 +24,12 @@ const WINDOW_MS_MIN: u32 = 500;
 pub(crate) struct Range {
     pub(crate) id: u64,
     pub(crate) forecast: Forecast,
+    /// The measured latencies of the newest round.
+    pub(crate) timings: Timings,
+    /// `None` while the learned policy does not run.
+    pub(crate) learner: Option<Box<Learner>>,
+    /// The learner's rounds at its last lesson.
+    pub(crate) taught_rounds: u32,
     /// What is in effect.
     pub(crate) position: Position,
     /// Where each policy would be if it had been deciding.
@@ -38,9 +45,13 @@ impl Range {
         self.position.choice != Choice::default()
     }
 
-    /// Whether a policy could choose anything but the default.
+    pub(crate) fn is_memorable(&self) -> bool {
+        self.learner.as_ref().is_some_and(|learner| learner.is_memorable())
+    }
+
+    /// Whether the optimizer could choose anything but the default.
     pub(crate) fn is_contested(&self, members: usize) -> bool {
-        let has_choice = [self.position, self.optimizer, self.learned].iter().any(|at| at.choice != Choice::default());
+        let has_choice = [self.position, self.optimizer].iter().any(|at| at.choice != Choice::default());
         has_choice || self.forecast.justifies_home() || (0..members).any(|member| self.forecast.justifies_lease(member))
     }
 }
@@ -60,9 +71,18 @@ impl Ranges {
     pub(crate) fn track(&mut self, prefix: &str, members: usize) -> &mut Range {
         self.by_prefix.entry(prefix.to_owned()).or_insert_with(|| {
             self.last_id = self.last_id.wrapping_add(1);
-            let (forecast, at) = (Forecast::new(members, Parameters::DEFAULT), Position::default());
-            let id = mix(self.last_id);
-            Range { id, forecast, position: at, optimizer: at, learned: at, is_selected: false, is_manual: false }
+            Range {
+                id: mix(self.last_id),
+                forecast: Forecast::new(members),
+                timings: Timings::default(),
+                learner: None,
+                taught_rounds: 0,
+                position: Position::default(),
+                optimizer: Position::default(),
+                learned: Position::default(),
+                is_selected: false,
+                is_manual: false,
+            }
         })
     }
 
@@ -79,13 +99,32 @@ impl Ranges {
             }
         }
         for (prefix, range) in &mut self.by_prefix {
-            range.forecast.update(&sums.remove(prefix.as_str()).map_or_else(|| Load::idle(members), Sum::into_load));
+            let sum = sums.remove(prefix.as_str());
+            range.timings = sum.as_ref().map(|sum| sum.timings).unwrap_or_default();
+            range.forecast.update(&sum.map_or_else(|| Load::idle(members), Sum::into_load));
+        }
+    }
+
+    /// Passes the newest round to every range's learner.
+    pub(crate) fn learn(&mut self, delays: &Delays, time_ms: u64, manual: &[PutZone]) {
+        let served = |range: &Range| range.is_placed() || range.position.previous != Choice::default();
+        let placed: Vec<String> =
+            self.by_prefix.iter().filter(|(_, range)| served(range)).map(|(prefix, _)| prefix.clone()).collect();
+        for (prefix, range) in &mut self.by_prefix {
+            // Under the choice of another range, latencies say nothing about this one's.
+            let is_nested =
+                |other: &String| other != prefix && (other.starts_with(prefix) || prefix.starts_with(other));
+            let is_foreign = overlaps(manual, prefix) || placed.iter().any(is_nested);
+            let (load, timings) =
+                (&range.forecast.views[LAST], if is_foreign { Timings::default() } else { range.timings });
+            let learner = range.learner.get_or_insert_with(|| Box::new(Learner::new(delays.network.size())));
+            learner.observe(Observation { delays, time_ms, load, timings, in_effect: range.position });
         }
     }
 
     /// Chooses the prefixes to track. A parent weighs at least as much as its children, so it is kept with them.
     fn admit(&mut self, health: &Health, members: usize) {
-        self.by_prefix.retain(|_, range| range.is_placed() || !range.forecast.is_idle());
+        self.by_prefix.retain(|_, range| range.is_placed() || !range.forecast.is_idle() || range.is_memorable());
         let mut weights: BTreeMap<&str, f64> = BTreeMap::new();
         for (prefix, range) in &self.by_prefix {
             *weights.entry(prefix).or_default() += range.forecast.recent_requests();
@@ -110,7 +149,7 @@ impl Ranges {
 
     /// Selects the ranges that are decided as a whole. Where a parent saves no more than its children, the children are
     /// selected, so that the first writes to a neighbouring prefix wait for no holder.
-    pub(crate) fn select(&mut self, network: &Network, manual: &[PutZone]) {
+    pub(crate) fn select(&mut self, network: &Network, manual: &[PutZone], by_learner: bool) {
         let prefixes: Vec<String> = self.by_prefix.keys().cloned().collect();
         let mut below: BTreeMap<&str, f64> = BTreeMap::new();
         // Descendants sort behind their ancestors.
@@ -118,8 +157,14 @@ impl Ranges {
             let parent = lineage(prefix).filter(|above| *above != prefix && self.by_prefix.contains_key(*above)).last();
             let Some(range) = self.by_prefix.get_mut(prefix) else { continue };
             range.is_manual = overlaps(manual, prefix);
-            let is_open = !range.is_manual && range.is_contested(network.size());
-            let whole = if is_open { Scores::new(network, &range.forecast).saving(range.position) } else { 0.0 };
+            let whole = match range.learner.as_ref().filter(|_| by_learner) {
+                _ if range.is_manual => 0.0,
+                Some(learner) => learner.worth(network, &range.forecast, range.position.choice),
+                None if range.is_contested(network.size()) => {
+                    Scores::new(network, &range.forecast).saving(range.position)
+                }
+                None => 0.0,
+            };
             let split = below.get(prefix.as_str()).copied();
             let is_better = |split: f64| whole > split * 1.001 || (range.is_placed() && split <= 0.0);
             range.is_selected = !range.is_manual && split.is_none_or(is_better);
@@ -147,6 +192,7 @@ pub(crate) fn lineage(prefix: &str) -> impl Iterator<Item = &str> {
 /// The counts of one round under one prefix.
 struct Sum {
     load: Load,
+    timings: Timings,
     read_keys: [f64; SKETCH_LEN],
     /// By member.
     write_keys: Vec<[f64; SKETCH_LEN]>,
@@ -154,13 +200,22 @@ struct Sum {
 
 impl Sum {
     fn new(members: usize) -> Self {
-        Self { load: Load::idle(members), read_keys: [0.0; SKETCH_LEN], write_keys: vec![[0.0; SKETCH_LEN]; members] }
+        Self {
+            load: Load::idle(members),
+            timings: Timings::default(),
+            read_keys: [0.0; SKETCH_LEN],
+            write_keys: vec![[0.0; SKETCH_LEN]; members],
+        }
     }
 
     fn add(&mut self, member: usize, counts: &Counts, per_second: f64) {
         self.load.reads[member] += f64::from(counts.reads) * per_second;
         self.load.writes[member] += f64::from(counts.writes) * per_second;
         self.load.conflicts += f64::from(counts.conflicts) * per_second;
+        for ((requests, latency_ms), timed) in self.timings.iter_mut().zip(counts.timed.unwrap_or_default()) {
+            *requests += f64::from(timed.requests) * per_second;
+            *latency_ms += timed.latency_us as f64 / 1000.0 * per_second;
+        }
         let sketches = [(&mut self.read_keys, &counts.read_keys), (&mut self.write_keys[member], &counts.write_keys)];
         for (sums, sketch) in sketches {
             sums.iter_mut().zip(sketch).for_each(|(sum, count)| *sum += f64::from(*count) * per_second);

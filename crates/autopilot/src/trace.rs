@@ -7,8 +7,9 @@ use types::limits::MEMBERS_MAX;
 
 use crate::forecast::{Forecast, LAST};
 use crate::latency::{Choice, Load, Member, Network, Position, ratio};
-use crate::model::Model;
-use crate::optimizer::{Parameters, Scores};
+use crate::learner::{Delays, Learner, Observation};
+use crate::observer::Timings;
+use crate::optimizer::Scores;
 use crate::plan::PLACEMENTS_MAX;
 use crate::ranges::{RANGES_MAX, Range, Ranges};
 
@@ -93,36 +94,22 @@ impl Frame {
 }
 
 /// Who chooses in a replay.
-#[derive(Clone, Copy, Debug)]
-pub enum Policy<'a> {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Policy {
     /// Nobody: there are no leases and no homes.
     Off,
     /// The optimizer.
     Optimizer,
-    /// The model, and the optimizer where the model's inputs are out of range.
-    Learned(&'a Model),
-}
-
-impl Policy<'_> {
-    /// The choice for the next round.
-    #[must_use]
-    pub fn choose(self, network: &Network, forecast: &Forecast, position: Position) -> Choice {
-        match self {
-            Self::Off => Choice::default(),
-            Self::Optimizer => Scores::new(network, forecast).shortlist(position).optimizer(),
-            Self::Learned(model) => {
-                let shortlist = Scores::for_model(network, forecast).shortlist(position);
-                shortlist.learned(model).unwrap_or_else(|| shortlist.optimizer())
-            }
-        }
-    }
+    /// The learned policy. It learns from the trace alone, which has no measured latencies.
+    Learned,
 }
 
 /// Runs a policy on recorded rounds, and predicts the latency that it would have given.
-pub struct Replay<'a> {
-    policy: Policy<'a>,
+pub struct Replay {
+    policy: Policy,
+    delays: Delays,
     members: usize,
-    ranges: BTreeMap<String, (Forecast, Position)>,
+    ranges: BTreeMap<String, (Forecast, Learner, Position)>,
     cost: f64,
     /// The requests so far.
     pub requests: f64,
@@ -130,11 +117,19 @@ pub struct Replay<'a> {
     pub decisions: u64,
 }
 
-impl<'a> Replay<'a> {
+impl Replay {
     /// Starts without leases and homes.
     #[must_use]
-    pub fn new(policy: Policy<'a>) -> Self {
-        Self { policy, members: 0, ranges: BTreeMap::new(), cost: 0.0, requests: 0.0, decisions: 0 }
+    pub fn new(policy: Policy) -> Self {
+        Self {
+            policy,
+            delays: Delays::default(),
+            members: 0,
+            ranges: BTreeMap::new(),
+            cost: 0.0,
+            requests: 0.0,
+            decisions: 0,
+        }
     }
 
     /// Replays the next round.
@@ -144,14 +139,25 @@ impl<'a> Replay<'a> {
         if core::mem::replace(&mut self.members, network.size()) != network.size() {
             before.clear();
         }
+        self.delays.update(&network);
         for RangeLoad { id, load } in &frame.ranges {
-            let new = || (Forecast::new(network.size(), Parameters::DEFAULT), Position::default());
-            let (mut forecast, mut position) = before.remove(id).unwrap_or_else(new);
+            let new = || (Forecast::new(network.size()), Learner::new(network.size()), Position::default());
+            let (mut forecast, mut learner, mut position) = before.remove(id).unwrap_or_else(new);
             self.cost += network.round_cost(load, position);
             self.requests += load.requests();
             forecast.update(load);
-            self.decisions += u64::from(position.step(self.policy.choose(&network, &forecast, position)));
-            self.ranges.insert(id.clone(), (forecast, position));
+            let choice = match self.policy {
+                Policy::Off => Choice::default(),
+                Policy::Optimizer => Scores::new(&network, &forecast).shortlist(position).chosen,
+                Policy::Learned => {
+                    let (delays, time_ms, timings) = (&self.delays, frame.time_ms, Timings::default());
+                    learner.observe(Observation { delays, time_ms, load, timings, in_effect: position });
+                    learner.charge(&delays.network, position, true);
+                    learner.choose(&delays.network, &forecast, position).0
+                }
+            };
+            self.decisions += u64::from(position.step(choice));
+            self.ranges.insert(id.clone(), (forecast, learner, position));
         }
         Ok(())
     }

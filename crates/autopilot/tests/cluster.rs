@@ -1,9 +1,8 @@
 //! Members with observers and followers, and a pilot, without consensus or a network.
 
 use std::cell::Cell;
-use std::sync::Arc;
 
-use autopilot::{Access, Follower, Model, Observer, Pilot, Report, Round};
+use autopilot::{Access, Follower, Observer, Pilot, Report, Round};
 use types::ReplicaId;
 use types::command::{AutopilotMode, Decision, PutZone};
 
@@ -33,16 +32,16 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn three(mode: AutopilotMode, model: Option<Model>) -> Self {
-        Self::new(THREE_REGIONS.map(Vec::from).into(), mode, model)
+    pub(crate) fn three(mode: AutopilotMode) -> Self {
+        Self::new(THREE_REGIONS.map(Vec::from).into(), mode)
     }
 
-    pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>, mode: AutopilotMode, model: Option<Model>) -> Self {
+    pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>, mode: AutopilotMode) -> Self {
         let node =
             |_| Node { observer: Observer::default(), follower: Follower::default(), is_up: true, may_hold: true };
         let mut cluster = Self {
             nodes: round_trips_ms.iter().map(node).collect(),
-            pilot: Pilot::new(model.map(Arc::new), 1),
+            pilot: Pilot::new(1),
             mode,
             manual: Vec::new(),
             ledger: Vec::new(),
@@ -107,6 +106,7 @@ impl Cluster {
             self.ledger.extend(changes.iter().map(|change| change.decision.clone()));
             self.pilot.apply(&changes);
         }
+        self.pilot.lesson().into_iter().for_each(|lesson| self.nodes[1].follower.remember(lesson));
         for node in self.nodes.iter_mut().filter(|node| node.is_up) {
             node.follower.follow(self.pilot.plan());
         }

@@ -5,5 +5,5 @@ mod cluster;
 
 mod decisions;
 mod latency;
+mod learner;
 mod limits;
-mod model;

@@ -14,6 +14,8 @@ use crate::rows::Row;
 
 /// The cluster version that knows [`Autopilot`] commands and the autopilot's requests between nodes.
 pub const LOGIC_WITH_AUTOPILOT: u32 = 5;
+/// The cluster version in which members report measured latencies, and keep lessons for the next pilot.
+pub const LOGIC_WITH_LESSONS: u32 = 6;
 /// Decisions that the state keeps. The ledger has all of them.
 pub const HISTORY_MAX: usize = 100;
 

@@ -255,7 +255,7 @@ pub(crate) struct ServeArgs {
     /// Whether this node may hold read leases; turn off on a virtual machine that can be frozen [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     leases_hold: Option<String>,
-    /// Model file of the autopilot's learned policy [default: built in]
+    /// Ignored: the autopilot learns from the load and needs no model file
     #[arg(long, value_name = "FILE")]
     autopilot_model: Option<String>,
     /// Let anonymous clients read checkpoints, tiles and proofs [default: false]

@@ -127,7 +127,7 @@ pub struct NodeConfig {
     pub lifecycle_every: Duration,
     /// Whether this node may hold read leases. A virtual machine that can be frozen must not.
     pub hold_leases: bool,
-    /// The autopilot's model file, instead of the built-in model.
+    /// A model file of earlier releases. It is not read; a node that has one logs a warning.
     pub autopilot_model: Option<PathBuf>,
     /// The directory of the vaults' credentials files, instead of `vaults` in the keys directory.
     pub vault_credentials: Option<PathBuf>,

@@ -102,18 +102,40 @@ async fn polling_a_directory_without_objects_leases_its_bucket() {
     group.stop().await;
 }
 
-/// The group's round trips of 30 ms are within the built-in model's range. Outside it, the optimizer would decide.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_learned_policy_grants_a_lease_and_the_history_names_its_model() {
-    let group = group().await;
+async fn the_learned_policy_measures_its_saving_and_the_next_pilot_continues_from_its_lesson() {
+    let mut group = group().await;
     within(PATIENCE, async || group.node(2).set_autopilot_mode("", AutopilotMode::Learned).await.ok()).await;
     for node in group.nodes.iter().flatten() {
         within(PATIENCE, async || (node.autopilot().mode == "learned").then_some(())).await;
     }
     read_until_leased(group.node(3)).await;
     let first = within(PATIENCE, async || group.node(2).autopilot_history().await.unwrap().into_iter().next()).await;
-    let model = group.node(1).autopilot().model.expect("the built-in model");
-    assert_eq!((first.reason, first.leases, first.model), ("load", vec![3], Some(model)));
+    assert_eq!((first.reason, first.leases), ("load", vec![3]));
+    assert!(first.model.is_some() && first.model == group.node(1).autopilot().model);
+
+    let learning =
+        async |prefix: &str| Some(group.node(3).autopilot_explanation(prefix).await.ok()?["learning"].take());
+    within(PATIENCE, async || {
+        let _ = group.node(3).catch_up("people", KEY).await;
+        learning("people/ada-lovelace/").await?["last_change"]["measured_saving_ms"].as_f64()
+    })
+    .await;
+
+    // One region's writes win no placement, so the next pilot can know this bucket only from a lesson.
+    create_bucket(group.node(1), "logs").await;
+    let keys: Vec<String> = (0..150).map(|number| number.to_string()).collect();
+    futures::future::join_all(keys.iter().map(|key| put(group.node(1), "logs", key, b"line"))).await;
+    let observed_s = async || learning("logs/").await?["observed_s"].as_u64();
+    // The first lesson is due after ten rounds.
+    let taught_s = within(PATIENCE, &observed_s).await.max(10) + 5;
+    within(PATIENCE, async || observed_s().await.filter(|observed_s| *observed_s > taught_s)).await;
+    group.stop_node(1).await;
+    within(PATIENCE, async || {
+        group.node(2).autopilot().piloting?;
+        group.node(2).autopilot_explanation("logs/").await.ok()?["learning"]["observed_s"].as_u64()
+    })
+    .await;
     group.stop().await;
 }
 

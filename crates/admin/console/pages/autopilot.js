@@ -13,8 +13,8 @@ const DECISIONS_MAX = 50;
 const MODES = {
   off: "only zones set by hand apply",
   optimizer: "the optimizer decides",
-  shadow: "the model is only scored",
-  learned: "the learned model decides",
+  shadow: "the learned policy is only scored",
+  learned: "the learned policy decides",
 };
 /** @type {Record<string, string>} */
 const REASONS = {
@@ -58,7 +58,13 @@ export function autopilotPage({ signal }) {
           local.pilot != null && !piloting ? "does not respond" : "the member that decides",
         ),
         stat("Without autopilot", milliseconds(piloting?.off_ms), "predicted mean latency"),
-        stat("With autopilot", milliseconds(predicted), "for the same recent requests"),
+        stat(
+          "With autopilot",
+          milliseconds(predicted),
+          piloting?.measured_ms == null
+            ? "for the same recent requests"
+            : `predicted; ${milliseconds(piloting.measured_ms)} measured`,
+        ),
       ),
       card(
         { title: "Key ranges", note: "A lease makes reads local. A home coordinates writes that contend" },
@@ -168,7 +174,7 @@ function decisionsTable(decisions, names) {
     h("strong", "", name(decision.prefix ?? `${decision.bucket}/…`)),
     [
       choiceOf(decision, names),
-      h("div", "muted small", REASONS[decision.reason] ?? decision.reason, decision.model && " (learned model)"),
+      h("div", "muted small", REASONS[decision.reason] ?? decision.reason, decision.model && " (learned policy)"),
     ],
     milliseconds(decision.before_ms),
     milliseconds(decision.after_ms),
@@ -205,11 +211,17 @@ async function explainRange(prefix) {
     ...option("Runner-up", range.runner_up),
     ...option("Without autopilot", range.without),
   ];
-  const load = range.members.map(({ replica, reads, writes }) => [
-    names[replica] ?? `node ${replica}`,
-    decimal(reads),
-    decimal(writes),
-  ]);
+  const { learning } = range;
+  const load = range.members.map(({ replica, reads, writes }) => {
+    const expected = learning?.forecast.find((member) => member.replica === replica);
+    const rates = [reads, writes, ...(expected ? [expected.reads, expected.writes] : [])];
+    return [names[replica] ?? `node ${replica}`, ...rates.map(decimal)];
+  });
+  /** @type {[string, string][]} */
+  const forecast = [
+    ["Forecast reads/s", "number"],
+    ["Forecast writes/s", "number"],
+  ];
   show(
     "Why this choice",
     h("p", "", name(range.prefix)),
@@ -222,15 +234,37 @@ async function explainRange(prefix) {
       ],
       options,
     ),
+    table([["Member", "wide"], ["Reads/s", "number"], ["Writes/s", "number"], ...(learning ? forecast : [])], load),
+    learning && learned(learning),
+  );
+}
+
+/** @param {Learning} learning */
+function learned({ last_change: change, is_barred, period_s, weights }) {
+  const measured =
+    change?.measured_saving_ms == null
+      ? "Nothing has been measured yet."
+      : `The measured saving is ${milliseconds(change.measured_saving_ms)}.`;
+  const percent = (/** @type {number} */ weight) => `${Math.round(weight * 100)} %`;
+  const main = weights.filter(({ reads, writes }) => Math.max(reads, writes) >= 0.05);
+  return [
+    change &&
+      h(
+        "p",
+        "",
+        `The last change was predicted to save ${milliseconds(change.predicted_saving_ms)} per request. ${measured}`,
+      ),
+    is_barred && notice("info", "Leases and homes are paused here", "They have cost more than they saved."),
+    period_s != null && h("p", "", `The load repeats every ${period_s} seconds.`),
     table(
       [
-        ["Member", "wide"],
-        ["Reads/s", "number"],
-        ["Writes/s", "number"],
+        ["Forecast based on", "wide"],
+        ["Weight for reads", "number"],
+        ["Weight for writes", "number"],
       ],
-      load,
+      main.map((weight) => [capitalized(weight.name), percent(weight.reads), percent(weight.writes)]),
     ),
-  );
+  ];
 }
 
 async function changeMode() {

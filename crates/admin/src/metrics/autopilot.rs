@@ -19,16 +19,26 @@ pub(crate) fn encode(status: &AutopilotStatus, encoder: &mut DescriptorEncoder<'
     for (name, help, value) in [
         ("leases_held", "Read leases that this node holds", status.leases_held as f64),
         ("autopilot_placements", "Key ranges with holders or a home from the autopilot", status.placements as f64),
-        ("autopilot_model_loaded", "1 if this node has a usable model", f64::from(status.model.is_some())),
+        (
+            "autopilot_model_loaded",
+            "Always 1: the learned policy needs no model file",
+            f64::from(status.model.is_some()),
+        ),
         ("autopilot_pilot", "1 at the member that decides", f64::from(status.piloting.is_some())),
         ("autopilot_ranges", "Prefixes that the pilot tracks", piloting.ranges as f64),
+        ("autopilot_periodic_ranges", "Key ranges whose load has a period", piloting.periodic_ranges as f64),
+        (
+            "autopilot_barred_ranges",
+            "Key ranges whose choices cost more than they saved",
+            piloting.barred_ranges as f64,
+        ),
         ("autopilot_round_seconds", "Time that the pilot's last decisions took", piloting.round_us as f64 / 1e6),
     ] {
         encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&value)?;
     }
     let mut modes = encoder.encode_descriptor("autopilot_mode", "1 for the current mode", None, Gauge)?;
     modes.encode_family(&[("mode", status.mode)])?.encode_gauge(&1_i64)?;
-    let help = "1 while the optimizer stands in for the model";
+    let help = "1 while the optimizer stands in for the learned policy";
     let mut reasons = encoder.encode_descriptor("autopilot_fallback", help, None, Gauge)?;
     if let Some(reason) = piloting.fallback {
         reasons.encode_family(&[("reason", reason)])?.encode_gauge(&1_i64)?;
@@ -39,5 +49,7 @@ pub(crate) fn encode(status: &AutopilotStatus, encoder: &mut DescriptorEncoder<'
     for (policy, ms) in policies.into_iter().filter(|_| status.piloting.is_some()) {
         latencies.encode_family(&[("policy", policy)])?.encode_gauge(&(ms / 1000.0))?;
     }
-    Ok(())
+    let help = "Measured mean latency of recent requests in consensus; 0 without any";
+    let measured = piloting.measured_ms.unwrap_or_default() / 1000.0;
+    encoder.encode_descriptor("autopilot_measured_latency_seconds", help, None, Gauge)?.encode_gauge(&measured)
 }

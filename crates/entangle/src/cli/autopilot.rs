@@ -13,7 +13,7 @@ use super::RemoteArgs;
 pub(crate) enum AutopilotCommand {
     /// Show the mode and the key ranges with leases or a home
     Status(RemoteArgs),
-    /// Show a key range's load, its choice and the runner-up, with predicted latencies
+    /// Show a key range's load and forecast, its choice, and the predicted and measured saving
     Explain(ExplainArgs),
     /// List the newest decisions
     History(RemoteArgs),
@@ -61,7 +61,7 @@ pub(crate) struct RecordArgs {
 pub(crate) struct ReplayArgs {
     /// Trace file
     pub(crate) file: PathBuf,
-    /// Another model file to compare; may be repeated
+    /// Ignored: the learned policy learns from the trace and needs no model file
     #[arg(long, value_name = "FILE")]
     pub(crate) model: Vec<PathBuf>,
 }

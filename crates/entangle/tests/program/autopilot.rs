@@ -1,4 +1,4 @@
-//! `entangle autopilot`, in a new cluster whose first node has a corrupt model file.
+//! `entangle autopilot`, in a new cluster whose first node is given a model file of an earlier release.
 
 use std::time::{Duration, Instant};
 
@@ -39,13 +39,12 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     let run = |command: &[&str]| at(second.endpoint(), command);
     until("the node is added", || at(first.endpoint(), &["cluster", "add", "second"]), |ended| ended.code == 0);
 
-    let shown = until("a pilot runs", || run(&["autopilot", "status"]), |ended| ended.out.contains("fallback"));
+    let shown = until("a pilot runs", || run(&["autopilot", "status"]), |ended| ended.out.contains("predicted"));
     let mode = format!("mode {}", autopilot::DEFAULT_MODE.name());
-    let corrupt = "the model file model cannot be used: it is not a safetensors file";
-    assert_says(&shown, &[&mode, "this node may hold none", corrupt, "fallback to the optimizer"]);
-    assert!(first.log().contains(corrupt), "{}", first.log());
+    assert_says(&shown, &[&mode, "this node may hold none", "with the learned policy"]);
+    assert!(first.log().contains("--autopilot-model is ignored"), "{}", first.log());
     let status = until("it is ready", || at(first.endpoint(), &["status"]), |ended| ended.code == 0);
-    assert_says(&status, &[corrupt, "clock keeps running"]);
+    assert_says(&status, &["clock keeps running"]);
 
     let client = second.client_with(&place, "data-keys");
     let reader = tokio::spawn(async move {
@@ -59,7 +58,11 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     });
     let explain = || run(&["autopilot", "explain", "s3://app/private-name/flags"]);
     let explained = until("the reads are seen", explain, |ended| ended.out.contains("private-name/ is decided as one"));
-    assert_says(&explained, &["reads/s", "choice no lease", "without autopilot"]);
+    assert_says(
+        &explained,
+        &["reads/s", "choice no lease", "without autopilot", "; forecast", "since the last change"],
+    );
+    until("latencies are measured", || run(&["autopilot", "status"]), |ended| ended.out.contains("measured"));
     let recorded = run(&["autopilot", "record", "trace", "--seconds", "3"]);
     reader.abort();
     assert_eq!(recorded.code, 0, "{recorded:?}");
@@ -70,7 +73,7 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     assert_eq!(replayed["rounds"], trace.lines().count());
     assert_eq!(replayed["policies"][1]["policy"], "optimizer");
     assert_says(&place.run(&["autopilot", "replay", "model"]), &["model, line 1: not a round"]);
-    assert_says(&place.run(&["autopilot", "replay", "trace", "--model", "model"]), &[corrupt]);
+    assert_says(&place.run(&["autopilot", "replay", "trace", "--model", "model"]), &["--model is ignored", "learned"]);
     assert_says(&run(&["autopilot", "history"]), &["no decision"]);
     until("an unseen bucket", || run(&["autopilot", "explain", "s3://unseen"]), |ended| ended.code == 4);
     assert_eq!(run(&["autopilot", "mode", "fast"]).code, 2);

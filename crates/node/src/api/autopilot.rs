@@ -64,7 +64,7 @@ pub struct RecordedDecision {
     pub before_ms: f64,
     /// The predicted mean latency of this one.
     pub after_ms: f64,
-    /// The SHA-256 of the model file, if the learned policy decided.
+    /// The hash that identifies the learned policy, if that policy decided.
     pub model: Option<String>,
 }
 

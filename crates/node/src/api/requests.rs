@@ -116,6 +116,11 @@ pub(super) async fn serve(
             group.autopilot.follow(peer, Some(plan));
             Bytes::new()
         }
+        Request::Remember(lesson) => {
+            group.autopilot.remember(peer, *lesson);
+            Bytes::new()
+        }
+        Request::Recall => encode(&group.autopilot.lessons(peer)),
         Request::AskPilot(question) => encode(&super::autopilot::answer(group, question).await),
         Request::Activity => encode(&super::activity::report(group).to_string()),
         Request::Erased => encode(&*erasure.lock()),

@@ -1,14 +1,12 @@
 //! This member's part of the autopilot: its request counters, the plan that it follows, and the pilot while this member
 //! is the first that is not suspected. `jobs/autopilot.rs` runs the rounds.
 
-use std::fs::File;
-use std::io::Read as _;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use autopilot::{Access, Follower, MODEL_LEN_MAX, Model, ModelError, Observer, Pilot, Plan, Report};
+use autopilot::{Access, Follower, Lesson, Observer, Pilot, Plan, Report};
+use catalog::autopilot::LOGIC_WITH_LESSONS;
 use driver::leases::Leases;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -31,7 +29,6 @@ pub(crate) struct Autopilot {
     pub(crate) pilot: Mutex<Option<Pilot>>,
     /// What the pilot's last round gave.
     pub(crate) piloting: Mutex<Option<Piloting>>,
-    pub(crate) model: Result<Arc<Model>, LoadError>,
     pub(crate) decisions: AtomicU64,
     pub(crate) clock_jumps: AtomicU64,
     mode: Mutex<AutopilotMode>,
@@ -55,9 +52,9 @@ pub struct AutopilotStatus {
     pub leases_held: usize,
     /// The key ranges to which the autopilot has given lease holders or a home.
     pub placements: usize,
-    /// The SHA-256 of this node's model file.
+    /// The hash that identifies this node's learned policy.
     pub model: Option<String>,
-    /// Why this node has no model.
+    /// Always `None`: the learned policy has no model file that could be unusable.
     pub model_error: Option<String>,
     /// The decisions that this node has recorded since its start.
     pub decisions: u64,
@@ -72,7 +69,7 @@ pub struct AutopilotStatus {
 pub struct Piloting {
     /// Tracked prefixes.
     pub ranges: usize,
-    /// Why the optimizer stands in for the model: `no_model`, `out_of_range`, `slow` or `worse`.
+    /// Why the optimizer stands in for the learned policy: `slow` or `worse`.
     pub fallback: Option<&'static str>,
     /// The predicted mean latency of the last minutes' requests without the autopilot.
     pub off_ms: f64,
@@ -80,19 +77,14 @@ pub struct Piloting {
     pub optimizer_ms: f64,
     /// The same under the learned policy.
     pub learned_ms: f64,
+    /// Their measured mean latency, from cluster version 6 on.
+    pub measured_ms: Option<f64>,
+    /// Key ranges in whose load the learned policy has found a period.
+    pub periodic_ranges: usize,
+    /// Key ranges that it leaves without leases and home, because they have cost more than they saved.
+    pub barred_ranges: usize,
     /// The time that deciding took, in microseconds.
     pub round_us: u64,
-}
-
-/// Why there is no model.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LoadError {
-    #[error("the built-in model cannot be used: {0}")]
-    Builtin(ModelError),
-    #[error("the model file {0} cannot be read: {1}")]
-    Read(String, std::io::Error),
-    #[error("the model file {0} cannot be used: {1}")]
-    Invalid(String, ModelError),
 }
 
 impl Autopilot {
@@ -103,16 +95,15 @@ impl Autopilot {
         inbox: Arc<Inbox>,
         leases: Arc<Leases>,
     ) -> Self {
-        let model = load(config.autopilot_model.as_deref()).map(Arc::new);
-        if let (Some(_), Err(error)) = (&config.autopilot_model, &model) {
-            tracing::error!(%error, "the autopilot has no model, and will decide with the optimizer alone");
+        if let Some(path) = &config.autopilot_model {
+            let file = path.display();
+            tracing::warn!(%file, "--autopilot-model is ignored: the autopilot learns from the load and needs no model file");
         }
         Self {
             observer: Arc::default(),
             follower: Mutex::default(),
             pilot: Mutex::default(),
             piloting: Mutex::default(),
-            model,
             decisions: AtomicU64::new(0),
             clock_jumps: AtomicU64::new(0),
             mode: Mutex::default(),
@@ -165,13 +156,34 @@ impl Autopilot {
             let round_trip = self.links.link_to(*member)?.round_trip()?;
             Some((*member, u32::try_from(round_trip.as_micros()).unwrap_or(u32::MAX)))
         };
-        let counted = self.observer.take(clock::now().mono_ns, &plan);
+        let mut counted = self.observer.take(clock::now().mono_ns, &plan);
+        if !self.has_lessons() {
+            // Older members measure nothing, and a mean over the others would be skewed.
+            counted.prefixes.iter_mut().for_each(|counts| counts.timed = None);
+        }
         Some(Report {
             round_trips_us: self.members.current().members.iter().filter_map(round_trip).collect(),
             may_hold: self.may_hold.load(Relaxed),
             plan: wants_plan.then_some(plan),
             ..counted
         })
+    }
+
+    /// Whether the cluster version has lessons and measured latencies.
+    pub(crate) fn has_lessons(&self) -> bool {
+        self.members.current().logic >= LOGIC_WITH_LESSONS
+    }
+
+    /// Keeps a lesson, if its sender is the pilot as far as this member knows.
+    pub(crate) fn remember(&self, from: ReplicaId, lesson: Lesson) {
+        if self.pilot_id() == Some(from) {
+            self.follower.lock().remember(lesson);
+        }
+    }
+
+    /// The lessons that this member keeps. They name prefixes, so only the pilot gets them.
+    pub(crate) fn lessons(&self, to: ReplicaId) -> Vec<Lesson> {
+        if self.pilot_id() == Some(to) { self.follower.lock().lessons() } else { Vec::new() }
     }
 
     /// A round has passed: a plan expires without a pilot, and nothing is counted then.
@@ -195,8 +207,8 @@ impl Autopilot {
             may_hold_leases: self.may_hold.load(Relaxed),
             leases_held: self.leases.table().leases.iter().filter(|lease| now_ns < lease.expiry_ns()).count(),
             placements,
-            model: self.model.as_ref().ok().map(|model| hex::encode(model.hash())),
-            model_error: self.model.as_ref().err().map(ToString::to_string),
+            model: Some(hex::encode(autopilot::learner_hash())),
+            model_error: None,
             decisions: self.decisions.load(Relaxed),
             clock_jumps: self.clock_jumps.load(Relaxed),
             piloting: *self.piloting.lock(),
@@ -228,11 +240,7 @@ pub(crate) fn count_write(observer: &Observer, op: &Op) {
     }
 }
 
-fn load(path: Option<&Path>) -> Result<Model, LoadError> {
-    let Some(path) = path else { return Model::builtin().map_err(LoadError::Builtin) };
-    let (name, mut bytes) = (path.display().to_string(), Vec::new());
-    match File::open(path).and_then(|file| file.take(MODEL_LEN_MAX as u64 + 1).read_to_end(&mut bytes)) {
-        Ok(_) => Model::from_bytes(&bytes).map_err(|error| LoadError::Invalid(name, error)),
-        Err(error) => Err(LoadError::Read(name, error)),
-    }
+/// Whether an operation is counted for a key, so that its latency belongs to that key's range.
+pub(crate) fn is_timed(op: &Op) -> bool {
+    op.first_key().is_some() && !matches!(op, Op::Erase(_))
 }

@@ -1,15 +1,16 @@
 //! Runs the autopilot's rounds. The pilot polls every member, decides, records its decisions in the ledger, and only then
-//! sends the new plan.
+//! sends the new plan. It also leaves what it has learned with other members, where the next pilot finds it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use autopilot::{Change, Fallback, Pilot, Plan, ROUND_MS, Report, Round};
+use autopilot::{Change, Fallback, LESSONS_MAX, Lesson, Pilot, Plan, ROUND_MS, Report, Round};
 use catalog::query::{ListVersions, list_versions};
 use futures::future::join_all;
 use types::command::{Autopilot as Command, PutZone};
+use types::limits::MESH_REQUEST_LEN_MAX;
 use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
@@ -21,7 +22,7 @@ use crate::group::state::StateStore;
 use crate::host::clock;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::requests::{Request, decode};
+use crate::net::requests::{Request, ask_peer, decode};
 
 /// How long the pilot waits for a member.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(ROUND_MS * 9 / 10);
@@ -29,6 +30,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(ROUND_MS * 9 / 10);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes of a report: 512 prefixes with their sketches, and a plan.
 const REPORT_LEN_MAX: usize = 512 << 10;
+/// How long a new pilot waits for a member's lessons.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The members that keep the lessons. They are the next in line to be the pilot.
+const SUCCESSORS: usize = 2;
+/// Rounds in which a new pilot asks for lessons. The other members may take a moment to accept it as the pilot.
+const RECALL_ROUNDS: [u32; 2] = [1, 5];
 /// Rounds for which a pilot that is not ready keeps the members' plan alive. Nobody adapts the plan meanwhile.
 const UNREADY_ROUNDS_MAX: u32 = 120;
 
@@ -52,7 +59,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
 async fn run(background: Background) {
     let mut rounds = tokio::time::interval(Duration::from_millis(ROUND_MS));
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut unready_rounds = 0;
+    let (mut unready_rounds, mut piloted_rounds) = (0, 0_u32);
     loop {
         rounds.tick().await;
         let Some(group) = background.begin() else { return };
@@ -63,7 +70,12 @@ async fn run(background: Background) {
             if let Err(error) = Box::pin(round(&group)).await {
                 tracing::debug!(%error, "an autopilot round failed; the next one decides again");
             }
+            piloted_rounds = piloted_rounds.saturating_add(1);
+            if let Err(error) = Box::pin(exchange_lessons(&group, RECALL_ROUNDS.contains(&piloted_rounds))).await {
+                tracing::debug!(%error, "the autopilot's lessons were not exchanged");
+            }
         } else if autopilot.piloting.lock().take().is_some() {
+            piloted_rounds = 0;
             let autopilot = autopilot.clone();
             let _ = blocking(move || *autopilot.pilot.lock() = None).await;
         }
@@ -127,6 +139,41 @@ async fn round(group: &Group) -> Result<(), RoundError> {
     Ok(())
 }
 
+/// Continues from the lessons of earlier pilots if `recalls`, and otherwise sends the lesson that is due.
+async fn exchange_lessons(group: &Group, recalls: bool) -> Result<(), RoundError> {
+    let (autopilot, own, membership) = (&group.autopilot, group.identity.replica, group.members.current());
+    if !autopilot.has_lessons() {
+        return Ok(());
+    }
+    let others = membership.members.iter().filter(|member| **member != own && !group.members.is_suspected(**member));
+    let links: Vec<_> = others.filter_map(|member| group.links.link_to(*member)).take(SUCCESSORS).collect();
+    if !recalls {
+        let Some(lesson) = with_pilot(autopilot, |pilot, _| pilot.lesson()).await? else { return Ok(()) };
+        // A pilot that is unready for a moment starts over, and then finds its own copy.
+        autopilot.remember(own, lesson.clone());
+        let request = Request::Remember(Box::new(lesson)).to_bytes();
+        let sends = links.iter().map(|link| link.request(request.clone(), REPORT_LEN_MAX));
+        // A lost lesson is replaced by the next one.
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT / 2, join_all(sends)).await;
+        return Ok(());
+    }
+    let (recall, len_max) = (Request::Recall, LESSONS_MAX * MESH_REQUEST_LEN_MAX);
+    let asked = links.iter().map(|link| ask_peer::<Vec<Lesson>>(link.as_ref(), &recall, len_max, RECALL_TIMEOUT));
+    let mut lessons = autopilot.lessons(own);
+    lessons.extend(join_all(asked).await.into_iter().flatten().flat_map(|kept| kept.into_iter().take(LESSONS_MAX)));
+    let state = group.state.clone();
+    let resumed = with_pilot(autopilot, move |pilot, autopilot| {
+        for lesson in &lessons {
+            // A member that was cut off may have missed an erasure.
+            if exists(&state, &lesson.prefix)? && !autopilot.follower.lock().is_erased(&lesson.prefix) {
+                pilot.resume(lesson);
+            }
+        }
+        Ok(())
+    });
+    resumed.await?
+}
+
 /// Works on the pilot outside the async runtime, after it has forgotten the prefixes of erased keys.
 async fn with_pilot<T: Send + 'static>(
     autopilot: &Arc<Autopilot>,
@@ -135,7 +182,7 @@ async fn with_pilot<T: Send + 'static>(
     let autopilot = autopilot.clone();
     blocking(move || {
         let mut pilot = autopilot.pilot.lock();
-        let new = || Pilot::new(autopilot.model.as_ref().ok().cloned(), u64::from_be_bytes(random()));
+        let new = || Pilot::new(u64::from_be_bytes(random()));
         let pilot = pilot.get_or_insert_with(new);
         pilot.forget(|prefix| autopilot.follower.lock().is_erased(prefix));
         autopilot.piloting.lock().get_or_insert_default();
@@ -165,17 +212,21 @@ fn decide(
         time_ms: began.wall_ns / 1_000_000,
     };
     let changes = pilot.decide(round, || clock::now().mono_ns);
-    let autopilot::Statistics { ranges, fallback, off_ms, optimizer_ms, learned_ms } = pilot.statistics();
-    let round_us = clock::now().mono_ns.saturating_sub(began.mono_ns) / 1000;
-    let now = Piloting { ranges, fallback: fallback.map(Fallback::name), off_ms, optimizer_ms, learned_ms, round_us };
+    let statistics = pilot.statistics();
+    let now = Piloting {
+        ranges: statistics.ranges,
+        fallback: statistics.fallback.map(Fallback::name),
+        off_ms: statistics.off_ms,
+        optimizer_ms: statistics.optimizer_ms,
+        learned_ms: statistics.learned_ms,
+        measured_ms: statistics.measured_ms,
+        periodic_ranges: statistics.periodic_ranges,
+        barred_ranges: statistics.barred_ranges,
+        round_us: clock::now().mono_ns.saturating_sub(began.mono_ns) / 1000,
+    };
     let before = autopilot.piloting.lock().replace(now).and_then(|before| before.fallback);
-    match fallback.filter(|_| before != now.fallback) {
-        // This is the normal state of a cluster within one region, and comes and goes with the requests.
-        Some(Fallback::OutOfRange) => tracing::debug!("the autopilot's model was not trained for this cluster"),
-        Some(reason) => {
-            tracing::warn!(reason = reason.name(), "the autopilot falls back from its model to the optimizer");
-        }
-        None => {}
+    if let Some(reason) = now.fallback.filter(|_| before != now.fallback) {
+        tracing::warn!(reason, "the autopilot falls back from the learned policy to the optimizer");
     }
     changes
 }
@@ -194,6 +245,13 @@ fn drop_missing_buckets(group: &Group, reports: &mut [(ReplicaId, Report)]) -> R
         report.prefixes.retain(|counts| exists.get(&bucket_of(&counts.prefix)) == Some(&true));
     }
     Ok(())
+}
+
+/// Whether a prefix names a bucket that exists, or a directory with objects.
+fn exists(state: &StateStore, prefix: &str) -> Result<bool, ReadError> {
+    let (bucket, directory) = prefix.split_once('/').unwrap_or_default();
+    let has_bucket = state.read(|rows| catalog::query::bucket(rows, bucket))?.is_some();
+    Ok(has_bucket && (directory.is_empty() || has_objects(state, bucket, directory)?))
 }
 
 /// Whether a directory has a version or a delete marker. A listing of objects would scan past every delete marker.

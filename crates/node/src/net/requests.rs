@@ -14,7 +14,7 @@ use super::{Link, RequestFailed};
 use driver::{FrameError, PROTOCOL_VERSION};
 
 /// A request.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub(crate) enum Request {
     /// The bytes of a chunk.
     #[n(0)]
@@ -64,6 +64,13 @@ pub(crate) enum Request {
     /// A question for the pilot. The response is JSON, as text; `None` if the peer is not the pilot.
     #[n(57)]
     AskPilot(#[n(0)] PilotQuestion),
+    /// Keep this lesson for the next pilot. The response is empty. From cluster version 6 on.
+    #[n(58)]
+    Remember(#[n(0)] Box<autopilot::Lesson>),
+    /// The lessons that the peer keeps (`Vec<autopilot::Lesson>`); none unless the sender is the pilot. From cluster
+    /// version 6 on.
+    #[n(59)]
+    Recall,
     /// The peer's readiness and recent traffic. The response is JSON, as text. From cluster version 5 on.
     #[n(70)]
     Activity,

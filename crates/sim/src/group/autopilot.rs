@@ -149,7 +149,7 @@ impl World {
             (life.cockpit.pilot, life.cockpit.recording) = (None, None);
             return Ok(());
         };
-        let pilot = life.cockpit.pilot.get_or_insert_with(|| Pilot::new(None, seed));
+        let pilot = life.cockpit.pilot.get_or_insert_with(|| Pilot::new(seed));
         if let Some((operation, changes, since)) = life.cockpit.recording.take() {
             if self.judge.history.operations[operation].outcome.is_some() {
                 pilot.apply(&changes);
@@ -166,7 +166,7 @@ impl World {
         }
         let Some(pilot) = self.life(at).and_then(|life| life.cockpit.pilot.as_mut()) else { return Ok(()) };
         let (mode, members, faults) = (AutopilotMode::Learned, &membership.members, membership.f);
-        let changes = pilot.decide(Round { mode, members, faults, reports, manual: &[], time_ms: round }, || 0);
+        let changes = pilot.decide(Round { mode, members, faults, reports, manual: &[], time_ms: round * 1000 }, || 0);
         if changes.is_empty() {
             return Ok(());
         }

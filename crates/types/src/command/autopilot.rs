@@ -93,7 +93,7 @@ pub struct Decision {
     /// The predicted mean latency of this choice, in microseconds.
     #[n(6)]
     pub after_us: u32,
-    /// The SHA-256 of the model file, if the learned policy decided.
+    /// The hash that identifies the learned policy, if that policy decided.
     #[cbor(n(7), with = "minicbor::bytes")]
     pub model: Option<[u8; 32]>,
 }

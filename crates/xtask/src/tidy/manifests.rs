@@ -30,8 +30,8 @@ const ALLOWED_IN_CORES: [&str; 18] = [
 /// What the driver may use in addition: the cores that it drives, and an atomic pointer for its lock-free readers.
 const ALLOWED_IN_DRIVER: [&str; 4] = ["arc-swap", "catalog", "dace", "detector"];
 
-/// What the autopilot may use in addition: an atomic pointer for its counters, and the codecs of models and traces.
-const ALLOWED_IN_AUTOPILOT: [&str; 3] = ["arc-swap", "safetensors", "serde"];
+/// What the autopilot may use in addition: an atomic pointer for its counters, and the codec of traces.
+const ALLOWED_IN_AUTOPILOT: [&str; 2] = ["arc-swap", "serde"];
 
 /// What the ledger may use in addition: calendar arithmetic. The source check refuses the calls that read the clock.
 const ALLOWED_IN_LEDGER: [&str; 1] = ["time"];

@@ -5,13 +5,13 @@ mod trace;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
-use api::autopilot::{Piloting, Range, Scope, SetMode};
+use api::autopilot::{LastChange, Learning, Piloting, Range, Scope, SetMode};
 use api::status::Status;
 use client::Parsed;
 
 use super::zones::zone_of;
 use crate::cli::AutopilotCommand;
-use crate::console::{Console, Report, Style, columns, escaped, wrap};
+use crate::console::{Console, Report, Style, columns, counted, escaped, wrap};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -44,7 +44,7 @@ pub(super) async fn run(
             report(open(&args.remote)?.request(|api| api.set_autopilot_mode(&request)).await?, mode, style)
         }
         AutopilotCommand::Record(args) => trace::record(args, console, environment).await?,
-        AutopilotCommand::Replay(args) => trace::replay(args, style)?,
+        AutopilotCommand::Replay(args) => trace::replay(args, console)?,
     })
 }
 
@@ -108,18 +108,19 @@ fn status(response: &Overview, style: Style) -> String {
 }
 
 fn pilot_rows(pilot: &AutopilotStatus, piloting: &Piloting, style: Style) -> Vec<(&'static str, String)> {
-    let no_model = || style.bad(&escaped(pilot.model_error.as_deref().unwrap_or("?")));
     let mut predicted =
         format!("{} without autopilot, {} with the optimizer", ms(piloting.off_ms), ms(piloting.optimizer_ms));
     if pilot.mode != Mode::Optimizer && pilot.model.is_some() {
         predicted += &format!(", {} with the learned policy", ms(piloting.learned_ms));
     }
-    let mut rows = vec![("model", pilot.model.as_deref().map_or_else(no_model, escaped)), ("predicted", predicted)];
+    let mut rows = vec![("predicted", predicted)];
+    rows.extend(piloting.measured_ms.map(|measured| ("measured", ms(Some(measured)))));
+    rows.extend(pilot.model_error.as_deref().map(|error| ("model", style.bad(&escaped(error)))));
     let fallback = piloting.fallback.as_ref().map(|reason| match reason {
         Fallback::NoModel => "the pilot has no usable model",
         Fallback::OutOfRange => "the model was not trained for this cluster's size or delays",
-        Fallback::Slow => "the model was too slow, and is suspended for an hour",
-        Fallback::Worse => "the model did worse than the optimizer, and is suspended for an hour",
+        Fallback::Slow => "the learned policy was too slow, and is suspended for an hour",
+        Fallback::Worse => "the learned policy did worse than the optimizer, and is suspended for an hour",
         Fallback::Other(reason) => reason,
     });
     rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("fallback to the optimizer: {}", escaped(why))))));
@@ -143,8 +144,13 @@ fn explanation(response: &Explanation, style: Style) -> String {
         Scope::Manual => "overlaps a zone that was set by hand, which takes precedence; see `entangle cluster zones`",
         Scope::Other(_) => "is not decided as a whole",
     };
-    let mut rows: Vec<(String, String)> =
-        range.members.iter().map(|member| (name(member.replica, names), load(member.reads, member.writes))).collect();
+    let learning = range.learning.as_ref().filter(|_| summary.scope == Scope::Whole);
+    let mut rows: Vec<(String, String)> = Vec::new();
+    for member in &range.members {
+        let expected = learning.and_then(|learning| learning.forecast.iter().find(|of| of.replica == member.replica));
+        let forecast = expected.map(|of| format!("; forecast {}", load(of.reads, of.writes))).unwrap_or_default();
+        rows.push((name(member.replica, names), load(member.reads, member.writes) + &forecast));
+    }
     rows.push(("conflicts".to_owned(), format!("{:.1} writes/s", summary.conflicts)));
     let options = [
         ("choice", Some(&summary.choice)),
@@ -158,25 +164,61 @@ fn explanation(response: &Explanation, style: Style) -> String {
             rows.push((label.to_owned(), format!("{chosen}: {mean} (reads {read}, writes {write})")));
         }
     }
+    let learned = learning.map(|learning| learning_rows(learning, names, style)).unwrap_or_default();
+    rows.extend(learned.into_iter().map(|(label, text)| (label.to_owned(), text)));
     let head = style.bold(&format!("s3://{}", escaped(&summary.prefix)));
     format!("{head} {scope}\n\n{}\n{}", columns(style, &rows), ranges(range.parts.iter(), names, style))
+}
+
+fn learning_rows(learning: &Learning, names: &Names, style: Style) -> Vec<(&'static str, String)> {
+    let mut rows = Vec::new();
+    rows.extend(learning.last_change.as_ref().map(|change| last_change(change, names)).into_iter().flatten());
+    if learning.is_barred {
+        rows.push(("barred", style.bad("leases and homes have cost more than they saved here, and are paused")));
+    }
+    let period = learning.period_s.map(|period| format!("; the load repeats every {}", duration(period)));
+    rows.push(("observed for", duration(learning.observed_s.into()) + &period.unwrap_or_default()));
+    for (label, kind) in [("read forecast", 0), ("write forecast", 1)] {
+        let mut weights: Vec<_> = learning.weights.iter().map(|of| ([of.reads, of.writes][kind], &of.name)).collect();
+        weights.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let main = weights.iter().take(3).filter(|(weight, _)| *weight >= 0.05);
+        let parts: Vec<_> = main.map(|(weight, name)| format!("{} ({:.0} %)", escaped(name), weight * 100.0)).collect();
+        rows.push((label, parts.join(", ")));
+    }
+    let Learning { conflict_factor, read_wait_factor, .. } = learning;
+    rows.push(("corrections", format!("write conflicts x{conflict_factor:.2}, waiting reads x{read_wait_factor:.2}")));
+    rows
+}
+
+fn last_change(change: &LastChange, names: &Names) -> [(&'static str, String); 2] {
+    let previous = choice(&change.previous_leases, change.previous_home, names);
+    let measured = match change.measured_saving_ms {
+        None => "not measured yet".to_owned(),
+        saving => format!("{} measured over {}", ms(saving), counted(change.requests, "request", "requests")),
+    };
+    [
+        ("last change", format!("{} ago, from {previous}", duration(change.age_s.into()))),
+        ("saving per request", format!("{} predicted, {measured}", ms(change.predicted_saving_ms))),
+    ]
+}
+
+fn duration(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        _ => format!("{} h", seconds / 3600),
+    }
 }
 
 fn history(response: &History, style: Style) -> String {
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let row = |decision: &Decision| {
-        let age_s = now_s.saturating_sub(decision.time_ms / 1000);
-        let age = match age_s {
-            0..120 => format!("{age_s} s ago"),
-            120..7200 => format!("{} min ago", age_s / 60),
-            _ => format!("{} h ago", age_s / 3600),
-        };
+        let age = format!("{} ago", duration(now_s.saturating_sub(decision.time_ms / 1000)));
         let range = match &decision.prefix {
             None => format!("range {} of s3://{}", decision.id, decision.bucket),
             Some(prefix) => format!("s3://{prefix}"),
         };
-        let model = decision.model.as_deref().and_then(|hash| hash.get(..12));
-        let by = model.map_or_else(|| "optimizer".to_owned(), |hash| format!("model {hash}"));
+        let by = if decision.model.is_some() { "learned policy" } else { "optimizer" };
         let chosen = choice(&decision.leases, decision.home, &response.names);
         let [before, after] = [decision.before_ms, decision.after_ms].map(Some).map(ms);
         (age, escaped(&format!("{range}: {chosen}; {before} to {after} ({}, {by})", decision.reason)))

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::autopilot::Trace;
-use autopilot::{Frame, MODEL_LEN_MAX, Model, Policy, Replay};
+use autopilot::{Frame, Policy, Replay};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::cli::{RecordArgs, ReplayArgs};
-use crate::console::{Console, Report, Style, columns, counted};
+use crate::console::{Console, Report, columns, counted};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -61,16 +61,12 @@ pub(super) async fn record(args: &RecordArgs, console: Console, environment: &En
     Ok(Report::done(json!({ "file": name, "rounds": rounds }), text))
 }
 
-pub(super) fn replay(args: &ReplayArgs, style: Style) -> Result<Report, Failure> {
-    let builtin =
-        Model::builtin().map_err(|error| Failure::failed(format!("the built-in model cannot be used: {error}")))?;
-    let mut models = vec![("learned".to_owned(), builtin)];
-    for path in &args.model {
-        models.push((path.display().to_string(), load(path)?));
+pub(super) fn replay(args: &ReplayArgs, console: Console) -> Result<Report, Failure> {
+    if !args.model.is_empty() {
+        console.remark("--model is ignored: the learned policy learns from the trace and needs no model file");
     }
-    let learned = models.iter().map(|(name, model)| (name.as_str(), Policy::Learned(model)));
-    let policies = [("off", Policy::Off), ("optimizer", Policy::Optimizer)].into_iter().chain(learned);
-    let mut replays: Vec<(&str, Replay<'_>)> = policies.map(|(name, policy)| (name, Replay::new(policy))).collect();
+    let policies = [("off", Policy::Off), ("optimizer", Policy::Optimizer), ("learned", Policy::Learned)];
+    let mut replays = policies.map(|(name, policy)| (name, Replay::new(policy)));
     let name = args.file.display();
     let mut reader = BufReader::new(File::open(&args.file).map_err(|error| unreadable(&args.file, &error))?);
     let (mut line, mut rounds) = (Vec::new(), 0);
@@ -92,24 +88,16 @@ pub(super) fn replay(args: &ReplayArgs, style: Style) -> Result<Report, Failure>
         rounds += 1;
     }
     let requests = replays[0].1.requests.round() as u64;
-    let line = |(name, replay): &(&str, Replay<'_>)| {
+    let line = |(name, replay): &(&str, Replay)| {
         let decisions = counted(replay.decisions, "decision", "decisions");
         ((*name).to_owned(), format!("{:.1} ms, {decisions}", replay.mean_ms()))
     };
     let (requests_text, rounds_text) = (counted(requests, "request", "requests"), counted(rounds, "round", "rounds"));
-    let lines = columns(style, &replays.iter().map(line).collect::<Vec<_>>());
+    let lines = columns(console.style, &replays.iter().map(line).collect::<Vec<_>>());
     let text = format!("Predicted mean latency of {requests_text} in {rounds_text}:\n\n{lines}");
-    let entry = |(name, replay): &(&str, Replay<'_>)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
+    let entry = |(name, replay): &(&str, Replay)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
     let policies: Vec<Value> = replays.iter().map(entry).collect();
     Ok(Report::done(json!({ "rounds": rounds, "requests": requests, "policies": policies }), text))
-}
-
-fn load(path: &Path) -> Result<Model, Failure> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MODEL_LEN_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| unreadable(path, &error))?;
-    let invalid = |error| Failure::usage(format!("the model file {} cannot be used: {error}", path.display()));
-    Model::from_bytes(&bytes).map_err(invalid)
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {

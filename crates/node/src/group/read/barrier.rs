@@ -26,12 +26,17 @@ pub(crate) trait ReadIndex: Send + Sync {
 
 impl Reads {
     pub(crate) async fn catch_up(&self, bucket: &str, key: &str) -> Result<(), WriteError> {
-        if !key.is_empty() {
-            self.observer.count(Access::Read, bucket, key);
-        }
         // What a bucket is, is in every zone.
         let holds = |zone: &[u8]| key.is_empty() || catalog::zone::holds_key(zone, bucket, key);
-        self.catch_up_slot(Slot::of(bucket, key), holds, || (!key.is_empty()).then(|| prefix(bucket, key))).await
+        let began_ns = (!key.is_empty() && self.observer.is_counting()).then(|| {
+            self.observer.count(Access::Read, bucket, key);
+            clock::now().mono_ns
+        });
+        self.catch_up_slot(Slot::of(bucket, key), holds, || (!key.is_empty()).then(|| prefix(bucket, key))).await?;
+        if let Some(began_ns) = began_ns {
+            self.observer.time(Access::Read, bucket, key, clock::now().mono_ns.saturating_sub(began_ns));
+        }
+        Ok(())
     }
 
     pub(crate) async fn catch_up_shared(&self) -> Result<(), WriteError> {
@@ -94,8 +99,11 @@ impl Reads {
         }
         let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_key(zone, bucket, keys));
         range.into_iter().for_each(|(bucket, keys)| self.observer.count_listing(bucket, keys));
-        let lease = (self.leased.held(holds, clock::now().mono_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));
+        let began_ns = clock::now().mono_ns;
+        let lease = (self.leased.held(holds, began_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));
         let view = self.ask(SlotSet::All, lease, true).await?;
+        let latency_ns = clock::now().mono_ns.saturating_sub(began_ns);
+        range.into_iter().for_each(|(bucket, keys)| self.observer.time_listing(bucket, keys, latency_ns));
         view.ok_or_else(|| WriteError::Failed("a read got no view".to_owned()))
     }
 

@@ -25,14 +25,14 @@ use types::{Op, Outcome};
 use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
 use crate::error::WriteError;
-use crate::group::autopilot::count_write;
+use crate::group::autopilot::{count_write, is_timed};
 use crate::group::identity::Identity;
 use crate::group::inbox::Inbox;
 use crate::group::ledger::Ledger;
 use crate::group::ledger::receipts::inclusion_receipt;
 use crate::group::members::Members;
 use crate::group::readiness::PublishedReadiness;
-use crate::host::Host;
+use crate::host::{Host, clock};
 use crate::net::Links;
 use crate::replica::overlay::Overlay;
 use accept::{Accepted, Wait, WriteRequest};
@@ -85,9 +85,16 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
+        let proposed_ns = is_timed(&accepted.write.command().op).then(|| clock::now().mono_ns);
+        let time = |bucket: &str, key: &str| {
+            if let Some(proposed_ns) = proposed_ns {
+                self.observer.time(Access::Write, bucket, key, clock::now().mono_ns.saturating_sub(proposed_ns));
+            }
+        };
         if let Some(home) = self.home(accepted.write.command())
             && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
+            accepted.write.command().op.first_key().into_iter().for_each(|(bucket, key)| time(bucket, key));
             self.wait_for(wait, written.order).await?;
             // Who has waited for the log gets its word, and not that of the home.
             let has_waited = wait != Wait::Commit && self.host.config.receipts;
@@ -96,6 +103,7 @@ impl Writes {
         }
         let answered = self.propose(accepted)?;
         let answer = self.commit(answered).await?;
+        answer.fact().into_iter().for_each(|fact| time(&fact.bucket, &fact.key));
         let course = answer.course;
         if course.is_some_and(|course| course.is_slow || course.stable.is_some())
             // In a batch, the conflict may have been about any of its keys.

@@ -1,0 +1,267 @@
+//! What only the learned policy does: forecasts, corrections, its budget, lessons, and the guards around it.
+
+use autopilot::{Access, Fallback, Learning, Lesson, Pilot, Policy, Replay, learner_hash};
+use types::command::AutopilotMode;
+
+use crate::cluster::Cluster;
+use crate::limits::line;
+
+fn cluster() -> Cluster {
+    Cluster::three(AutopilotMode::Learned)
+}
+
+fn learning(cluster: &Cluster, prefix: &str) -> Learning {
+    cluster.pilot.explain(prefix).unwrap().learning.unwrap()
+}
+
+/// Reports a latency for `count` requests under `app/`.
+fn time(cluster: &Cluster, member: usize, access: Access, count: u64, latency_ms: u64) {
+    (0..count).for_each(|_| cluster.nodes[member - 1].observer.time(access, "app", "key", latency_ms * 1_000_000));
+}
+
+/// Numbers below a bound that look random.
+fn noise() -> impl FnMut(u32) -> u32 {
+    let mut state = 1_u64;
+    move |bound| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) as u32 % bound
+    }
+}
+
+/// Virginia writes all the time, and Tokyo reads for `reading` seconds of each period. Returns the rounds of reads that
+/// began without a lease, and the other rounds that began with one.
+fn periodic(
+    cluster: &mut Cluster,
+    seconds: std::ops::Range<usize>,
+    (period, reading): (usize, usize),
+) -> (usize, usize) {
+    let (mut missed, mut wasted) = (0, 0);
+    for second in seconds {
+        let (is_reading, is_leased) = (second % period < reading, !cluster.plan().is_empty());
+        missed += usize::from(is_reading && !is_leased);
+        wasted += usize::from(!is_reading && is_leased);
+        cluster.write(1, "app/job/", 10);
+        cluster.read(3, "app/job/", if is_reading { 40 } else { 0 });
+        cluster.round();
+    }
+    (missed, wasted)
+}
+
+#[test]
+fn a_lease_is_ready_before_periodic_reads_begin() {
+    for (period, reading, lead) in [(30, 8, 4), (600, 60, 40)] {
+        let mut cluster = cluster();
+        assert!(periodic(&mut cluster, 0..4 * period - 50, (period, reading)).0 > 0);
+        let (missed, wasted) = periodic(&mut cluster, 4 * period - 50..6 * period, (period, reading));
+        assert!(missed == 0 && wasted <= 4 * lead, "period {period}: {missed}, {wasted}");
+        assert_eq!(
+            (learning(&cluster, "app/job/").period_s, cluster.pilot.statistics().periodic_ranges),
+            (Some(period), 1)
+        );
+        assert!(cluster.ledger.iter().all(|decision| decision.model == Some(learner_hash())));
+    }
+}
+
+#[test]
+fn a_range_that_is_idle_between_its_jobs_is_remembered() {
+    let (mut cluster, mut missed) = (cluster(), Vec::new());
+    for second in 0..3000 {
+        if second % 600 < 30 {
+            missed.extend(cluster.plan().is_empty().then_some(second));
+            cluster.read(3, "app/job/", 20);
+        }
+        cluster.round();
+    }
+    assert!(cluster.reasons().contains(&"idle") && missed.iter().all(|second| *second < 1800), "{missed:?}");
+}
+
+#[test]
+fn the_next_pilot_continues_from_a_lesson_and_an_erasure_drops_it() {
+    let mut cluster = cluster();
+    periodic(&mut cluster, 0..200, (30, 8));
+    let lessons = cluster.nodes[1].follower.lessons();
+    cluster.pilot = Pilot::new(2);
+    periodic(&mut cluster, 200..201, (30, 8));
+    assert_eq!(learning(&cluster, "app/job/").period_s, None);
+    for lesson in &lessons {
+        cluster.pilot.resume(&minicbor::decode(&minicbor::to_vec(lesson).unwrap()).unwrap());
+    }
+    assert_eq!((periodic(&mut cluster, 201..250, (30, 8)).0, learning(&cluster, "app/job/").period_s), (0, Some(30)));
+
+    let prefixes = |cluster: &Cluster| cluster.nodes[1].follower.lessons().into_iter().map(|lesson| lesson.prefix);
+    assert!(prefixes(&cluster).any(|prefix| prefix == "app/job/"));
+    cluster.nodes.iter_mut().for_each(|node| _ = node.follower.erase("app", "job/key1"));
+    // These were on their way.
+    lessons.into_iter().for_each(|lesson| cluster.nodes[1].follower.remember(lesson));
+    cluster.run(100, |_| {});
+    assert_eq!((prefixes(&cluster).collect::<Vec<_>>(), cluster.pilot.summaries().len()), (vec!["app/".to_owned()], 1));
+}
+
+#[test]
+fn a_malformed_lesson_is_ignored_and_an_absurd_one_does_no_harm() {
+    let mut taught = cluster();
+    periodic(&mut taught, 0..80, (30, 8));
+    let good = taught.nodes[1].follower.lessons().into_iter().find(|lesson| lesson.prefix == "app/job/").unwrap();
+    type Damage = fn(&mut Lesson);
+    let damages: [(Damage, bool); 8] = [
+        (|lesson| lesson.members.truncate(2), false),
+        (|lesson| lesson.averages.truncate(2), false),
+        (|lesson| lesson.histories.clear(), false),
+        (|lesson| lesson.records[0].1[0][0] = f32::NAN, false),
+        (|lesson| lesson.histories[0] = (u32::MAX, vec![255; 10_001].into()), true),
+        (|lesson| (lesson.time_ms, lesson.rounds) = (u64::MAX, u32::MAX), true),
+        (|lesson| lesson.records.fill((-1.0, [[-1e20; 9]; 9])), true),
+        (|lesson| lesson.fits = [[-5.0; 5]; 2], true),
+    ];
+    for (number, (damage, is_usable)) in damages.into_iter().enumerate() {
+        let (mut cluster, mut lesson) = (cluster(), good.clone());
+        damage(&mut lesson);
+        cluster.pilot.resume(&lesson);
+        cluster.run(20, |cluster| cluster.read(3, "app/job/", 100));
+        assert_eq!(learning(&cluster, "app/job/").observed_s > 20, is_usable, "damage {number}");
+        assert_eq!(cluster.plan(), ["app/job/ [3]"], "damage {number}");
+    }
+}
+
+#[test]
+fn the_largest_lesson_fits_into_a_request() {
+    let name = format!("app/{}/", "x".repeat(250));
+    let mut cluster = Cluster::new(line(32), AutopilotMode::Learned);
+    cluster.run(11, |cluster| cluster.write(1, &name, 20));
+    let mut lesson = cluster.nodes[1].follower.lessons().into_iter().find(|lesson| lesson.prefix == name).unwrap();
+    lesson.histories.fill((599, vec![0; 300 * 64].into()));
+    assert!(minicbor::to_vec(&lesson).unwrap().len() + 16 < types::limits::MESH_REQUEST_LEN_MAX);
+}
+
+#[test]
+fn explain_compares_the_predicted_saving_with_the_measured_one() {
+    let mut cluster = cluster();
+    cluster.run(30, |cluster| {
+        cluster.read(3, "app/", 50);
+        time(cluster, 3, Access::Read, 50, if cluster.plan().is_empty() { 147 } else { 40 });
+    });
+    let Learning { forecast, weights, last_change, .. } = learning(&cluster, "app/");
+    assert!((forecast[2].reads - 50.0).abs() < 1.0 && forecast[0].reads == 0.0, "{forecast:?}");
+    assert!((weights.iter().map(|weight| weight.reads).sum::<f64>() - 1.0).abs() < 1e-9, "{weights:?}");
+    let change = last_change.unwrap();
+    let savings = [change.predicted_saving_ms, change.measured_saving_ms.unwrap()].map(f64::round);
+    assert_eq!((savings, change.measured_ms), ([146.0, 107.0], Some(40.0)));
+    assert!(cluster.pilot.statistics().measured_ms.is_some_and(|ms| (40.0..50.0).contains(&ms)));
+}
+
+#[test]
+fn measured_latencies_decide_whether_conflicts_are_worth_a_home() {
+    // The formulas predict about 125 ms for these writes without a home, and 153 ms with one.
+    for (latency_ms, plan) in [(120, vec![]), (200, vec!["app/ [] @1"])] {
+        let mut cluster = cluster();
+        cluster.run(60, |cluster| {
+            for member in 1..=3 {
+                cluster.request(member, Access::Write, "app/", 5, 10);
+                time(cluster, member, Access::Write, 10, if cluster.plan().is_empty() { latency_ms } else { 153 });
+            }
+        });
+        assert_eq!(cluster.plan(), plan, "{:?}", learning(&cluster, "app/"));
+    }
+}
+
+#[test]
+fn even_writes_of_distinct_keys_cause_no_decision_however_noisy_the_measurements() {
+    let (mut cluster, mut noise) = (Cluster::new(line(5), AutopilotMode::Learned), noise());
+    for _ in 0..600 {
+        cluster.round_trips_ms = line(5);
+        cluster.round_trips_ms.iter_mut().flatten().for_each(|ms| *ms += noise(4) * noise(300));
+        for member in 1..=5 {
+            let count = 6 + u64::from(noise(13));
+            cluster.write(member, "app/", count);
+            time(&cluster, member, Access::Write, count, (60 + noise(4) * noise(900)).into());
+        }
+        cluster.round();
+    }
+    assert_eq!(cluster.ledger, []);
+}
+
+#[test]
+fn a_lease_ends_if_it_measures_worse_than_none_but_not_because_the_machines_are_slow() {
+    for (added_ms, stays) in [((200, 200), true), ((0, 300), false)] {
+        let (mut cluster, mut leased, mut barred) = (cluster(), 0, 0);
+        for _ in 0..200 {
+            cluster.read(3, "app/", 50);
+            time(&cluster, 3, Access::Read, 50, if cluster.plan().is_empty() { 146 + added_ms.0 } else { added_ms.1 });
+            cluster.round();
+            leased += cluster.plan().len();
+            barred += cluster.pilot.statistics().barred_ranges;
+        }
+        // Only a few rounds without the lease can show that the delay is the machines' own.
+        assert!(if stays { leased > 180 && barred < 15 } else { leased < 25 && barred > 170 }, "{leased}, {barred}");
+        assert_eq!(cluster.pilot.statistics().fallback, None);
+    }
+}
+
+#[test]
+fn a_load_that_turns_against_every_lease_costs_at_most_five_percent() {
+    let loss = |mode| {
+        let mut cluster = Cluster::three(mode);
+        cluster.run(900, |cluster| match cluster.plan().is_empty() {
+            true => cluster.read(3, "app/", 20),
+            false => cluster.write(2, "app/", 60),
+        });
+        let statistics = cluster.pilot.statistics();
+        let paid_ms = if mode == AutopilotMode::Learned { statistics.learned_ms } else { statistics.optimizer_ms };
+        paid_ms / statistics.off_ms
+    };
+    let [optimizer, learned] = [AutopilotMode::Optimizer, AutopilotMode::Learned].map(loss);
+    assert!(optimizer > 1.1 && learned < 1.05, "{optimizer}, {learned}");
+}
+
+#[test]
+fn a_steady_load_with_noisy_counts_and_delays_settles() {
+    let (mut cluster, mut noise, mut settled) = (cluster(), noise(), Vec::new());
+    let round_trips_ms = cluster.round_trips_ms.clone();
+    for round in 0..600 {
+        cluster.round_trips_ms.clone_from(&round_trips_ms);
+        cluster.round_trips_ms.iter_mut().flatten().for_each(|ms| *ms += noise(40));
+        // Tokyo's lease saves about as much as it costs.
+        cluster.read(3, "app/", (0..20).map(|_| u64::from(noise(4) == 0)).sum());
+        cluster.write(1, "app/", (0..40).map(|_| u64::from(noise(4) == 0)).sum());
+        cluster.round();
+        if round == 120 {
+            settled.clone_from(&cluster.ledger);
+        }
+    }
+    assert_eq!(cluster.ledger, settled);
+}
+
+#[test]
+fn in_shadow_the_optimizer_decides_and_the_learned_policy_is_scored() {
+    let (mut shadow, mut optimizer) = (Cluster::three(AutopilotMode::Shadow), Cluster::three(AutopilotMode::Optimizer));
+    let mut replays = [Policy::Optimizer, Policy::Learned].map(Replay::new);
+    for second in 0..300 {
+        [&mut shadow, &mut optimizer]
+            .into_iter()
+            .for_each(|cluster| _ = periodic(cluster, second..second + 1, (30, 8)));
+        replays.iter_mut().for_each(|replay| replay.feed(shadow.pilot.frames_after(0).last().unwrap()).unwrap());
+    }
+    let statistics = shadow.pilot.statistics();
+    assert_eq!(shadow.ledger, optimizer.ledger);
+    assert!(statistics.learned_ms < statistics.optimizer_ms && replays[1].mean_ms() < replays[0].mean_ms());
+    assert_eq!(optimizer.pilot.explain("app/job/").unwrap().learning, None);
+}
+
+#[test]
+fn the_optimizer_takes_over_from_a_learned_policy_that_is_slow_or_does_worse() {
+    let mut slow = cluster();
+    slow.clock_step_ns = 6_000_000;
+    slow.run(10, |cluster| cluster.write(1, "logs/", 10));
+    slow.run(3, |cluster| cluster.read(3, "app/", 50));
+    assert_eq!((slow.pilot.statistics().fallback, slow.ledger[0].model), (Some(Fallback::Slow), None));
+
+    // Member 5 reaches the others quickly only through member 1. Only the optimizer uses a home for such a detour.
+    let mut round_trips_ms = line(5);
+    (1..4).for_each(|other| (round_trips_ms[4][other], round_trips_ms[other][4]) = (600, 600));
+    let mut worse = Cluster::new(round_trips_ms, AutopilotMode::Learned);
+    worse.run(70, |cluster| cluster.write(5, "app/", 50));
+    assert_eq!(
+        (worse.pilot.statistics().fallback, worse.plan()),
+        (Some(Fallback::Worse), vec!["app/ [] @1".to_owned()])
+    );
+}

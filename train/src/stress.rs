@@ -1,0 +1,130 @@
+//! Loads that test a single property of the policies: steady ones, ones that provoke switches, and contended keys.
+
+use autopilot::Choice;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+use types::command::AutopilotMode;
+
+use crate::cluster;
+use crate::evaluate::{by_seed, percent};
+use crate::fluid::{self, Control, Flight};
+use crate::trace::{HELD_OUT_REGIONS, Round, TRAINING_REGIONS, Trace, random_regions, regions};
+use crate::training::Family;
+
+const POLICIES: [AutopilotMode; 2] = [AutopilotMode::Optimizer, AutopilotMode::Learned];
+/// Other seeds than those of `validate`.
+const FIRST_SEED: u64 = 1000;
+const STEADY_LOADS: u64 = 100;
+const SETTLING_ROUNDS: usize = 120;
+const ROUNDS: usize = 600;
+/// Both sizes of group, each with three ratios of writes to reads.
+const FLAPPING_SEEDS: u64 = 6;
+/// Reads a second of a flapping load.
+const RATE: f64 = 20.0;
+
+pub fn stability() {
+    println!("| Policy | Steady loads with a switch after {SETTLING_ROUNDS} s, of {STEADY_LOADS} | Such switches |");
+    println!("| --- | ---: | ---: |");
+    for mode in POLICIES {
+        let switches = by_seed(STEADY_LOADS, |seed| late_switches(mode, FIRST_SEED + seed));
+        let loads = switches.iter().filter(|switches| **switches > 0.0).count();
+        println!("| {} | {loads} | {} |", mode.name(), switches.iter().sum::<f64>());
+    }
+    println!("\n| Flapping load | Optimizer, % above off | Learned, % above off | Learned, on the real driver |");
+    println!("| --- | ---: | ---: | ---: |");
+    for (name, period) in
+        [("Adversary", None), ("Every second", Some(1)), ("Every 2 s", Some(2)), ("Every 4 s", Some(4))]
+    {
+        let runs = by_seed(FLAPPING_SEEDS, |seed| {
+            let [(optimizer, _), (learned, trace)] = POLICIES.map(|mode| flapping(mode, period, FIRST_SEED + seed));
+            let on_driver = |mode| cluster::run(&trace, Control::Pilot(mode)).mean_ms;
+            [optimizer, learned, percent(on_driver(AutopilotMode::Learned), on_driver(AutopilotMode::Off))]
+        });
+        let worst = [0, 1, 2].map(|column| runs.iter().map(|run| run[column]).fold(f64::MIN, f64::max));
+        println!("| {name} | {} |", worst.map(|loss| format!("{loss:+.1}")).join(" | "));
+    }
+}
+
+/// All regions write five keys, each key every 10 ms.
+pub fn contended() {
+    println!("| Regions | Off | Optimizer | Learned | Best home | Best leader, computed |");
+    println!("| --- |{}", " ---: |".repeat(5));
+    let gcp = regions(TRAINING_REGIONS, &["us-east4", "europe-west2", "asia-northeast1"]);
+    let aws = regions(HELD_OUT_REGIONS, &["us-east-1", "us-west-2", "eu-west-1", "eu-central-1", "ap-northeast-1"]);
+    for (name, round_trips) in [("Three of GCP", gcp), ("Five of AWS", aws)] {
+        let (members, random) = (round_trips.len(), &mut ChaCha8Rng::seed_from_u64(0));
+        let (faults, rate) = (members / 2, 500.0 / members as f64);
+        let round = |_| Round::idle(&round_trips, faults).draw(|_| (0.0, rate), ("", 5), random);
+        let trace = Trace { members, faults, rounds: (0..30).map(round).collect() };
+        let modes = [AutopilotMode::Off, AutopilotMode::Optimizer, AutopilotMode::Learned];
+        let [off, optimizer, learned] = modes.map(|mode| cluster::run(&trace, Control::Pilot(mode)).mean_ms);
+        let homes = by_seed(members as u64, |home| {
+            let schedule = vec![Choice { holders: 0, home: Some(home as usize) }; trace.rounds.len()];
+            cluster::run(&trace, Control::Schedule(&schedule)).mean_ms
+        });
+        // The round trip to the leader, and the leader's to a majority. A real leader also flushes.
+        let leaders = round_trips.iter().map(|row| {
+            let mut nearest = row.clone();
+            nearest.sort_by(f64::total_cmp);
+            row.iter().sum::<f64>() / members as f64 + nearest[members / 2]
+        });
+        let [home, leader] = [homes, leaders.collect()].map(|all| all.into_iter().fold(f64::INFINITY, f64::min));
+        println!("| {name} | {off:.0} | {optimizer:.0} | {learned:.0} | {home:.0} | {leader:.0} |");
+    }
+}
+
+fn late_switches(mode: AutopilotMode, seed: u64) -> f64 {
+    let family = if seed % 4 < 3 { Family::Steady } else { Family::EvenMix };
+    let trace = family.trace(seed, ROUNDS);
+    let (mut flight, (settling, settled)) = (Flight::new(mode, trace.members), trace.rounds.split_at(SETTLING_ROUNDS));
+    settling.iter().for_each(|round| flight.play(round, trace.faults));
+    let early = flight.decisions;
+    settled.iter().for_each(|round| flight.play(round, trace.faults));
+    flight.decisions - early
+}
+
+/// The remotest member reads, and then the member that its lease would delay most writes one to three times as often.
+/// They take turns every `period` rounds, or else the writer runs exactly while the reader has a lease. Returns the cost
+/// in the fast model, in percent above that without autopilot, and the trace.
+fn flapping(mode: AutopilotMode, period: Option<usize>, seed: u64) -> (f64, Trace) {
+    let (random, members) = (&mut ChaCha8Rng::seed_from_u64(seed), [3, 5][seed as usize % 2]);
+    let (round_trips, faults) = (random_regions(TRAINING_REGIONS, members, random), members / 2);
+    let farthest = |distance: &dyn Fn(usize) -> f64| (0..members).max_by(|a, b| distance(*a).total_cmp(&distance(*b)));
+    let reader = farthest(&|member| round_trips[member].iter().sum()).unwrap_or(0);
+    let majority_ms = |member: usize| {
+        let mut nearest = round_trips[member].clone();
+        nearest.sort_by(f64::total_cmp);
+        nearest[members / 2]
+    };
+    let writer = farthest(&|member| round_trips[member][reader] - majority_ms(member)).unwrap_or(0);
+    let (mut flight, mut rounds) = (Flight::new(mode, members), Vec::new());
+    for second in 0..ROUNDS {
+        let is_writing = period.map_or(flight.choice("").holders != 0, |period| second / period % 2 == 1);
+        let rates = |member| match is_writing {
+            true if member == writer => (0.0, RATE * (1 + seed % 3) as f64),
+            false if member == reader => (RATE, 0.0),
+            _ => (0.0, 0.0),
+        };
+        rounds.push(Round::idle(&round_trips, faults).draw(rates, ("", 100_000), random));
+        flight.play(&rounds[second], faults);
+    }
+    let trace = Trace { members, faults, rounds };
+    let off = fluid::run(&trace, Control::Pilot(AutopilotMode::Off));
+    (percent(flight.cost / trace.requests(), off.mean_ms), trace)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_learned_policy_is_still_under_steady_loads_and_cheap_under_flapping_ones() {
+        for seed in FIRST_SEED..FIRST_SEED + 10 {
+            assert_eq!(late_switches(AutopilotMode::Learned, seed), 0.0, "seed {seed}");
+            for period in [None, Some(1), Some(2), Some(4)] {
+                let (loss, _) = flapping(AutopilotMode::Learned, period, seed);
+                assert!(loss <= 5.0, "seed {seed}, period {period:?}: {loss} %");
+            }
+        }
+    }
+}
