@@ -148,6 +148,35 @@ groups:
           summary: "{{ $labels.instance }} reports objects with missing copies"
           runbook_url: docs/troubleshooting.md#entangleobjectsatrisk
 
+      - alert: EntangleBodyDiskDown
+        expr: entangle_body_disk_up == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the disk {{ $labels.disk }}"
+          runbook_url: docs/troubleshooting.md#entanglebodydiskdown
+
+      - alert: EntangleBodyDisksFillingUp
+        expr: |-
+          sum without (disk) (entangle_body_disk_free_bytes * entangle_body_disk_up)
+            / sum without (disk) (entangle_body_disk_size_bytes * entangle_body_disk_up) < 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disks of {{ $labels.instance }} are over 90 % full
+          runbook_url: docs/troubleshooting.md#entanglebodydisksfillingup
+
+      - alert: EntangleBodyDiskFull
+        expr: entangle_body_disk_full == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk {{ $labels.disk }} of {{ $labels.instance }} is full
+          runbook_url: docs/troubleshooting.md#entanglebodydiskfull
+
       - alert: EntangleVaultFailing
         expr: entangle_vault_up == 0
         for: 5m

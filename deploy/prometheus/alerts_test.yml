@@ -250,6 +250,55 @@ tests:
               summary: bad reports objects with missing copies
               runbook_url: docs/troubleshooting.md#entangleobjectsatrisk
 
+  - name: EntangleBodyDiskDown
+    interval: 1m
+    input_series:
+      - { series: 'entangle_body_disk_up{instance="a",disk="/bad"}', values: 0+0x90 }
+      - { series: 'entangle_body_disk_up{instance="a",disk="/good"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleBodyDiskDown
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, disk: /bad }
+            exp_annotations:
+              summary: a cannot use the disk /bad
+              runbook_url: docs/troubleshooting.md#entanglebodydiskdown
+
+  - name: EntangleBodyDisksFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'entangle_body_disk_up{instance="bad",disk="/1"}', values: 1+0x90 }
+      - { series: 'entangle_body_disk_free_bytes{instance="bad",disk="/1"}', values: 5+0x90 }
+      - { series: 'entangle_body_disk_size_bytes{instance="bad",disk="/1"}', values: 100+0x90 }
+      - { series: 'entangle_body_disk_up{instance="bad",disk="/2"}', values: 0+0x90 }
+      - { series: 'entangle_body_disk_free_bytes{instance="bad",disk="/2"}', values: 90+0x90 }
+      - { series: 'entangle_body_disk_size_bytes{instance="bad",disk="/2"}', values: 100+0x90 }
+      - { series: 'entangle_body_disk_up{instance="good",disk="/1"}', values: 1+0x90 }
+      - { series: 'entangle_body_disk_free_bytes{instance="good",disk="/1"}', values: 50+0x90 }
+      - { series: 'entangle_body_disk_size_bytes{instance="good",disk="/1"}', values: 100+0x90 }
+    alert_rule_test:
+      - alertname: EntangleBodyDisksFillingUp
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The disks of bad are over 90 % full
+              runbook_url: docs/troubleshooting.md#entanglebodydisksfillingup
+
+  - name: EntangleBodyDiskFull
+    interval: 1m
+    input_series:
+      - { series: 'entangle_body_disk_full{instance="a",disk="/bad"}', values: 1+0x90 }
+      - { series: 'entangle_body_disk_full{instance="a",disk="/good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleBodyDiskFull
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, disk: /bad }
+            exp_annotations:
+              summary: The disk /bad of a is full
+              runbook_url: docs/troubleshooting.md#entanglebodydiskfull
+
   - name: EntangleVaultFailing
     interval: 1m
     input_series:

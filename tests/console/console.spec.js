@@ -249,6 +249,22 @@ test("changes the settings of a bucket", async () => {
   await expect(page.getByText("2 buckets")).toBeVisible();
 });
 
+test("adds, drains and removes a disk", async () => {
+  const path = cluster.path("disk<b>");
+  const confirmed = { [`Type ${path} to confirm`]: path };
+  mkdirSync(path);
+  await visit(page, "storage");
+  await button("Add a disk").click();
+  await submit("Test and add", { Path: path });
+  await expect(row(path)).toContainText("Online");
+  await button(`Drain ${path}`).click();
+  await submit("Drain", confirmed);
+  await expect(row(path)).toContainText("Drained");
+  await button(`Remove ${path}`).click();
+  await submit("Remove", confirmed);
+  await expect(page.getByText("No disks")).toBeVisible();
+});
+
 test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
   await visit(page, "storage");
   for (const name of ["north", "south"]) {
@@ -258,6 +274,10 @@ test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
     await expect(row(name)).toContainText("Active");
   }
   await visit(page, "buckets/names/settings");
+  await button("Edit placement").click();
+  await dialog().getByLabel("Store large objects").selectOption("shards");
+  await submit("Save", { "Code: data shards": "2", "Code: parity shards": "1" });
+  await expect(page.getByText("Erasure code 2+1 over the disks of the members")).toBeVisible();
   await button("Edit placement").click();
   await dialog().getByLabel("Store large objects").selectOption("vaults");
   for (const box of await dialog().getByRole("checkbox").all()) await box.check();

@@ -53,6 +53,8 @@ test.describe("a Prometheus that scrapes three members and a gateway", () => {
     });
     await cluster.native("POST", "storage", { placement: { bucket: "data", vaults: ["near"], force: true } });
     await cluster.run("scrub");
+    mkdirSync(cluster.path("disk"));
+    await cluster.native("POST", "disks", { add: { path: cluster.path("disk") } });
     const targets = [...cluster.nodes, gateway].map(({ admin }) => admin);
     const global = { scrape_interval: "1s", evaluation_interval: "1s" };
     const config = {

@@ -134,6 +134,8 @@ export function problemsOf(status) {
     if (Math.abs(report.clock_offset_ms ?? 0) > CLOCK_OFFSET_MS_MAX)
       add("warn", `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`, "Check NTP on that machine.");
     else if (report.reason && !own) add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
+    for (const [path, state] of own ? [] : Object.entries(report.disk_states ?? {}))
+      add("warn", `The disk ${path} of ${name} is ${state}`, "Open Storage in the console of that member.");
     if (report.disk_free < 2 * report.disk_reserve && !own) {
       const advice = `Add space or delete objects. It refuses writes below ${bytes(report.disk_reserve)}.`;
       add(isFull(report) ? "bad" : "warn", `Only ${bytes(report.disk_free)} is free on ${name}`, advice);
@@ -174,6 +176,8 @@ export function problemsOf(status) {
       `${counted(short, "object")} with too few copies`,
       "Repair copies them by itself. Check members and vaults if this lasts.",
     );
+  for (const { path, state } of (health.disks ?? []).filter(({ state }) => state !== "online"))
+    add("warn", `The disk ${path} is ${state}`, "It gets no new objects. Add or replace a disk under Storage.");
   for (const vault of health.vaults.filter(({ trouble }) => trouble)) {
     add(
       "warn",

@@ -27,6 +27,8 @@ interface RepairReport {
   moving: number;
   repaired: number;
   damaged: number;
+  member_bytes: Record<string, number>;
+  shard_bytes?: number;
   running_percent: number | null;
 }
 
@@ -49,6 +51,20 @@ interface Vault {
   monthly?: { requests: number; egress_bytes: number } | null;
 }
 
+interface Disk {
+  path: string;
+  state: string;
+  trouble: string | null;
+  draining: boolean;
+  drained: boolean;
+  drain_trouble: string | null;
+  shares_file_system_with: string | null;
+  total_bytes: number;
+  free_bytes: number;
+  stored_bytes: number | null;
+  errors: number;
+}
+
 interface Health {
   reachable: number;
   unreachable: number[];
@@ -56,6 +72,7 @@ interface Health {
   repair: RepairReport | null;
   scrubbed_ms: number | null;
   scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
+  disks?: Disk[];
   vaults: Vault[];
 }
 
@@ -118,6 +135,7 @@ interface Activity {
   reason: string | null;
   disk_free: number;
   disk_reserve: number;
+  disk_states?: Record<string, string>;
   clock_offset_ms?: number | null;
   traffic: {
     reads: number[];
@@ -154,6 +172,7 @@ interface Placement {
 interface StorageDocument {
   default: Placement;
   buckets: Record<string, Placement>;
+  warnings?: string[];
   health: Health;
 }
 

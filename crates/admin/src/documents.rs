@@ -77,7 +77,7 @@ pub(crate) fn status(node: node::NodeStatus) -> status::Status {
 
 pub(crate) fn member_health(member: node::MemberHealth) -> status::MemberHealth {
     convert!(member, node::MemberHealth => status::MemberHealth {
-        replica, responding, ready, reason, version, disk_free, disk_reserve, clock_offset_ms,
+        replica, responding, ready, reason, version, disk_free, disk_reserve, disk_states, clock_offset_ms,
     })
 }
 
@@ -89,11 +89,22 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
         scrub: Some(convert!(scrub, node::ScrubPace => storage::ScrubPace {
             period_seconds, needed_seconds, overdue_seconds, behind,
         })),
+        disks: Some(disks.into_iter().map(disk).collect()),
         vaults: vaults.into_iter().map(vault).collect(),
         counters: convert!(counters, node::StorageCounters => storage::StorageCounters {
             fetches, fetched_bytes, cache_hits, read_failures, scrubbed_bytes, damaged_copies, repaired_copies,
             removed_copies,
+            uncoded_chunks: Some(uncoded_chunks),
+            decoded_chunks: Some(decoded_chunks),
         }),
+    })
+}
+
+pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
+    convert!(disk, node::DiskStatus => api::disks::Disk {
+        state: state.into(),
+        path, trouble, draining, drained, drain_trouble, shares_file_system_with, total_bytes, free_bytes, files,
+        stored_bytes, read_bytes, written_bytes, errors,
     })
 }
 
@@ -183,6 +194,7 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         member_bytes,
         running_percent,
         vault_loads: _,
+        shard_bytes,
     } = report;
     let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();
     storage::RepairReport {
@@ -199,6 +211,7 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         surplus,
         vault_bytes,
         member_bytes,
+        shard_bytes: Some(shard_bytes.unwrap_or(0)),
         running_percent,
     }
 }

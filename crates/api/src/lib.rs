@@ -19,6 +19,7 @@ pub mod autopilot;
 pub mod buckets;
 pub mod check;
 pub mod cluster;
+pub mod disks;
 pub mod gateway;
 pub mod identity;
 pub mod mesh;

@@ -140,6 +140,8 @@ pub struct MemberHealth {
     pub disk_free: Option<u64>,
     /// The free bytes below which it refuses writes.
     pub disk_reserve: Option<u64>,
+    /// The state of each of its disks that is not online, by path.
+    pub disk_states: Option<std::collections::BTreeMap<String, String>>,
     /// Its wall clock minus the median of the members' wall clocks.
     pub clock_offset_ms: Option<i64>,
 }

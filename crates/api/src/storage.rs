@@ -11,6 +11,8 @@ pub struct Storage {
     pub default: Placement,
     /// The placements of single buckets, by name.
     pub buckets: BTreeMap<String, Placement>,
+    /// Codes on the members that survive less than they should, or are not applied. From release 0.3.0 on.
+    pub warnings: Option<Vec<String>>,
     /// Redundancy and vaults.
     pub health: Health,
 }
@@ -84,9 +86,9 @@ pub struct PlacementChange {
     pub vaults: Option<Vec<String>>,
     /// Data shards; 1 by default.
     pub data: Option<u8>,
-    /// Parity shards; by default one in each remaining vault.
+    /// Parity shards; by default one in each remaining vault. A code on the members must name them.
     pub parity: Option<u8>,
-    /// Accept a placement that does not survive the loss of one region.
+    /// Accept vaults that do not survive the loss of one region, or a code that survives less than full copies.
     pub force: Option<bool>,
 }
 
@@ -107,6 +109,8 @@ pub struct Health {
     pub scrubbed_ms: Option<u64>,
     /// Whether the background scrub meets its period; absent before release 0.3.0.
     pub scrub: Option<ScrubPace>,
+    /// The disks of the node; absent before release 0.3.0.
+    pub disks: Option<Vec<crate::disks::Disk>>,
     /// The vaults.
     pub vaults: Vec<Vault>,
     /// Bytes in the disk cache of remote chunks.
@@ -172,6 +176,8 @@ pub struct RepairReport {
     pub vault_bytes: BTreeMap<String, u64>,
     /// Referenced bytes on each member that could be listed, by replica number.
     pub member_bytes: BTreeMap<String, u64>,
+    /// The part of `member_bytes` that is in erasure-coded shards. From release 0.3.0 on.
+    pub shard_bytes: Option<u64>,
     /// The progress of a pass that is running.
     pub running_percent: Option<u8>,
 }
@@ -244,6 +250,10 @@ pub struct StorageCounters {
     pub repaired_copies: u64,
     /// Surplus copies and shards removed.
     pub removed_copies: u64,
+    /// Chunks of uploads stored as full copies, because too few members or disks worked for their code. From release 0.3.0 on.
+    pub uncoded_chunks: Option<u64>,
+    /// Chunks read from members with the help of parity shards. From release 0.3.0 on.
+    pub decoded_chunks: Option<u64>,
 }
 
 /// The body of `POST scrub`. Without a body, everything is scrubbed.

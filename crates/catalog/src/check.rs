@@ -84,7 +84,7 @@ pub(crate) fn command(command: &Command) -> Checked {
             ensure((1..=MEMBERS_MAX).contains(&begin.members.len()), "a group has between 1 and 32 members")
         }
         Op::PutZone(put) => zone(put),
-        Op::ConfigureStorage(configure) => crate::ops::storage::check(configure),
+        Op::ConfigureStorage(configure) => crate::ops::storage::check(configure, command.logic),
         Op::ConfigureBucket(configure) => bucket_change(&configure.change),
         Op::ChangeObject(change) => {
             key(&change.key)?;

@@ -33,9 +33,11 @@ pub mod zone;
 pub use check::is_bucket_name;
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
+pub use logic::LOGIC_WITH_DISKS;
 pub use logic::LOGIC_WITH_DRAINS;
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::LOGIC_WITH_KEY_STATE;
+pub use logic::LOGIC_WITH_MEMBER_CODES;
 pub use logic::LOGIC_WITH_MORE_CHECKSUMS;
 pub use logic::LOGIC_WITH_VAULT_REPORTS;
 pub use logic::{

@@ -6,6 +6,7 @@ use types::command::{Command, Condition, PutObject};
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
 use types::object::Checksum;
+use types::storage::ConfigureStorage;
 use types::transaction::Operation;
 
 /// The version of the logic in this crate. It is raised with every change that lets a command give another
@@ -24,6 +25,8 @@ pub const LOGIC_VERSION: u32 = 6;
 pub const LOGIC_WITH_DRAINS: u32 = 6;
 /// The version that executes only one copy of a forwarded command ([`types::command::ForwardId`]).
 pub const LOGIC_WITH_FORWARD_IDS: u32 = 6;
+/// The version whose members may keep bodies on several disks.
+pub const LOGIC_WITH_DISKS: u32 = 6;
 /// The version that knows storage classes, customer-provided keys and the extended policy language.
 pub const LOGIC_WITH_EXTENDED_S3: u32 = 5;
 /// The version that knows limited access keys, roles, quotas and key rotation.
@@ -36,6 +39,8 @@ pub(crate) const LOGIC_WITH_RETAINED_LIMITS: u32 = 6;
 pub const LOGIC_WITH_VAULTS: u32 = 5;
 /// The version whose members report on their vaults, and read pieces for each other's scrubs.
 pub const LOGIC_WITH_VAULT_REPORTS: u32 = 6;
+/// The version that stores erasure-coded shards on the members.
+pub const LOGIC_WITH_MEMBER_CODES: u32 = 6;
 /// The version that knows five more checksum algorithms, and stores the bucket settings that have no effect.
 pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
 /// The version that knows batches.
@@ -99,6 +104,9 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::ChangeIdentity(_) | Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Quota(_), .. }) => {
             return LOGIC_WITH_IDENTITIES;
+        }
+        Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if rule.member_code().is_some() => {
+            return LOGIC_WITH_MEMBER_CODES;
         }
         Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,

@@ -199,9 +199,18 @@ pub struct StorageRow {
     /// The rule of buckets without one of their own. `None`: the disks of the members.
     #[n(4)]
     pub default: Option<Rule>,
+    /// Every code that a rule for the members has ever had, in order. Readers look for shards of these.
+    #[n(5)]
+    pub codes: Option<Vec<(u8, u8)>>,
 }
 
 impl StorageRow {
+    /// The codes that shards on the members may have.
+    #[must_use]
+    pub fn codes(&self) -> &[(u8, u8)] {
+        self.codes.as_deref().unwrap_or_default()
+    }
+
     /// The vault of this name.
     #[must_use]
     pub fn vault(&self, name: &str) -> Option<&VaultRow> {

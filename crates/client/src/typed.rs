@@ -8,6 +8,7 @@ use api::autopilot::{Explanation, History, ModeSet, Overview, SetMode, Trace};
 use api::buckets::{Bucket, SetQuota, Usage};
 use api::check::{AccessCheck, AccessResult};
 use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetZone, Token, TokenRequest, Zones};
+use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
 use api::identity::{Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, Roles};
 use api::mesh::{QkdPolicies, SetQkdPolicy};
@@ -201,6 +202,16 @@ impl Api<'_> {
     /// Changes a vault or a placement.
     pub async fn change_storage(self, request: &StorageChange) -> Result<Parsed<Storage>, Error> {
         self.send(Method::POST, "storage", request).await
+    }
+
+    /// The disks of the node.
+    pub async fn disks(self) -> Result<Parsed<Disks>, Error> {
+        self.get("disks").await
+    }
+
+    /// Adds, drains, replaces or removes a disk of the node.
+    pub async fn change_disk(self, request: &DiskChange) -> Result<Parsed<Disks>, Error> {
+        self.send(Method::POST, "disks", request).await
     }
 
     /// Starts a scrub; without a scope, of everything.

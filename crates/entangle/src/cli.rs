@@ -5,6 +5,7 @@ mod backup;
 mod bench;
 mod check;
 mod cluster;
+mod disks;
 mod erase;
 mod evidence;
 mod gateway;
@@ -27,6 +28,7 @@ pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
     ClusterRescueArgs, ClusterRevokeArgs, ClusterSalvageArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
 };
+pub(crate) use disks::{DiskArgs, DiskCommand};
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
@@ -77,6 +79,9 @@ pub(crate) enum Command {
     Status(StatusArgs),
     /// Read every copy of large objects now, repair what can be repaired, and name lost objects
     Scrub(ScrubArgs),
+    /// Manage the disks that hold the large objects of one node
+    #[command(subcommand)]
+    Disk(DiskCommand),
     /// Manage external vaults: cloud buckets and shared directories
     #[command(subcommand)]
     Vault(VaultCommand),
@@ -141,6 +146,9 @@ pub(crate) struct ServeArgs {
     /// Keys directory; must be outside the data directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     keys: Option<String>,
+    /// Directory for large objects, on a disk of its own; may be repeated [default: the data directory]
+    #[arg(long, value_name = "DIR")]
+    disk: Vec<String>,
     /// Listen address for S3 and the native API; port 0 picks a free one [default: 127.0.0.1:9000]
     #[arg(long, value_name = "ADDRESS")]
     s3: Option<String>,
@@ -277,6 +285,9 @@ pub(crate) struct ServeArgs {
     /// Free disk space below which writes are refused; deletes still work [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_reserve: Option<String>,
+    /// Time after which a disk that does not respond is taken out of service [default: 15s]
+    #[arg(long, value_name = "TIME")]
+    disk_timeout: Option<String>,
     /// Journal size by which the state is synced and the journal trimmed [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_journal: Option<String>,
@@ -325,10 +336,11 @@ impl ServeArgs {
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         let (domains, witnesses) = (list(&self.s3_domain), list(&self.witness));
         let (proxies, origins) = (list(&self.s3_trusted_proxy), list(&self.s3_cors_origin));
-        let (qkd_peers, buckets) = (list(&self.qkd_peer), list(&self.bucket));
+        let (qkd_peers, buckets, disks) = (list(&self.qkd_peer), list(&self.bucket), list(&self.disk));
         let given = [
             ("data", &self.data),
             ("keys", &self.keys),
+            ("disks", &disks),
             ("region", &self.region),
             ("name", &self.name),
             ("join", &self.join),
@@ -373,6 +385,7 @@ impl ServeArgs {
             ("ledger.witness_quorum", &self.witness_quorum),
             ("write.timeout", &self.write_timeout),
             ("disk.reserve", &self.disk_reserve),
+            ("disk.timeout", &self.disk_timeout),
             ("disk.journal", &self.disk_journal),
             ("memory.limit", &self.memory),
             ("memory.state", &self.memory_state),

@@ -97,6 +97,10 @@ pub struct NodeConfig {
     pub data: PathBuf,
     /// The keys folder: signing key and cluster key, outside the data folder.
     pub keys: PathBuf,
+    /// Directories for large bodies. They are added at the start; the data directory remembers its disks.
+    pub disks: Vec<PathBuf>,
+    /// A disk is taken out of service when a system call on it has not returned for this long.
+    pub disk_timeout: Duration,
     /// The memory budget in bytes, which includes the two caches.
     pub memory_len: u64,
     /// Memory of the state's block cache, in bytes.
@@ -154,6 +158,8 @@ impl NodeConfig {
         Self {
             keys: keys_beside(&data),
             data,
+            disks: Vec::new(),
+            disk_timeout: store::vault::DISK_TIMEOUT,
             memory_len: 4 << 30,
             state_cache_len: 64 << 20,
             object_cache_len: 64 << 20,

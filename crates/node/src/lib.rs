@@ -66,6 +66,7 @@ pub mod grant {
 
 pub use api::KeyUses;
 pub use api::MemberHealth;
+pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{AutopilotError, RecordedDecision};
@@ -95,3 +96,4 @@ pub use jobs::rotation::RotationError;
 pub use net::repair::{Report as RepairReport, VaultLoad};
 pub use offline::{backup, progress, rescue, salvage, verify};
 pub use replica::usage::Usage;
+pub use store::vault::DiskError;

@@ -73,6 +73,7 @@ async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Take
 
 fn wanted(root: &Path, name: &str) -> Restore {
     Restore {
+        disks: Vec::new(),
         backup: None,
         policy: None,
         data: root.join(name),
@@ -332,4 +333,19 @@ async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared
 fn blob_of_len(root: &Path, len: usize) -> std::path::PathBuf {
     let has_len = |path: &std::path::PathBuf| path.metadata().unwrap().len() == len as u64 + 29;
     files(&root.join("repository/blobs")).into_iter().find(has_len).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_decodes_shards_while_a_member_is_down() {
+    let (mut group, safe) = (crate::shards::start(3, 3, StorageConfig::default()).await, tempfile::tempdir().unwrap());
+    crate::shards::set_code(group.node(1), "photos", 2, 1).await;
+    crate::shards::put_coded(&group, 4).await;
+    group.stop_node(3).await;
+    let repository = open(safe.path(), "k");
+    take(&repository, group.node(1), false).await.unwrap();
+    group.stop().await;
+    let restored = restore(&repository, wanted(safe.path(), "new")).await.unwrap();
+    let node = serve(&safe.path().join("new"), &restored);
+    crate::storage::reads_all(&node, 4).await;
+    node.shutdown().await;
 }

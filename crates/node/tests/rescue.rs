@@ -19,13 +19,14 @@ use crate::common;
 use crate::common::{bytes, create_bucket, delete, put};
 
 /// What to make of the folder of a member, in `new` beside it.
-fn of(group: &Group, replica: u32) -> Rescue {
+pub(crate) fn of(group: &Group, replica: u32) -> Rescue {
     let folder = group.folder();
     let keys = folder.join("new-keys");
     fs::create_dir_all(&keys).unwrap();
     fs::copy(folder.join("1-keys/cluster.key"), keys.join("cluster.key")).unwrap();
     Keys::open(&keys, true).unwrap();
     Rescue {
+        disks: Vec::new(),
         from: folder.join(replica.to_string()),
         from_keys: folder.join(format!("{replica}-keys")),
         group: group_of(folder, group.nodes.len() as u32, replica),
@@ -196,4 +197,25 @@ fn files(folder: &Path) -> Vec<std::path::PathBuf> {
         if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
     }
     found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coded_bodies_are_decoded_from_the_shards_of_several_directories() {
+    let mut group = crate::shards::start(3, 3, node::StorageConfig::default()).await;
+    crate::shards::set_code(group.node(1), "photos", 2, 1).await;
+    crate::shards::put_coded(&group, 3).await;
+    group.have_one_ledger().await;
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    let (data, keys) = (group.folder().join("3"), group.folder().join("3-keys"));
+    let report = node::verify::verify(&data, &keys, &mut |_| {}).unwrap();
+    assert_eq!((report.findings, report.bodies_elsewhere), (vec![], 3));
+    let mut wanted = of(&group, 3);
+    assert!(matches!(rescue(&wanted, &mut |_| {}), Err(RescueError::Bodies { count: 3, .. })));
+    wanted.also = vec![group.folder().join("2")];
+    assert_eq!(rescue(&wanted, &mut |_| {}).unwrap().missing, []);
+    let node = start(group.folder(), 3, 4);
+    crate::storage::reads_all(&node, 3).await;
+    node.shutdown().await;
 }

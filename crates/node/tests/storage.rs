@@ -44,7 +44,7 @@ pub(crate) async fn start(nodes: u32, storage: StorageConfig, objects: u64) -> G
 }
 
 /// A loaded machine may take a member for failed for a moment.
-async fn change(group: &Group, change: Change) {
+pub(crate) async fn change(group: &Group, change: Change) {
     within(TIMEOUT, async || match group.node(1).change(change).await {
         Ok(_) | Err(ChangeError::Upgraded(_) | ChangeError::Member(_)) => Some(()),
         Err(ChangeError::Refused(_) | ChangeError::Absent(_) | ChangeError::Consensus(_)) => None,
@@ -70,7 +70,7 @@ pub(crate) fn chunks(group: &Group, node: u32) -> Vec<PathBuf> {
 }
 
 /// Whether each of `objects` bodies has exactly `copies` good copies on these members, and there is no other file.
-fn has_copies(group: &Group, nodes: &[u32], objects: usize, copies: usize) -> Option<()> {
+pub(crate) fn has_copies(group: &Group, nodes: &[u32], objects: usize, copies: usize) -> Option<()> {
     let mut counts = BTreeMap::<String, usize>::new();
     for path in nodes.iter().flat_map(|node| chunks(group, *node)) {
         let digest = blake3::hash(&fs::read(&path).ok()?).to_hex().to_string();
@@ -127,7 +127,7 @@ pub(crate) fn spec(root: &Path, name: &str) -> VaultSpec {
 }
 
 pub(crate) fn rule(vaults: &[&str], data: u8, parity: u8) -> Option<Rule> {
-    Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity })
+    Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity, accepted: None })
 }
 
 pub(crate) async fn code_over_clouds(node: &Node, root: &Path) {
@@ -348,7 +348,7 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     node.shutdown().await;
 }
 
-fn erase(key: &str) -> Op {
+pub(crate) fn erase(key: &str) -> Op {
     Op::Erase(Erase { bucket: "photos".to_owned(), key: key.to_owned(), told: None })
 }
 

@@ -5,6 +5,7 @@
 mod support;
 
 // Tests.
+mod disks;
 mod journal;
 mod journal_crash;
 mod journal_damage;

@@ -112,9 +112,9 @@ async fn a_vault_of_another_version_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("vault");
     drop(Vault::local(&path).unwrap());
-    std::fs::write(path.join("version"), "entangle vault 2\n").unwrap();
+    std::fs::write(path.join("version"), "entangle vault 3\n").unwrap();
     let error = Vault::local(&path).err().unwrap();
-    assert!(matches!(&error, VaultError::Version { found, .. } if found.contains('2')), "{error}");
+    assert!(matches!(&error, VaultError::Version { found, .. } if found.contains('3')), "{error}");
 }
 
 #[test]

@@ -49,7 +49,8 @@ pub enum VaultState {
     Inherited,
 }
 
-/// How the chunks of a body are spread over vaults. `data == 1` means `1 + parity` full copies.
+/// How the chunks of a body are spread over vaults or members. `data == 1` means full copies: `1 + parity` in vaults, and
+/// as many as the cluster needs on members.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Rule {
     /// At least `data + parity` names. Empty: the disks of the members.
@@ -61,11 +62,21 @@ pub struct Rule {
     /// Pieces that may be lost.
     #[n(2)]
     pub parity: u8,
+    /// For a code on the members that was forced although it survives fewer failures than full copies: those that it
+    /// survived then. From cluster version 6 on.
+    #[n(3)]
+    pub accepted: Option<u8>,
 }
 
 impl Rule {
-    /// Bodies stay on the disks of the members.
-    pub const MEMBERS: Self = Self { vaults: Vec::new(), data: 1, parity: 0 };
+    /// Full copies on the disks of the members.
+    pub const MEMBERS: Self = Self { vaults: Vec::new(), data: 1, parity: 0, accepted: None };
+
+    /// The data and parity shards, if this is a code on the disks of the members.
+    #[must_use]
+    pub fn member_code(&self) -> Option<(u8, u8)> {
+        (self.vaults.is_empty() && self.data > 1).then_some((self.data, self.parity))
+    }
 
     /// Copies or shards of each chunk.
     #[must_use]
@@ -145,8 +156,7 @@ mod tests {
 
     #[test]
     fn a_rule_survives_a_region_if_no_region_holds_more_than_the_parity() {
-        let survives =
-            |data, parity, regions: &[&str]| Rule { vaults: Vec::new(), data, parity }.survives_region(regions);
+        let survives = |data, parity, regions: &[&str]| Rule { data, parity, ..Rule::MEMBERS }.survives_region(regions);
         assert!(survives(2, 1, &["a", "b", "c"]));
         assert!(!survives(2, 1, &["a", "b", "b"]));
         assert!(survives(2, 1, &["a", "b", "b", "c"]));

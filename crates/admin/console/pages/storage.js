@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { ago, bytes, count, counted, duration, placement, words } from "../format.js";
 import { href, objectHref, reload } from "../router.js";
 import { badge, button, card, empty, facts, heading, live, loaded, name, stat, table } from "../ui.js";
+import { disksCard } from "./disks.js";
 
 /** Affected objects that a scrub's result lists. */
 const AFFECTED_MAX = 100;
@@ -29,6 +30,7 @@ export function storagePage({ session, signal }) {
         stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
       ),
+      disksCard(health.disks ?? [], session),
       card(
         {
           title: "Vaults",
@@ -38,6 +40,14 @@ export function storagePage({ session, signal }) {
         vaults(health, session),
       ),
     ];
+  };
+  const drawSpace = async () => {
+    const { repair } = (await status()).health;
+    const stored = Object.values(repair?.member_bytes ?? {}).reduce((sum, part) => sum + part, 0);
+    const shards = repair?.shard_bytes ?? 0;
+    return (
+      shards > 0 && h("p", "", `The members store ${bytes(shards)} in shards and ${bytes(stored - shards)} in copies.`)
+    );
   };
   const placements = async () => {
     /** @type {StorageDocument} */
@@ -55,13 +65,18 @@ export function storagePage({ session, signal }) {
       row(undefined, storage.default),
       ...Object.entries(storage.buckets).map(([bucket, rule]) => row(bucket, rule)),
     ];
-    return table([["Applies to"], ["Stored as", "wide"], ["Actions", "tools"]], rows);
+    const warnings = storage.warnings?.map((warning) => h("p", "", badge("warn", "Weak code"), " ", warning));
+    return [warnings, table([["Applies to"], ["Stored as", "wide"], ["Actions", "tools"]], rows)];
   };
   const scrubNote = "Reads every copy and repairs the damaged ones. A slow scrub always runs in the background";
   return [
     heading("Storage", "Objects over 128 KiB. Smaller objects and all metadata are on every member."),
     live(signal, 1000, draw),
-    card({ title: "Placement", note: "Give a bucket its own placement in its settings" }, loaded(signal, placements)),
+    card(
+      { title: "Placement", note: "Give a bucket its own placement in its settings" },
+      loaded(signal, placements),
+      live(signal, 1000, drawSpace),
+    ),
     session.admin &&
       card(
         { title: "Scrub", note: scrubNote, actions: button("Scrub now", startScrub) },
@@ -245,31 +260,51 @@ export function editPlacement(storage, bucket) {
       "So many vaults can be lost.",
     ),
   );
+  const isCoded = !!rule && !rule.vaults.length && rule.data > 1;
+  const code = h(
+    "div",
+    "stack",
+    field(
+      "Code: data shards",
+      { name: "k", type: "number", min: 2, max: 15, value: isCoded ? rule.data : 2 },
+      "A chunk is cut into this many shards.",
+    ),
+    field(
+      "Code: parity shards",
+      { name: "m", type: "number", min: 1, max: 14, value: isCoded ? rule.parity : 1 },
+      "This many can be lost. Shards go to different members, or to the disks of a single node.",
+    ),
+  );
   /** @type {[string, string][]} */
   const kinds = [
     ["default", "As the cluster default says"],
     ["members", "On the disks of the members"],
+    ["shards", "On the disks of the members, erasure-coded"],
     ["vaults", "In vaults"],
   ];
   const offered = kinds.filter(([kind]) => (kind !== "default" || bucket) && (kind !== "vaults" || usable.length));
-  const onchange = () => (scheme.hidden = where.value !== "vaults");
+  const onchange = () => {
+    scheme.hidden = where.value !== "vaults";
+    code.hidden = where.value !== "shards";
+  };
   const where = select(
     { name: "kind", onchange },
     offered,
-    rule ? (rule.vaults.length ? "vaults" : "members") : "default",
+    rule ? (rule.vaults.length ? "vaults" : isCoded ? "shards" : "members") : "default",
   );
   onchange();
   const hint = usable.length
     ? "Existing objects move in the background."
-    : "Add a vault under Storage to store objects elsewhere.";
+    : "Existing objects move in the background. Add a vault under Storage to store objects elsewhere.";
   ask(
     { title: bucket ? `Placement of ${bucket}` : "Default placement", action: "Save" },
-    [labelled("Store large objects", where, hint), scheme],
+    [labelled("Store large objects", where, hint), code, scheme],
     async (value, data) => {
       if (value("kind") === "vaults" && !data.has("vault")) throw new Error("Choose at least one vault.");
       const inVaults = { vaults: data.getAll("vault"), data: Number(value("data")), parity: Number(value("parity")) };
+      const shards = { vaults: [], data: Number(value("k")), parity: Number(value("m")) };
       await native("POST", "storage", {
-        placement: { bucket, ...{ default: {}, members: { vaults: [] }, vaults: inVaults }[value("kind")] },
+        placement: { bucket, ...{ default: {}, members: { vaults: [] }, shards, vaults: inVaults }[value("kind")] },
       });
       reload();
     },

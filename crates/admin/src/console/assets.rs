@@ -45,6 +45,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/bucket.js",
     "pages/buckets.js",
     "pages/changes.js",
+    "pages/disks.js",
     "pages/members.js",
     "pages/object.js",
     "pages/objects.js",

@@ -1,15 +1,15 @@
-//! Metrics of members, redundancy and external vaults. They are read from the node's health, so they agree with the status.
+//! Metrics of members, redundancy, disks and external vaults. They are read from the node's health, so they agree with the status.
 
 use std::fmt;
 
-use node::{HealthStatus, VaultStatus};
+use node::{DiskStatus, HealthStatus, VaultStatus};
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 21] = [
+const OF_NODE: [Row<HealthStatus>; 26] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
     ("failures_tolerated", Gauge, "Further member failures tolerated", |health| Some(health.failures_tolerated.into())),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
@@ -40,6 +40,19 @@ const OF_NODE: [Row<HealthStatus>; 21] = [
     ("copies_damaged", Counter, "Damaged copies and shards found", |health| Some(health.counters.damaged_copies)),
     ("copies_repaired", Counter, "Copies and shards written by repair", |health| Some(health.counters.repaired_copies)),
     ("copies_removed", Counter, "Surplus copies and shards removed", |health| Some(health.counters.removed_copies)),
+    ("large_object_bytes", Gauge, "Bytes of large objects, counted once", |health| Some(health.repair.as_ref()?.bytes)),
+    ("member_stored_bytes", Gauge, "Referenced bytes in copies and shards on all reachable members", |health| {
+        Some(health.repair.as_ref()?.member_bytes.values().sum())
+    }),
+    ("member_shard_bytes", Gauge, "Referenced bytes in shards on all reachable members", |health| {
+        Some(health.repair.as_ref()?.shard_bytes.unwrap_or(0))
+    }),
+    ("chunks_uncoded", Counter, "Chunks stored as full copies for lack of members or disks", |health| {
+        Some(health.counters.uncoded_chunks)
+    }),
+    ("chunks_decoded", Counter, "Chunks read from members with parity shards", |health| {
+        Some(health.counters.decoded_chunks)
+    }),
     ("chunk_fetches", Counter, "Chunks or ranges read from other members or vaults", |health| {
         Some(health.counters.fetches)
     }),
@@ -71,8 +84,19 @@ const OF_VAULT: [Row<VaultStatus>; 9] = [
     }),
 ];
 
+const OF_DISK: [Row<DiskStatus>; 9] = [
+    ("body_disk_up", Gauge, "Whether the disk has no fault", |disk| Some(disk.trouble.is_none().into())),
+    ("body_disk_full", Gauge, "Whether the disk is at its reserve", |disk| Some((disk.state == "full").into())),
+    ("body_disk_draining", Gauge, "Whether a drain of the disk has begun", |disk| Some(disk.draining.into())),
+    ("body_disk_size_bytes", Gauge, "Size of the disk's file system", |disk| Some(disk.total_bytes)),
+    ("body_disk_free_bytes", Gauge, "Free bytes on the disk", |disk| Some(disk.free_bytes)),
+    ("body_disk_stored_bytes", Gauge, "Bytes of chunks and shards on the disk", |disk| disk.stored_bytes),
+    ("body_disk_read_bytes", Counter, "Bytes read from the disk", |disk| Some(disk.read_bytes)),
+    ("body_disk_written_bytes", Counter, "Bytes written to the disk", |disk| Some(disk.written_bytes)),
+    ("body_disk_errors", Counter, "Failed operations and damaged files on the disk", |disk| Some(disk.errors)),
+];
+
 pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     for (name, kind, help, value) in OF_NODE {
         let mut metric = encoder.encode_descriptor(name, help, None, kind)?;
         match (kind, value(health)) {
@@ -81,11 +105,22 @@ pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>)
             (_, Some(value)) => metric.encode_gauge(&gauge(value))?,
         }
     }
-    for (name, kind, help, value) in OF_VAULT {
-        let mut family = encoder.encode_descriptor(name, help, None, kind)?;
-        for vault in &health.vaults {
-            // The catalog allows no character in a name that would need escaping.
-            let (Some(value), labels) = (value(vault), [("vault", vault.name.as_str())]) else { continue };
+    // The catalog allows no character in a name that would need escaping.
+    encode_each(&OF_VAULT, &health.vaults, ("vault", |vault| vault.name.clone()), encoder)?;
+    // A path has no control characters.
+    encode_each(&OF_DISK, &health.disks, ("disk", |disk| disk.path.replace('\\', "\\\\").replace('"', "\\\"")), encoder)
+}
+
+fn encode_each<T>(
+    rows: &[Row<T>],
+    items: &[T],
+    (label, label_of): (&str, fn(&T) -> String),
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    for (name, kind, help, value) in rows {
+        let mut family = encoder.encode_descriptor(name, help, None, *kind)?;
+        for item in items {
+            let (Some(value), labels) = (value(item), [(label, label_of(item))]) else { continue };
             let mut metric = family.encode_family(&labels)?;
             match kind {
                 Counter => metric.encode_counter::<[(&str, &str); 0], _, u64>(&value, None)?,
@@ -94,4 +129,8 @@ pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>)
         }
     }
     Ok(())
+}
+
+fn gauge(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
 }

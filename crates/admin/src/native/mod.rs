@@ -4,6 +4,7 @@ mod audit;
 mod autopilot;
 mod backup;
 mod check;
+mod disks;
 mod erase;
 mod keys;
 mod members;
@@ -98,6 +99,7 @@ enum Route<'a> {
     Backup,
     Scrub,
     Storage,
+    Disks,
     Zones,
     Autopilot(&'a str),
     Watch,
@@ -126,6 +128,7 @@ impl<'a> Route<'a> {
             "backup" => Self::Backup,
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
+            "disks" => Self::Disks,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "autopilot" => Self::Autopilot(""),
@@ -171,7 +174,7 @@ impl<'a> Route<'a> {
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup => "NativeBackup",
             Self::Scrub => "NativeScrub",
-            Self::Storage => "NativeStorage",
+            Self::Storage | Self::Disks => "NativeStorage",
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
@@ -195,7 +198,7 @@ impl<'a> Route<'a> {
             }
             Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
-            Self::Maintenance | Self::Qkd | Self::Storage | Self::Activity => Right::MonitorToRead,
+            Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Backup | Self::AccessCheck => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
@@ -285,6 +288,8 @@ impl NativeRoutes {
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
+            (Method::GET, Route::Disks) => self.list_disks(),
+            (Method::POST, Route::Disks) => Box::pin(self.change_disk(&context, forwarded.is_some())).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

@@ -1,5 +1,7 @@
 //! Scrubs, external vaults and placement rules.
 
+use std::collections::{BTreeSet, HashSet};
+
 use access::RequestContext;
 use api::storage::{NewVault, Placement, PlacementChange, ScrubScope, Storage, StorageChange, VaultChange, VaultName};
 use http::StatusCode;
@@ -32,8 +34,15 @@ impl NativeRoutes {
         let node = &self.node;
         let (default, rules) = node.placements().await.map_err(|error| refused(&error))?;
         let shown = |rule: &Rule| Placement { vaults: rule.vaults.clone(), data: rule.data, parity: rule.parity };
+        // Up to thousands of buckets share a few rules.
+        let distinct: HashSet<&Rule> = rules.iter().map(|(_, rule)| rule).chain([&default]).collect();
+        let warnings: BTreeSet<String> = distinct.into_iter().filter_map(|rule| node.placement_warning(rule)).collect();
+        let warnings = Some(warnings.into_iter().collect());
         let buckets = rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
-        json(StatusCode::OK, &Storage { default: shown(&default), buckets, health: documents::health(node.health()) })
+        json(
+            StatusCode::OK,
+            &Storage { default: shown(&default), buckets, warnings, health: documents::health(node.health()) },
+        )
     }
 
     pub(super) async fn change_storage(&self, context: &RequestContext, principal: &str) -> S3Result<S3Response<Body>> {
@@ -53,7 +62,7 @@ impl NativeRoutes {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);
                     let others = u8::try_from(vaults.len()).unwrap_or(u8::MAX).saturating_sub(data);
-                    Rule { vaults, data, parity: parity.unwrap_or(others) }
+                    Rule { vaults, data, parity: parity.unwrap_or(others), accepted: None }
                 });
                 node.set_placement(principal, bucket, rule, force == Some(true)).await
             }

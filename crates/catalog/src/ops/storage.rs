@@ -9,11 +9,12 @@ use types::{Outcome, Refusal};
 
 use crate::check::{ensure, is_bucket_name};
 use crate::execute::{Run, Stop};
+use crate::logic::LOGIC_WITH_MEMBER_CODES;
 use crate::query;
 use crate::rows::{RuleRow, StorageRow, VaultRow, key};
 
 /// Checks what needs no state.
-pub(crate) fn check(op: &ConfigureStorage) -> Result<(), Refusal> {
+pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
     let name =
         |name: &str| ensure(is_vault_name(name), "a vault name has 1 to 32 lower-case letters, digits and hyphens");
     match op {
@@ -38,6 +39,9 @@ pub(crate) fn check(op: &ConfigureStorage) -> Result<(), Refusal> {
             ensure(!rule.vaults.iter().enumerate().any(is_repeated), "a vault is named twice")?;
             ensure(rule.data >= 1 && rule.width() <= PIECES_MAX, "a chunk has 1 to 16 copies or shards")?;
             ensure(rule.data == 1 || rule.parity >= 1, "a code needs at least one parity shard")?;
+            if logic >= LOGIC_WITH_MEMBER_CODES && rule.member_code().is_some() {
+                return Ok(());
+            }
             ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
         }
         ConfigureStorage::Detach => Ok(()),
@@ -62,6 +66,10 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
         ConfigureStorage::SetRule { bucket, rule, force } => {
             if let Some(rule) = rule {
                 check_rule(&storage, rule, *force, "the placement")?;
+                // At most 105 codes fit into 16 shards.
+                if let Some(code) = rule.member_code().filter(|code| !storage.codes().contains(code)) {
+                    storage.codes.get_or_insert_default().push(code);
+                }
             }
             match (bucket, rule) {
                 (None, rule) => storage.default = rule.clone(),

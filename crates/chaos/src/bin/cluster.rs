@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos::cluster::{BlockUdp, Gaps, Options, Unfounded, Watching, beside, has_hooks, measure, run, watch};
+use chaos::cluster::{BlockUdp, Code, Gaps, Options, Unfounded, Watching};
+use chaos::cluster::{beside, has_hooks, lose_shards, measure, run, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -19,8 +20,8 @@ const SHOWN_LINES_MAX: usize = 40;
 #[derive(Parser, Debug)]
 #[command(name = "cluster")]
 struct Arguments {
-    /// Members of the cluster.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
+    /// Members of the cluster; fewer than three only with --disks.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
     /// How long faults go on.
     #[arg(long, default_value_t = 120)]
@@ -67,6 +68,12 @@ struct Arguments {
     /// Also send requests through a gateway.
     #[arg(long, conflicts_with_all = ["gaps", "watch"])]
     gateway: bool,
+    /// Store large objects with this erasure code on the members.
+    #[arg(long, value_name = "K+M")]
+    code: Option<Code>,
+    /// Instead of the usual faults: give each node this many disks, and take away as many disks or members as the code survives.
+    #[arg(long, requires = "code", conflicts_with_all = ["gaps", "watch", "beside", "gateway", "without", "only"])]
+    disks: Option<u8>,
     /// Instead of a history: write so many changes while nodes are killed and one is replaced, and check that watchers at changing nodes are
     /// told each once and in order.
     #[arg(long, value_name = "CHANGES", conflicts_with = "gaps")]
@@ -87,6 +94,7 @@ struct Arguments {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    anyhow::ensure!(arguments.nodes >= 3 || arguments.disks.is_some(), "fewer than three nodes need --disks");
     let seed = start::seed(arguments.seed)?;
     let binary = start::node_binary(arguments.binary.as_deref())?;
     let hooks = if has_hooks(&binary)? { Some(arguments.without.clone()) } else { None };
@@ -112,6 +120,8 @@ fn main() -> anyhow::Result<ExitCode> {
         way: Duration::from_millis(arguments.way_ms),
         blocks_udp: arguments.block_udp,
         has_gateway: arguments.gateway,
+        code: arguments.code,
+        disks: arguments.disks.unwrap_or(0).into(),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     if let Some(rounds) = arguments.gaps {
@@ -143,6 +153,7 @@ fn main() -> anyhow::Result<ExitCode> {
     println!("cluster: {} nodes, {} s, seed {seed}", options.nodes, arguments.seconds);
     let ended = match arguments.beside {
         Some(program) => runtime.block_on(beside(&options, program, &mut |line| println!("{line}"))),
+        None if options.disks > 0 => runtime.block_on(lose_shards(&options, &mut |line| println!("{line}"))),
         None => runtime.block_on(run(&options, &mut |line| println!("{line}"))),
     };
     let violations = match ended {

@@ -66,6 +66,8 @@ fn main() -> anyhow::Result<ExitCode> {
         way: Duration::ZERO,
         blocks_udp: None,
         has_gateway: false,
+        code: None,
+        disks: 0,
     };
     let rolling = Rolling {
         old,

@@ -9,6 +9,8 @@
 
 mod check;
 mod clone;
+mod coded;
+mod disks;
 mod gaps;
 mod history;
 mod node;
@@ -36,6 +38,7 @@ use settle::Roots;
 use worker::{Known, Shared, Worker};
 use world::World;
 
+pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
 pub use node::has_hooks;
 pub use relay::BlockUdp;
@@ -86,6 +89,26 @@ pub struct Options {
     pub blocks_udp: Option<BlockUdp>,
     /// Whether a gateway runs, with as many clients as a node has.
     pub has_gateway: bool,
+    /// The erasure code of the bucket, if it has one.
+    pub code: Option<Code>,
+    /// Disks of each node, besides its data directory.
+    pub disks: usize,
+}
+
+/// An erasure code, written `K+M`.
+#[derive(Clone, Copy, Debug)]
+pub struct Code {
+    data: u8,
+    parity: u8,
+}
+
+impl std::str::FromStr for Code {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let (data, parity) = text.split_once('+').context("a code has the form 3+2")?;
+        Ok(Self { data: data.parse()?, parity: parity.parse()? })
+    }
 }
 
 /// A fault that was, and how long it took.

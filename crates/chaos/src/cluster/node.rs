@@ -20,6 +20,10 @@ const PORTS: std::ops::Range<u64> = 12_000..30_000;
 /// The number of the gateway. Those of nodes start at 1.
 const GATEWAY: u32 = 0;
 
+/// With a code, repair runs often enough to overlap with the faults, and no cache hides a shard that cannot be read.
+const CODED_FLAGS: [&str; 5] =
+    ["--repair-interval=5s", "--repair-after=10s", "--repair-grace=10s", "--disk-cache=0", "--disk-timeout=5s"];
+
 /// How nodes are made.
 #[derive(Clone)]
 pub(super) struct Make {
@@ -31,6 +35,9 @@ pub(super) struct Make {
     pub(super) raft: bool,
     /// How far the wall clock is from the true time while no fault changes it, in seconds.
     pub(super) clock_offset_s: i64,
+    /// Whether the bucket has an erasure code.
+    pub(super) is_coded: bool,
+    pub(super) disks: usize,
 }
 
 /// Whether a build has faults of its own (the feature `faults`).
@@ -50,6 +57,8 @@ pub(super) struct Node {
     child: Option<Child>,
     /// Whether it was asked to end by itself.
     is_doomed: bool,
+    /// It was killed, and only an explicit start brings it back.
+    pub(super) is_lost: bool,
 }
 
 impl Node {
@@ -63,6 +72,7 @@ impl Node {
             relay_port,
             child: None,
             is_doomed: false,
+            is_lost: false,
         }
     }
 
@@ -78,6 +88,10 @@ impl Node {
     /// A node with the same name and advertised address, in another directory and on other ports.
     pub(super) fn twin(&self, folder: &Path, mesh_port: u16) -> Self {
         Self::new(Make { folder: folder.to_owned(), ..self.make.clone() }, self.number, (mesh_port, self.relay_port))
+    }
+
+    pub(super) fn disks(&self) -> impl Iterator<Item = PathBuf> {
+        (1..=self.make.disks).map(|disk| self.make.folder.join(format!("{}-disk{disk}", self.name())))
     }
 
     pub(super) fn endpoint(&self) -> String {
@@ -144,6 +158,13 @@ impl Node {
         command.args(["--s3", &format!("127.0.0.1:{}", self.s3_port)]);
         command.args(["--mesh", &format!("127.0.0.1:{}", self.mesh_port)]);
         command.args(["--mesh-advertise", &self.relay_address()]);
+        for disk in self.disks() {
+            command.arg("--disk").arg(disk);
+        }
+        if self.make.is_coded {
+            command.args(CODED_FLAGS);
+        }
+        self.is_lost = false;
         if self.make.raft {
             command.args(["--engine", "raft"]);
         }

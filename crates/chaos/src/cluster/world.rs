@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use bench::random::Random;
 use client::Credentials;
+use client::api::storage::{PlacementChange, StorageChange};
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
 
 use super::Options;
+use super::disks::Disk;
 use super::node::{Make, Node, free_udp_port};
 use super::plan::{Fault, Point, Way};
 use super::relay::{Network, Rule};
@@ -47,10 +49,12 @@ impl World {
         let mut random = Random::new(options.seed ^ 0x776f_726c_6400);
         let make = Make {
             binary: options.binary.clone(),
-            folder: options.folder.clone(),
+            folder: std::path::absolute(&options.folder)?,
             hooks: options.hooks.clone(),
             raft: options.raft,
             clock_offset_s: 0,
+            is_coded: options.code.is_some(),
+            disks: options.disks,
         };
         let mut first = new_node(&make, &network, 1, &mut random).await?;
         first.found().context("cluster init")?;
@@ -85,6 +89,12 @@ impl World {
             let client = client(&world.nodes[0].endpoint(), &world.credentials)?;
             client.put_zone(&zone).await.context("the zone")?;
         }
+        if let Some(code) = options.code {
+            let (data, parity) = (Some(code.data), Some(code.parity));
+            let change = PlacementChange { vaults: Some(Vec::new()), data, parity, ..PlacementChange::default() };
+            let client = client(&world.nodes[0].endpoint(), &world.credentials)?;
+            client.api().change_storage(&StorageChange::Placement(change)).await.context("the code")?;
+        }
         world.gateway = options.has_gateway.then(|| world.nodes[0].gateway()).transpose()?;
         Ok(world)
     }
@@ -108,6 +118,11 @@ impl World {
     /// The names of the nodes by place.
     pub(super) fn names(&self) -> Vec<String> {
         self.nodes.iter().chain(&self.gateway).map(Node::name).collect()
+    }
+
+    pub(super) fn disks(&self) -> Vec<Disk> {
+        let of_nodes = self.nodes.iter().enumerate();
+        of_nodes.flat_map(|(place, node)| node.disks().map(move |path| Disk { place, path })).collect()
     }
 
     /// The last lines of every node's log.
@@ -242,7 +257,7 @@ impl World {
         self.check_alive()?;
         for node in &mut self.nodes {
             node.spare();
-            if !node.is_running() {
+            if !node.is_running() && !node.is_lost {
                 node.start(None)?;
             }
         }
@@ -292,6 +307,12 @@ impl World {
         Ok(())
     }
 
+    /// Kills nodes that stay dead until they are started or replaced.
+    pub(super) async fn lose(&mut self, places: &[usize]) -> anyhow::Result<()> {
+        places.iter().for_each(|place| self.nodes[*place].is_lost = true);
+        self.kill(places).await
+    }
+
     async fn kill_at_start(&mut self, place: usize) -> anyhow::Result<()> {
         self.nodes[place].kill().await?;
         for _ in 0..1 + self.random.below(3) {
@@ -326,7 +347,7 @@ impl World {
         shared: &Arc<Shared>,
     ) -> anyhow::Result<()> {
         let old = self.nodes[place].name();
-        if is_dead {
+        if is_dead && !self.nodes[place].is_lost {
             self.nodes[place].kill().await?;
             tokio::time::sleep(lasts).await;
         }

@@ -65,6 +65,9 @@ pub(crate) struct RestoreArgs {
     /// Data directory to create: missing, empty, or that of an interrupted restore
     #[arg(long, value_name = "DIR", required_unless_present = "list")]
     pub(crate) data: Option<PathBuf>,
+    /// Directory for large objects, on a disk of the new node; may be repeated [default: the data directory]
+    #[arg(long, value_name = "DIR", conflicts_with = "list")]
+    pub(crate) disk: Vec<PathBuf>,
     /// Keys directory to create; for a backup file, that of the node that was backed up [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,

@@ -74,7 +74,7 @@ pub(crate) struct ClusterRescueArgs {
     /// Its keys directory [default: FROM-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) from_keys: Option<PathBuf>,
-    /// Data directory of another old member, as a source of large objects; may be repeated
+    /// Data directory or disk of an old member, as a source of large objects; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) also: Vec<PathBuf>,
     /// Data directory of the new node
@@ -83,6 +83,9 @@ pub(crate) struct ClusterRescueArgs {
     /// Its keys directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
+    /// Directory for large objects, on a disk of the new node; may be repeated [default: the data directory]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) disk: Vec<PathBuf>,
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long)]
     pub(crate) name: Option<String>,

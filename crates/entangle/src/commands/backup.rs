@@ -104,7 +104,7 @@ pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::
     let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
     let data = match args.data {
         Some(data) if args.repository.key_file.is_none() && !is_repository => {
-            return folder::run_restore(args.from, data, args.keys, console).await;
+            return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;
         }
         Some(data) => data,
         None => return list(&open(&args.from, &args.repository, false, console)?).await,
@@ -117,6 +117,7 @@ pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::
         policy: args.policy.map(|path| read_policy(&path, "--policy")).transpose()?,
         keys: absolute(&args.keys.unwrap_or_else(|| node::keys_beside(&data))),
         data: absolute(&data),
+        disks: args.disk,
         name: args.name.unwrap_or_else(|| server::cluster::name_in(&region)),
         region,
         mesh: reached(&flag(&args.mesh, "mesh"))?,

@@ -91,7 +91,7 @@ pub(super) async fn run_backup(
 
 pub(super) async fn run_restore(
     from: PathBuf,
-    data: PathBuf,
+    (data, disks): (PathBuf, Vec<PathBuf>),
     keys: Option<PathBuf>,
     console: Console,
 ) -> anyhow::Result<Report> {
@@ -108,8 +108,9 @@ pub(super) async fn run_restore(
     }
     let (source, target) = (from.display().to_string(), data.display().to_string());
     let mut progress = Progress::new(&console);
-    let made =
-        blocking(move || node::backup::restore(&from, &data, &keys, &mut |step: Step| show(&mut progress, &step)));
+    let made = blocking(move || {
+        node::backup::restore_to_disks(&from, (&data, &disks), &keys, &mut |step: Step| show(&mut progress, &step))
+    });
     let made: BackupReport = made.await?.map_err(|error| Failure::failed(error.to_string()))?;
     let text = format!(
         "{} {target} holds what {source} holds, and the ledger proves that nothing is missing.\n\n{}",

@@ -46,6 +46,9 @@ fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: 
         if is_full {
             note("its disk is full, so it refuses writes; add space or delete objects");
         }
+        for (path, state) in member.disk_states.iter().flatten() {
+            note(&escaped(&format!("its disk {path} is {state}")));
+        }
         let [version, free, clock] =
             [member.version.as_deref().map(escaped), member.disk_free.map(bytes), member.clock_offset_ms.map(offset)]
                 .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
@@ -81,11 +84,12 @@ mod tests {
             version: Some("0.3.0".to_owned()),
             disk_free: Some(3 << 30),
             disk_reserve: Some(1 << 20),
+            disk_states: None,
             clock_offset_ms: Some(0),
         };
         let reason = Some("its clock is ahead".to_owned());
         let members = [
-            healthy(1),
+            MemberHealth { disk_states: Some([("/mnt/a".to_owned(), "hung".to_owned())].into()), ..healthy(1) },
             MemberHealth { disk_free: Some(10), clock_offset_ms: Some(-2_500), ..healthy(2) },
             MemberHealth { ready: Some(false), reason, clock_offset_ms: Some(28_799_998), ..healthy(3) },
             MemberHealth { replica: 4, ..MemberHealth::default() },
@@ -98,6 +102,7 @@ mod tests {
   r2           disk full    0.3.0        10 B        -2.5 s
   r3           not ready    0.3.0     3.0 GiB    +8 h 0 min
   r4      not responding        -           -             -
+  r1: its disk /mnt/a is hung
   r2: its clock differs from the other members' clocks; check NTP
   r2: its disk is full, so it refuses writes; add space or delete objects
   r3: its clock is ahead

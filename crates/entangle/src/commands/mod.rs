@@ -9,6 +9,7 @@ mod check;
 mod cluster;
 mod completions;
 mod demo;
+mod disks;
 mod erase;
 mod evidence;
 mod folder;
@@ -64,6 +65,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Salvage(args)) => salvage::run(args, console, environment).await,
         Command::Status(args) => status::run(&args, console, environment).await,
         Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
+        Command::Disk(command) => disks::run(&command, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
         Command::Mesh(MeshCommand::Qkd(args)) => qkd::run(&args, environment).await,

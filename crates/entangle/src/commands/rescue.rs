@@ -22,6 +22,7 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         from: args.from,
         also: args.also,
         data: args.data,
+        disks: args.disk,
         name: args.name,
         region: region(&flag(&args.region, "region"))?,
         mesh: reached(&flag(&args.mesh, "mesh"))?,

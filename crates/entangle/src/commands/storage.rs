@@ -102,6 +102,7 @@ pub(super) async fn run_vault(
     rows.extend(
         storage.buckets.iter().map(|(bucket, placement)| (format!("s3://{}", escaped(bucket)), rule(placement))),
     );
+    rows.extend(warning_rows(&storage, console.style));
     Ok(Report::done(storage.into_json(), columns(console.style, &rows)))
 }
 
@@ -121,6 +122,9 @@ pub(super) async fn run_placement(
                 .and_then(|(data, parity)| data.trim().parse::<u8>().ok().zip(parity.trim().parse().ok()));
             let (data, parity) =
                 parsed.ok_or_else(|| Failure::usage(format!("--code: {code:?} is not of the form 2+1")))?;
+            if args.members && data < 2 {
+                return Err(Failure::usage("--code: a code on the members needs at least two data shards").into());
+            }
             (data, Some(parity))
         }
     };
@@ -138,6 +142,7 @@ pub(super) async fn run_placement(
         Some(own) => rule(own),
     };
     let mut rows = vec![(args.bucket.clone(), placement)];
+    rows.extend(warning_rows(&storage, console.style));
     rows.extend(health_rows(&storage.health, console.style));
     let note = "  Metadata, and objects of up to 128 KiB, are on every member whatever the placement.";
     Ok(Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note))))
@@ -150,10 +155,15 @@ async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<St
     }
 }
 
+fn warning_rows(storage: &Storage, style: Style) -> impl Iterator<Item = (String, String)> {
+    storage.warnings.iter().flatten().map(move |warning| ("warning".to_owned(), style.bad(&escaped(warning))))
+}
+
 fn rule(placement: &Placement) -> String {
     let vaults = escaped(&placement.vaults.join(", "));
     match (placement.data, placement.parity) {
-        _ if vaults.is_empty() => "the disks of the members".to_owned(),
+        (1, _) if vaults.is_empty() => "the disks of the members".to_owned(),
+        (data, parity) if vaults.is_empty() => format!("code {data}+{parity} over the disks of the members"),
         (1, parity) => format!("{} in {vaults}", counted(u64::from(parity) + 1, "copy", "copies")),
         (data, parity) => format!("code {data}+{parity} over {vaults}"),
     }
@@ -228,6 +238,12 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
         ("objects".to_owned(), state),
         ("scrub".to_owned(), scrub),
     ];
+    if let Some((report, shards)) = health.repair.as_ref().and_then(|report| Some((report, report.shard_bytes?)))
+        && shards > 0
+    {
+        let copies = report.member_bytes.values().sum::<u64>().saturating_sub(shards);
+        rows.push(("stored".to_owned(), format!("{} in shards, {} in full copies", bytes(shards), bytes(copies))));
+    }
     for vault in &health.vaults {
         let stored = vault.stored_bytes.map(|len| format!(", {}", bytes(len))).unwrap_or_default();
         let trouble = vault.trouble.as_deref().map(|trouble| style.bad(&format!(", failing: {}", escaped(trouble))));

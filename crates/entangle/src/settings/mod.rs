@@ -48,6 +48,7 @@ const fn setting(key: &'static str, flag: &'static str, variable: &'static str, 
 pub(crate) const TABLE: &[Setting] = &[
     setting("data", "data", "ENTANGLE_DATA", "entangle-data"),
     setting("keys", "keys", "ENTANGLE_KEYS", ""),
+    setting("disks", "disk", "ENTANGLE_DISKS", ""),
     setting("region", "region", "ENTANGLE_REGION", "us-east-1"),
     setting("name", "name", "ENTANGLE_NAME", ""),
     setting("join", "join", "ENTANGLE_JOIN", ""),
@@ -92,6 +93,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("ledger.witness_quorum", "witness-quorum", "ENTANGLE_WITNESS_QUORUM", ""),
     setting("write.timeout", "write-timeout", "ENTANGLE_WRITE_TIMEOUT", "30s"),
     setting("disk.reserve", "disk-reserve", "ENTANGLE_DISK_RESERVE", "256MiB"),
+    setting("disk.timeout", "disk-timeout", "ENTANGLE_DISK_TIMEOUT", "15s"),
     setting("disk.journal", "disk-journal", "ENTANGLE_DISK_JOURNAL", "256MiB"),
     setting("memory.limit", "memory", "ENTANGLE_MEMORY", ""),
     setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", ""),
@@ -143,6 +145,8 @@ pub(crate) type Layer = BTreeMap<&'static str, String>;
 pub(crate) struct Settings {
     pub(crate) data: PathBuf,
     pub(crate) keys: PathBuf,
+    pub(crate) disks: Vec<PathBuf>,
+    pub(crate) disk_timeout: Duration,
     pub(crate) region: String,
     /// Whether somebody said so; else the keys folder of a cluster's node may know better.
     pub(crate) region_given: bool,
@@ -221,6 +225,8 @@ impl Settings {
         let keys = keys_folder(layers.optional("keys").map(|keys| keys.text.into()), &data)?;
         let witnesses = witnesses::parse(&layers.find("ledger.witnesses"))?;
         Ok(Self {
+            disks: parse::paths(&layers.find("disks")),
+            disk_timeout: parse::duration(&layers.find("disk.timeout"))?,
             region: region(&layers.find("region"))?,
             region_given: !matches!(layers.find("region").origin, Origin::Default(_)),
             name: layers.optional("name").map(|found| found.text),

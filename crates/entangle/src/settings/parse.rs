@@ -159,6 +159,11 @@ pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
         .map(|(_, candidate)| candidate)
 }
 
+/// Paths, separated by commas.
+pub(super) fn paths(found: &Sourced) -> Vec<std::path::PathBuf> {
+    found.text.split(',').map(str::trim).filter(|path| !path.is_empty()).map(Into::into).collect()
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {

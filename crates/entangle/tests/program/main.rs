@@ -14,6 +14,7 @@ mod cluster;
 mod compatibility;
 mod demo;
 mod departure;
+mod disks;
 mod drill;
 mod erase;
 mod evidence;

@@ -209,6 +209,8 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),
     ("NativeScrub", "POST $N/scrub", "7", Admin, ""),
     ("NativeStorage", "GET $N/storage", "", Monitor, ""),
+    ("NativeStorage", "GET $N/disks", "", Monitor, ""),
+    ("NativeStorage", "POST $N/disks", "{}", Admin, ""),
     ("NativeStorage", "POST $N/storage", "{}", Admin, ""),
     ("NativeAutopilot", "GET $N/autopilot", "", Admin, ""),
     ("NativeAutopilot", "POST $N/autopilot", "{}", Admin, ""),

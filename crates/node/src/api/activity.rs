@@ -1,10 +1,12 @@
 //! The readiness, free space, clock and recent traffic of every member, collected on request.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use store::vault::DiskCondition;
 use types::ReplicaId;
 
 use super::Node;
@@ -19,6 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// Bytes of a member's response.
 const RESPONSE_LEN_MAX: usize = 64 * 1024;
+/// Disks that a response names, so that it stays within that length.
+const DISKS_NAMED_MAX: usize = 24;
 
 /// The health of one member (`docs/monitoring.md`). What the member has not reported is absent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,6 +42,8 @@ pub struct MemberHealth {
     pub disk_free: Option<u64>,
     /// The free bytes below which it refuses writes.
     pub disk_reserve: Option<u64>,
+    /// The state of each of its disks that is not online, by path.
+    pub disk_states: Option<BTreeMap<String, String>>,
     /// Its wall clock minus the median of the members' wall clocks.
     pub clock_offset_ms: Option<i64>,
 }
@@ -76,6 +82,9 @@ impl Node {
 /// This member's own document.
 pub(super) fn report(group: &Group) -> Value {
     let host = &group.host;
+    let impaired = group.blobs.vault.disks().into_iter().filter(|disk| disk.condition != DiskCondition::Online);
+    let disk_states: BTreeMap<String, &str> =
+        impaired.take(DISKS_NAMED_MAX).map(|disk| (disk.path.display().to_string(), disk.condition.name())).collect();
     json!({
         "replica": group.identity.replica.0,
         "version": env!("CARGO_PKG_VERSION"),
@@ -83,6 +92,7 @@ pub(super) fn report(group: &Group) -> Value {
         "reason": group.ready().err().map(|error| error.to_string()),
         "disk_free": host.space.free(),
         "disk_reserve": host.space.reserve(),
+        "disk_states": disk_states,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
     })

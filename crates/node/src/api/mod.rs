@@ -4,6 +4,7 @@ mod activity;
 mod audit;
 mod autopilot;
 mod directory;
+pub(crate) mod disks;
 mod identity;
 mod ledger;
 pub mod links;
@@ -107,6 +108,7 @@ impl Node {
             group.host.lifetime.join(&runtime);
             group.transfer.fetcher.forget();
             jobs::key_usage::save(&group);
+            group.blobs.vault.close();
             group.host.release_folder();
         });
         if ended.await.is_err() {

@@ -60,6 +60,7 @@ pub(super) async fn serve(
             Bytes::new()
         }
         Request::Push(chunk, bytes) => group.blobs.take_chunk(chunk, bytes).await.map(|()| Bytes::new())?,
+        Request::Shards(request) => Box::pin(group.blobs.serve_shards(request)).await?,
         Request::GiveRange(chunk, start, end) => group.blobs.give_range(chunk, start, end).await?,
         Request::Secure(epoch) => {
             peers::serve(group, Request::Settle(epoch, 0)).await?;

@@ -9,12 +9,14 @@ use serde::Serialize;
 use store::external::Location;
 use types::object::PlacementId;
 use types::state::ReadError;
-use types::storage::{ConfigureStorage, Rule, VaultSpec, VaultState, is_vault_name};
+use types::storage::{ConfigureStorage, PIECES_MAX, Rule, VaultSpec, VaultState, is_vault_name};
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
+use super::disks::DiskStatus;
 use super::upkeep::{ScrubPace, VaultUpkeep};
 use crate::blobs::health::StorageCounters;
+use crate::blobs::shards::layout::Shortfall;
 use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
@@ -42,6 +44,8 @@ pub struct HealthStatus {
     pub scrubbed_ms: Option<u64>,
     /// Whether the background scrub meets its period.
     pub scrub: ScrubPace,
+    /// The disks of this node.
+    pub disks: Vec<DiskStatus>,
     /// The external vaults.
     pub vaults: Vec<VaultStatus>,
     /// Bytes in the disk cache of remote chunks.
@@ -183,6 +187,7 @@ impl Node {
             reachable: membership.members.len() - unreachable.len(),
             failures_tolerated: membership.f.saturating_sub(u32::try_from(unreachable.len()).unwrap_or(u32::MAX)),
             unreachable,
+            disks: self.disks(),
             vaults: statuses.collect(),
             repair_is_current: repair
                 .as_ref()
@@ -361,10 +366,37 @@ impl Node {
         &self,
         principal: &str,
         bucket: Option<String>,
-        rule: Option<Rule>,
+        mut rule: Option<Rule>,
         force: bool,
     ) -> Result<(), StorageError> {
+        if let Some(rule) = &mut rule {
+            rule.accepted = None;
+            // The catalog refuses a code that is not valid.
+            if let Some(code) = rule.member_code().filter(|_| rule.parity > 0 && rule.width() <= PIECES_MAX) {
+                self.catch_up_shared().await?;
+                match self.group().blobs.roster(&self.read(), &self.membership())?.shortfall(code) {
+                    Some(shortfall) if !force => {
+                        return Err(StorageError::Invalid(format!("{shortfall}; choose another code, or force it")));
+                    }
+                    Some(Shortfall::Members { survived, .. }) => rule.accepted = u8::try_from(survived).ok(),
+                    _ => {}
+                }
+            }
+        }
         self.configure_storage(principal, ConfigureStorage::SetRule { bucket, rule, force }).await
+    }
+
+    /// What an operator should know of a code on the members: it survives less than full copies, or is not applied.
+    #[must_use]
+    pub fn placement_warning(&self, rule: &Rule) -> Option<String> {
+        let code = rule.member_code()?;
+        let roster = self.group().blobs.roster(&self.read(), &self.membership()).ok()?;
+        let shortfall = roster.shortfall(code)?;
+        Some(match roster.layout(rule) {
+            Some(layout) if layout.is_single_node() => shortfall.to_string(),
+            Some(_) => format!("{shortfall}; it was forced"),
+            None => format!("{shortfall}; objects are stored as full copies instead"),
+        })
     }
 
     /// The default placement rule, and the buckets that have their own.

@@ -26,6 +26,8 @@ pub(crate) enum ChunkError {
     Stopping(#[from] Stopping),
     #[error("the bytes do not match the chunk")]
     Mismatch,
+    #[error("its body was erased")]
+    Erased,
 }
 
 impl Blobs {

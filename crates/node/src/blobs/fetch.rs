@@ -1,5 +1,5 @@
-//! Reads a chunk from wherever it is: the local vault, the cache, the bucket's vaults, other members, or any vault that
-//! lists it. Every byte is verified, and a slow source is hedged with the next one.
+//! Reads a chunk from wherever it is: the local vault, the cache, the bucket's vaults, copies or shards on the members,
+//! or any vault that lists it. Every byte is verified, and a slow source is hedged with the next one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +12,10 @@ use parking_lot::Mutex;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
 use types::limits::CHUNK_LEN;
+use types::object::PlacementId;
 
+use super::shards::Shard;
+use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe};
 use super::vaults::{Handle, by_code};
 use super::{Blobs, chunks, range};
@@ -22,30 +25,41 @@ use crate::host::lifetime::blocking;
 use crate::net::requests::{Request, WireChunk};
 
 /// A source gets this long, and three times its usual latency, before the next one is asked too.
-const HEDGE_MIN: Duration = Duration::from_millis(250);
+pub(super) const HEDGE_MIN: Duration = Duration::from_millis(250);
 /// The longest that a member may take to send a chunk.
 const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where one body is expected, and where its last chunk was found.
 #[derive(Default)]
-pub(crate) struct Whereabouts(Mutex<Vec<Piece>>);
+pub(crate) struct Whereabouts {
+    pieces: Mutex<Vec<Piece>>,
+    shards: Mutex<Vec<Shard>>,
+}
 
 impl Whereabouts {
-    pub(crate) fn of(stripe: Option<&Stripe>, body: types::object::PlacementId) -> Self {
+    pub(crate) fn of(stripe: Option<&Stripe>, body: PlacementId) -> Self {
         Self::at(stripe.map(|stripe| stripe.assign(body).0).unwrap_or_default())
     }
 
     pub(crate) fn at(pieces: Vec<Piece>) -> Self {
-        Self(Mutex::new(pieces))
+        Self { pieces: Mutex::new(pieces), shards: Mutex::default() }
+    }
+
+    pub(crate) fn with_layout(self, layout: Option<&Layout>, body: PlacementId) -> Self {
+        self.with_shards(layout.map(|layout| layout.assign(body)).unwrap_or_default())
+    }
+
+    pub(crate) fn with_shards(self, shards: Vec<Shard>) -> Self {
+        Self { shards: Mutex::new(shards), ..self }
     }
 }
 
 /// Why the sources of one read failed.
 #[derive(Default)]
-struct Failures {
-    reasons: Mutex<Vec<String>>,
+pub(super) struct Failures {
+    pub(super) reasons: Mutex<Vec<String>>,
     /// Sources that may hold the chunk, and did not respond.
-    outages: Mutex<Vec<String>>,
+    pub(super) outages: Mutex<Vec<String>>,
 }
 
 impl Blobs {
@@ -78,9 +92,11 @@ impl Blobs {
             }
         })?;
         let (start, blobs, bytes) = (blocks.map_or(0, |blocks| blocks.start), self.clone(), fetched.clone());
+        // A single node has read the shards from its own disks.
+        let is_local = self.membership().members == [self.replica] && !whereabouts.shards.lock().is_empty();
         if !is_missing {
             self.replace_damaged(chunk, bytes, &local).await;
-        } else if let Some(round) = round.filter(|_| self.has_room_to_cache()) {
+        } else if let Some(round) = round.filter(|_| !is_local && self.has_room_to_cache()) {
             let _ = blocking(move || blobs.cache.insert(round, (chunk.placement, chunk.index, start), &bytes)).await;
         }
         Ok(fetched.slice(wanted.start - start..wanted.end - start))
@@ -157,11 +173,11 @@ impl Blobs {
         whereabouts: &Whereabouts,
         failures: &Failures,
     ) -> Result<Option<Bytes>, BodyError> {
-        let expected = whereabouts.0.lock().clone();
+        let expected = whereabouts.pieces.lock().clone();
         if let Some(bytes) = self.read_pieces(chunk, blocks, &expected, failures).await {
             return Ok(Some(bytes));
         }
-        if let Some(bytes) = self.read_members(chunk, blocks, failures).await {
+        if let Some(bytes) = Box::pin(self.read_members(chunk, blocks, whereabouts, failures)).await {
             return Ok(Some(bytes));
         }
         let vaults = self.vaults()?;
@@ -171,7 +187,7 @@ impl Blobs {
             let listings: Vec<_> = asked.map(|vault| listed(vault.clone(), chunk, failures)).collect();
             let found: Vec<Piece> = join_all(listings).await.concat();
             if let Some(bytes) = self.read_pieces(chunk, blocks, &found, failures).await {
-                *whereabouts.0.lock() = found;
+                *whereabouts.pieces.lock() = found;
                 return Ok(Some(bytes));
             }
             if vaults.handles.iter().all(|vault| vault.trouble().is_none()) {
@@ -181,12 +197,29 @@ impl Blobs {
         Ok(None)
     }
 
+    /// Reads the expected shards, or else a full copy or any other shards.
     async fn read_members(
         &self,
         chunk: WireChunk,
         blocks: &Option<Range<usize>>,
+        whereabouts: &Whereabouts,
         failures: &Failures,
     ) -> Option<Bytes> {
+        let expected = whereabouts.shards.lock().clone();
+        // A silent member delays the search for a copy, so the search for shards does not wait for its end.
+        let head_start = if expected.is_empty() { HEDGE_MIN * 4 } else { Duration::ZERO };
+        if let Some(bytes) = self.read_expected_shards(chunk, blocks, expected, failures).await {
+            return Some(bytes);
+        }
+        let copy = async { Some((self.read_copies(chunk, blocks, failures).await?, Vec::new())) };
+        let sources =
+            vec![(head_start, copy.boxed()), (PEER_TIMEOUT, self.search_shards(chunk, blocks, failures).boxed())];
+        let (bytes, shards) = hedged(sources, 1, |_, _| false).await?.pop()?;
+        *whereabouts.shards.lock() = shards;
+        Some(bytes)
+    }
+
+    async fn read_copies(&self, chunk: WireChunk, blocks: &Option<Range<usize>>, failures: &Failures) -> Option<Bytes> {
         let membership = self.membership();
         for member in membership.members.iter().filter(|member| **member != self.replica && !self.links.is_up(**member))
         {
@@ -319,7 +352,7 @@ impl Drop for Timer<'_> {
 }
 
 /// A read that has not begun, and how long it may take before another one begins.
-type Source<'a, T> = (Duration, BoxFuture<'a, Option<T>>);
+pub(super) type Source<'a, T> = (Duration, BoxFuture<'a, Option<T>>);
 
 /// Reads `needed` distinct values. Sources begin in order: as many as are needed, and one more for each that fails or is slow.
 pub(super) async fn hedged<T>(

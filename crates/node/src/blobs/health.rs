@@ -34,6 +34,10 @@ pub struct StorageCounters {
     pub repaired_copies: u64,
     /// Surplus copies and shards that this node removed.
     pub removed_copies: u64,
+    /// Chunks of uploads that were stored as full copies, because too few members or disks worked for their code.
+    pub uncoded_chunks: u64,
+    /// Chunks that were read from members with the help of parity shards.
+    pub decoded_chunks: u64,
 }
 
 pub(crate) struct Health {
@@ -82,9 +86,13 @@ impl Health {
     }
 
     pub(crate) fn suspect(&self, chunk: WireChunk) {
+        self.suspect_index((chunk.placement, chunk.index));
+    }
+
+    pub(crate) fn suspect_index(&self, chunk: (PlacementId, u32)) {
         let mut suspects = self.suspects.lock();
         if suspects.len() < SUSPECTS_MAX {
-            suspects.insert((chunk.placement, chunk.index));
+            suspects.insert(chunk);
         }
     }
 

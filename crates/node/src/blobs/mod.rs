@@ -1,5 +1,5 @@
-//! Large bodies. A body is split into chunks, and each chunk is stored on several members, or in the external vaults of
-//! its bucket, before a command refers to it.
+//! Large bodies. A body is split into chunks, and each chunk is stored on several members, as copies or shards, or in
+//! the external vaults of its bucket, before a command refers to it.
 
 mod admission;
 mod cache;
@@ -15,6 +15,7 @@ pub(crate) mod listings;
 mod pauses;
 mod range;
 pub(crate) mod renew;
+pub(crate) mod shards;
 pub(crate) mod store;
 mod successor;
 mod surplus;
@@ -26,6 +27,7 @@ pub(crate) mod writer;
 use std::sync::Arc;
 
 use ::store::vault::Vault;
+use catalog::query;
 use dace::Membership;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, Semaphore, watch};
@@ -39,6 +41,7 @@ use cache::ChunkCache;
 use health::Health;
 use pauses::Pauses;
 use renew::Placed;
+use shards::layout::{Layout, Roster};
 use surplus::Fence;
 use topology::Stripe;
 use vaults::Vaults;
@@ -68,6 +71,7 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
+    slow_members: shards::SlowMembers,
     pub(crate) pauses: Pauses,
     /// Read-locked while a chunk is written again (`erased.rs`).
     rewrites: RwLock<()>,
@@ -89,6 +93,7 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
+            slow_members: shards::SlowMembers::default(),
             pauses: Pauses::default(),
             rewrites: RwLock::default(),
             host,
@@ -108,7 +113,7 @@ impl Blobs {
 
     /// The external vaults in a view of the catalog.
     pub(crate) fn vaults_in(&self, rows: &dyn StateRead) -> Result<Arc<Vaults>, ReadError> {
-        let (row, mut known) = (catalog::query::storage(rows)?, self.vaults.lock());
+        let (row, mut known) = (query::storage(rows)?, self.vaults.lock());
         if let Some(same) = known.as_ref().filter(|known| known.row.generation == row.generation) {
             return Ok(same.clone());
         }
@@ -134,11 +139,30 @@ impl Blobs {
             loop {
                 let vaults = self.vaults_in(rows)?;
                 let stripe = vaults.stripe_of(rows, bucket)?;
-                if vaults.handles.is_empty() || catalog::query::storage(rows)?.generation == vaults.row.generation {
+                if vaults.handles.is_empty() || query::storage(rows)?.generation == vaults.row.generation {
                     return Ok(stripe);
                 }
             }
         })
+    }
+
+    /// How a bucket's bodies are coded on the present members; `None`: they are full copies, or in external vaults.
+    pub(crate) fn layout(&self, bucket: &str) -> Result<Option<Layout>, ReadError> {
+        self.with_rows(|rows| {
+            let storage = query::storage(rows)?;
+            if storage.codes().is_empty() {
+                return Ok(None);
+            }
+            let Some(rule) = query::rule(rows, bucket)?.or(storage.default) else { return Ok(None) };
+            Ok(self.roster(rows, &self.membership())?.layout(&rule))
+        })
+    }
+
+    /// The members of an epoch, as holders of shards.
+    pub(crate) fn roster(&self, rows: &dyn StateRead, membership: &Membership) -> Result<Roster, ReadError> {
+        // The disks of another node are unknown, so a member that is about to be alone gets full copies.
+        let disks = if membership.members == [self.replica] { self.vault.configured_disks() } else { 1 };
+        Roster::read(rows, membership, disks)
     }
 
     fn with_rows<T>(&self, read: impl Fn(&dyn StateRead) -> Result<T, ReadError>) -> Result<T, ReadError> {

@@ -8,6 +8,33 @@ use types::object::Chunk;
 
 use crate::host::keys::pieces::BLOCK_LEN;
 
+/// The hashes of all blocks of a chunk.
+pub(super) struct BlockHashes(Vec<ChainingValue>);
+
+impl BlockHashes {
+    pub(super) fn of(chunk: &[u8]) -> Self {
+        Self(hashes(0, chunk))
+    }
+
+    /// The digest of the chunk that was hashed. Only a chunk of a single block is read again.
+    pub(super) fn digest(&self, chunk: &[u8]) -> [u8; 32] {
+        if self.0.len() < 2 {
+            return *blake3::hash(chunk).as_bytes();
+        }
+        let (left, right) = halves(&self.0);
+        *merge_subtrees_root(&merge(left), &merge(right), Mode::Hash).as_bytes()
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        self.0.as_flattened()
+    }
+}
+
+/// Bytes of a chunk's block hashes.
+pub(super) fn hashes_len(chunk: Chunk) -> usize {
+    (chunk.len as usize).div_ceil(BLOCK_LEN) * 32
+}
+
 /// The hashes of all blocks of a chunk, followed by the bytes of `blocks`.
 pub(super) fn prove(chunk: &[u8], blocks: Range<usize>) -> Option<Bytes> {
     let bytes = chunk.get(blocks)?;
@@ -54,6 +81,7 @@ mod tests {
         for len in [BLOCK_LEN + 1, 3 * BLOCK_LEN, 5 * BLOCK_LEN + 77] {
             let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
             let chunk = Chunk { len: len as u32, digest: *blake3::hash(&bytes).as_bytes() };
+            assert_eq!(BlockHashes::of(&bytes).digest(&bytes), chunk.digest);
             for start in (0..len).step_by(BLOCK_LEN) {
                 let blocks = start..len.min(start + BLOCK_LEN);
                 let proof = prove(&bytes, blocks.clone()).unwrap();

@@ -208,7 +208,7 @@ impl<'a> Named<'a> {
             let (from, to) = (old.as_deref(), new.as_deref());
             let again = |index: u32| async move {
                 let bytes = blobs.read_back(body, index, from).await?;
-                blobs.store(to, (body.id, body.placed_at, index), bytes).await.map(drop)
+                blobs.store((to, bucket), (body.id, body.placed_at, index), bytes).await.map(drop)
             };
             let again = stream::iter((0..).take(body.chunks.len())).map(again);
             again.buffer_unordered(BODY_CHUNKS_IN_FLIGHT_MAX).try_collect::<()>().await?;

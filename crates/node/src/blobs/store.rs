@@ -1,4 +1,4 @@
-//! Stores a chunk durably: on the disks of `f + 1` members, or in the external vaults of its bucket.
+//! Stores a chunk durably: on the disks of `f + 1` members, as shards on the members, or in the external vaults of its bucket.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
 
 use super::Blobs;
+use super::range::BlockHashes;
 use super::topology::{Piece, Stripe, copies, has};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
@@ -24,79 +25,100 @@ use crate::net::{Link, RequestFailed};
 const PUSH_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Blobs {
-    /// Returns once the chunk survives one more failure.
+    /// Returns once the chunk is as safe as its placement requires. Without a `stripe`, the rule of `bucket` says whether
+    /// the members store copies or shards.
     pub(super) async fn store(
         &self,
-        stripe: Option<&Stripe>,
+        (stripe, bucket): (Option<&Stripe>, &str),
         (id, placed_at, index): (PlacementId, Timestamp, u32),
         bytes: Bytes,
     ) -> Result<Chunk, WriteError> {
-        let hashed = bytes.clone();
-        let digest = blocking(move || *blake3::hash(&hashed).as_bytes()).await.map_err(|_| WriteError::Stopping)?;
+        let layout = if stripe.is_some() { Ok(None) } else { self.layout(bucket) };
+        let layout = layout.map_err(|error| WriteError::Body(error.to_string()))?;
+        let (hashed, is_coded) = (bytes.clone(), layout.is_some());
+        let hash = move || match is_coded.then(|| BlockHashes::of(&hashed)) {
+            Some(hashes) => (hashes.digest(&hashed), Some(hashes)),
+            None => (*blake3::hash(&hashed).as_bytes(), None),
+        };
+        let (digest, hashes) = blocking(hash).await.map_err(|_| WriteError::Stopping)?;
         let len = u32::try_from(bytes.len()).map_err(|error| WriteError::Body(error.to_string()))?;
         let chunk = WireChunk::new(id, placed_at, index, Chunk { len, digest });
-        match stripe {
-            Some(stripe) => {
+        match (stripe, layout.zip(hashes)) {
+            (Some(stripe), _) => {
                 if !Box::pin(store_in_vaults(stripe, chunk, bytes)).await? {
                     // A command may name the body for this long.
                     self.health.survey.lock().distrust(Duration::from_nanos(PLACEMENT_AGE_NS_MAX) * 2);
                 }
             }
-            None => self.store_on_members(chunk, bytes).await?,
+            (None, Some((layout, hashes))) => {
+                if !Box::pin(self.store_shards(&layout, chunk, &bytes, hashes)).await? {
+                    // Repair codes the chunk once all its members work.
+                    self.store_on_members(chunk, bytes).await?;
+                    self.health.count(|counters| counters.uncoded_chunks += 1);
+                }
+            }
+            (None, None) => self.store_on_members(chunk, bytes).await?,
         }
         Ok(chunk.chunk)
     }
 
     async fn store_on_members(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
         let local = async {
-            match self.vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes.clone()).await {
-                Ok(_) => Ok(()),
-                Err(VaultError::Full(_)) => Err(self.host.disk_full()),
-                Err(error) => Err(WriteError::Body(error.to_string())),
-            }
+            self.vault.put_named(chunk.name(), bytes.clone()).await.map_err(|error| match error {
+                // With disks, the data directory's figures would mislead.
+                VaultError::Full(_) if self.vault.disks().is_empty() => self.host.disk_full(),
+                error @ (VaultError::Full(_) | VaultError::NoDisk(_)) => WriteError::Copies(error.to_string()),
+                error => WriteError::Body(error.to_string()),
+            })
         };
-        if self.membership().logic < catalog::LOGIC_WITH_VAULTS {
+        let membership = self.membership();
+        let needed = copies(membership.f, membership.members.len());
+        if needed == 1 {
+            return local.await;
+        }
+        let mut others = self.links.links_to(&membership.members).into_iter();
+        if membership.logic < catalog::LOGIC_WITH_VAULTS {
             // An older build cannot take a push, and fetches the chunk from this node's disk.
             local.await?;
-            return self.replicate(|| Request::Keep(chunk)).await;
+            return replicate(&mut others, &Request::Keep(chunk).to_bytes(), needed - 1).await;
         }
-        let (local, others) = tokio::join!(local, self.replicate(|| Request::Push(chunk, bytes.clone())));
-        local.and(others)
+        let request = Request::Push(chunk, bytes.clone()).to_bytes();
+        let (local, pushed) = tokio::join!(local, replicate(&mut others, &request, needed - 1));
+        let Err(error) = local else { return pushed };
+        // This member's disks may all be out of service while it serves, so one more member takes its copy.
+        if pushed.is_ok() && replicate(&mut others, &request, 1).await.is_ok() { Ok(()) } else { Err(error) }
     }
+}
 
-    /// Sends a request to the nearest members that must hold a copy, and to the next ones where one fails.
-    async fn replicate(&self, request: impl FnOnce() -> Request) -> Result<(), WriteError> {
-        let membership = self.membership();
-        let needed = copies(membership.f, membership.members.len()) - 1;
-        if needed == 0 {
+/// Sends a request to the first `needed` members, and to the next ones where one fails.
+async fn replicate(
+    others: &mut std::vec::IntoIter<Arc<dyn Link>>,
+    request: &Bytes,
+    needed: usize,
+) -> Result<(), WriteError> {
+    let ask = |link: Arc<dyn Link>| {
+        let request = request.clone();
+        async move {
+            let sent = tokio::time::timeout(PUSH_TIMEOUT, link.request(request, 0)).await;
+            sent.unwrap_or_else(|_| Err(RequestFailed("no response".to_owned())))
+        }
+    };
+    let mut asked: FuturesUnordered<_> = others.by_ref().take(needed).map(ask).collect();
+    let mut kept = 0;
+    let mut reason = "no other member can be reached".to_owned();
+    while let Some(answer) = asked.next().await {
+        match answer {
+            Ok(_) => kept += 1,
+            Err(error) => {
+                reason = error.to_string();
+                asked.extend(others.next().map(ask));
+            }
+        }
+        if kept == needed {
             return Ok(());
         }
-        let request = request().to_bytes();
-        let mut others = self.links.links_to(&membership.members).into_iter();
-        let ask = |link: Arc<dyn Link>| {
-            let request = request.clone();
-            async move {
-                let sent = tokio::time::timeout(PUSH_TIMEOUT, link.request(request, 0)).await;
-                sent.unwrap_or_else(|_| Err(RequestFailed("no response".to_owned())))
-            }
-        };
-        let mut asked: FuturesUnordered<_> = others.by_ref().take(needed).map(ask).collect();
-        let mut kept = 0;
-        let mut reason = "no other member can be reached".to_owned();
-        while let Some(answer) = asked.next().await {
-            match answer {
-                Ok(_) => kept += 1,
-                Err(error) => {
-                    reason = error.to_string();
-                    asked.extend(others.next().map(ask));
-                }
-            }
-            if kept == needed {
-                return Ok(());
-            }
-        }
-        Err(WriteError::Copies(format!("{kept} other members have stored it, and {needed} are required: {reason}")))
     }
+    Err(WriteError::Copies(format!("{kept} other members have stored it, and {needed} are required: {reason}")))
 }
 
 /// Writes the pieces of the rule. Where a vault fails, a spare takes its piece; if the result would still not survive

@@ -19,6 +19,7 @@ use crate::host::keys::random;
 pub(super) struct Successor {
     blobs: Arc<Blobs>,
     stripe: Option<Arc<Stripe>>,
+    bucket: Arc<str>,
     pub(super) id: PlacementId,
     pub(super) placed_at: Timestamp,
     /// Chunks that are copied, or that `task` is copying.
@@ -28,10 +29,10 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    pub(super) fn new(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>) -> Self {
+    pub(super) fn new(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>, bucket: Arc<str>) -> Self {
         let (id, placed_at) = (PlacementId(random()), blobs.host.cluster_clock.now());
         blobs.placed.begin(id, blobs.membership().epoch, stripe.clone());
-        Self { blobs, stripe, id, placed_at, taken: 0, task: None, is_dropped: Arc::default() }
+        Self { blobs, stripe, bucket, id, placed_at, taken: 0, task: None, is_dropped: Arc::default() }
     }
 
     pub(super) fn is_copying(&self) -> bool {
@@ -48,6 +49,7 @@ impl Successor {
         self.wait().await?;
         let (blobs, id, placed_at, is_dropped) = (self.blobs.clone(), self.id, self.placed_at, self.is_dropped.clone());
         let (start, end, stripe) = (self.taken, old.chunks.len(), self.stripe.clone());
+        let bucket = self.bucket.clone();
         self.taken = end;
         self.task = Some(tokio::spawn(async move {
             for index in (0..).take(end).skip(start) {
@@ -55,7 +57,7 @@ impl Successor {
                     break;
                 }
                 let bytes = blobs.read_back(&old, index, stripe.as_deref()).await?;
-                blobs.store(stripe.as_deref(), (id, placed_at, index), bytes).await?;
+                blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes).await?;
             }
             Ok(())
         }));

@@ -6,12 +6,14 @@
 
 use std::time::{Duration, Instant};
 
+use store::external::Shape;
 use tokio::sync::Mutex;
 use types::{Epoch, Timestamp};
 
 use super::topology::{copies, ranked};
 use super::{Blobs, ChunkError};
 use crate::host::clock;
+use crate::net::repair::DiscardOrder;
 use crate::net::requests::{Request, WireChunk, ask_peer};
 
 /// A fence lasts this long unless it is renewed or the epoch ends. A change is proposed well within this time.
@@ -43,9 +45,14 @@ impl Blobs {
 
     /// Whether the local copy is good. With an epoch: and whether others may rely on it to remove theirs.
     pub(crate) async fn confirm(&self, chunk: WireChunk, epoch: Option<Epoch>) -> bool {
-        let is_good = self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok();
+        self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() && self.is_reliable(epoch).await
+    }
+
+    /// Whether others may rely on this member's copies and shards during an epoch.
+    pub(super) async fn is_reliable(&self, epoch: Option<Epoch>) -> bool {
+        let Some(epoch) = epoch else { return true };
         let fence = *self.fence.0.lock().await;
-        is_good && epoch.is_none_or(|epoch| self.membership().epoch == epoch && !is_fenced(fence, epoch))
+        self.membership().epoch == epoch && !is_fenced(fence, epoch)
     }
 
     /// Removes the local copy if enough higher-ranked members confirm theirs. Returns whether it did.
@@ -84,6 +91,25 @@ impl Blobs {
         }
         self.vault.remove(chunks.iter().map(WireChunk::name).collect()).await?;
         self.health.count(|counters| counters.removed_copies += chunks.len() as u64);
+        Ok(true)
+    }
+
+    /// Removes local shards, and copies that shards have replaced. A membership change may be counting on them, so a fence
+    /// stops this too.
+    pub(super) async fn discard_coded(&self, order: &DiscardOrder) -> Result<bool, ChunkError> {
+        let fence = self.fence.0.lock().await;
+        if self.membership().epoch != order.epoch
+            || is_fenced(*fence, order.epoch)
+            || self.vaults()?.row.generation != order.generation
+            || Timestamp(clock::now().wall_ns) > order.deadline
+        {
+            return Ok(false);
+        }
+        let copies = order.pieces.iter().filter(|(_, shape)| *shape == Shape::COPY.into());
+        self.vault.remove(copies.map(|(chunk, _)| chunk.name()).collect()).await?;
+        let shards = order.pieces.iter().filter_map(|(chunk, shape)| Some(chunk.piece(shape.shard()?)));
+        self.vault.remove_shards(shards.collect()).await?;
+        self.health.count(|counters| counters.removed_copies += order.pieces.len() as u64);
         Ok(true)
     }
 }

@@ -15,7 +15,7 @@ use store::external::code::shard_len;
 use store::external::{External, ExternalError, Listing, PieceName, Progress, Shape};
 use tokio::sync::watch;
 use types::state::{ReadError, StateRead};
-use types::storage::{Rule, VaultState};
+use types::storage::VaultState;
 
 use super::admission::{Gate, VaultLimit};
 use super::connection::{Connection, hung, unless_stalled};
@@ -99,7 +99,7 @@ impl Vaults {
             return Ok(None);
         }
         let Some(rule) = query::rule(rows, bucket)?.or_else(|| self.row.default.clone()) else { return Ok(None) };
-        Ok((rule != Rule::MEMBERS).then(|| {
+        Ok((!rule.vaults.is_empty()).then(|| {
             let vaults = rule.vaults.iter().filter_map(|name| self.named(name).cloned()).collect();
             let window = self.windows.lock().entry(rule.vaults.clone()).or_default().clone();
             Arc::new(Stripe { rule, vaults, window })

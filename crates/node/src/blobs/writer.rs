@@ -63,7 +63,7 @@ pub struct BodyWriter {
     /// The placement that takes over before this one is too old.
     successor: Option<Box<Successor>>,
     /// The bucket whose placement rule applies, and its vaults as of the first chunk.
-    bucket: String,
+    bucket: Arc<str>,
     stripe: Option<Arc<Stripe>>,
     /// The access key whose share of the links the chunks use.
     principal: String,
@@ -95,7 +95,7 @@ impl BodyWriter {
             launched: 0,
             finished: false,
             successor: None,
-            bucket: String::new(),
+            bucket: Arc::default(),
             stripe: None,
             principal: String::new(),
             is_delegated: false,
@@ -105,7 +105,7 @@ impl BodyWriter {
 
     /// Stores the body as the placement rule of this bucket says, instead of the default. Call it before the first byte.
     pub fn set_bucket(&mut self, bucket: &str) {
-        bucket.clone_into(&mut self.bucket);
+        self.bucket = bucket.into();
     }
 
     /// Names the access key that uploads. Keys share narrow links equally.
@@ -238,8 +238,9 @@ impl BodyWriter {
             return Ok(());
         }
         let old = self.placement();
-        let successor =
-            self.successor.get_or_insert_with(|| Box::new(Successor::new(self.blobs.clone(), self.stripe.clone())));
+        let successor = self.successor.get_or_insert_with(|| {
+            Box::new(Successor::new(self.blobs.clone(), self.stripe.clone(), self.bucket.clone()))
+        });
         if successor.lag(old.chunks.len()) > 1 { successor.copy(old).await } else { self.switch().await }
     }
 
@@ -249,13 +250,16 @@ impl BodyWriter {
             self.land().await?;
         }
         let old = self.placement();
-        let mut successor =
-            self.successor.take().unwrap_or_else(|| Box::new(Successor::new(self.blobs.clone(), self.stripe.clone())));
+        let mut successor = self
+            .successor
+            .take()
+            .unwrap_or_else(|| Box::new(Successor::new(self.blobs.clone(), self.stripe.clone(), self.bucket.clone())));
         successor.copy(old.clone()).await?;
         successor.wait().await?;
         (self.id, self.placed_at) = (successor.id, successor.placed_at);
         self.blobs.abandon(old.id);
-        if let Err(error) = self.blobs.vault.delete(&old).await {
+        let shards = self.blobs.remove_abandoned_shards((old.id, old.placed_at), self.launched).await;
+        if let Err(error) = self.blobs.vault.delete(&old).await.and(shards) {
             tracing::debug!(%error, "a replaced placement was not removed; garbage collection will remove it");
         }
         Ok(())
@@ -281,13 +285,14 @@ impl BodyWriter {
         self.launched = index.checked_add(1).ok_or_else(too_many_chunks)?;
         let (blobs, id, placed_at) = (self.blobs.clone(), self.id, self.placed_at);
         let (key, stripe) = (self.key.clone().filter(|_| !self.is_delegated), self.stripe.clone());
+        let bucket = self.bucket.clone();
         let task = tokio::spawn(async move {
             let bytes = match key {
                 None => bytes.freeze(),
                 Some(key) => encrypt_chunk(key, index, bytes).await?,
             };
             blobs.host.metrics.placed(bytes.len());
-            let put = blobs.store(stripe.as_deref(), (id, placed_at, index), bytes).await;
+            let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes).await;
             slot.into_iter().for_each(|slot| slot.finish(put.is_ok()));
             admitted.into_iter().for_each(|admitted| admitted.finish(put.is_ok()));
             drop(ahead);
@@ -304,7 +309,8 @@ impl BodyWriter {
         let has_rule = || self.blobs.stripe(&self.bucket).is_ok_and(|stripe| stripe.is_some());
         let is_external = if is_first { has_rule() } else { self.stripe.is_some() };
         let (blobs, len, flow) = (self.blobs.clone(), self.filling.len(), Flow::new(&self.principal, !is_first));
-        async move { if is_external { Ok(None) } else { blobs.admit_chunk(flow, len).await } }
+        let bucket = self.bucket.clone();
+        async move { if is_external { Ok(None) } else { blobs.admit_chunk(flow, len, &bucket).await } }
     }
 
     /// Room for one more chunk on its way; waits for those before it where there is none. Gives the permit to be
@@ -350,7 +356,7 @@ impl Drop for BodyWriter {
             return;
         }
         let blobs = self.blobs.clone();
-        let (id, placed_at) = (self.id, self.placed_at);
+        let (id, placed_at, launched) = (self.id, self.placed_at, self.launched);
         blobs.abandon(id);
         let mut chunks: Vec<(u32, Chunk)> = (0..).zip(core::mem::take(&mut self.chunks)).collect();
         let flying = core::mem::take(&mut self.flying);
@@ -359,7 +365,8 @@ impl Drop for BodyWriter {
                 for (index, chunk) in flying {
                     chunks.extend(chunk.await.ok().map(|chunk| (index, chunk)));
                 }
-                if let Err(error) = blobs.vault.delete_chunks(id, placed_at, chunks).await {
+                let shards = blobs.remove_abandoned_shards((id, placed_at), launched).await;
+                if let Err(error) = blobs.vault.delete_chunks(id, placed_at, chunks).await.and(shards) {
                     tracing::debug!(%error, "an abandoned body was not removed; garbage collection will remove it");
                 }
             });

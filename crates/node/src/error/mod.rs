@@ -120,6 +120,9 @@ pub enum StartError {
     /// The vault was refused.
     #[error("the vault cannot be used: {0}")]
     Vault(String),
+    /// A new disk was refused.
+    #[error(transparent)]
+    Disk(#[from] store::vault::DiskError),
     /// The consensus core refused its configuration or its journal.
     #[error("the consensus core could not be restored: {0}")]
     Core(String),

@@ -152,6 +152,7 @@ impl DataFolder {
 
     /// Removes what was made since [`DataFolder::begin`]. What cannot be removed has no `format`, so no node starts on it.
     pub(crate) fn clear(&self, keep_root: bool) {
+        let _ = store::vault::Vault::release_disks(&self.vault());
         let (epochs, handovers) = (self.root.join("epochs"), self.root.join(HANDOVERS));
         for part in [self.journal(), self.state(), self.ledger(), self.vault(), self.shadow(), epochs, handovers] {
             let _ = fs::remove_dir_all(part);

@@ -3,6 +3,7 @@
 pub mod clock;
 pub(crate) mod cluster_clock;
 pub(crate) mod departure;
+pub(crate) mod disks;
 pub(crate) mod epochs;
 pub(crate) mod folder;
 pub(crate) mod key_usage;

@@ -57,8 +57,9 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
             }
             let mut progress = erasure.lock();
             progress.inherited = (!inherited.is_empty()).then_some(inherited);
-            progress.unused_since =
-                swept.oldest_waiting.into_iter().chain(external).min().unwrap_or(Timestamp(u64::MAX));
+            // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
+            let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
+            progress.unused_since = oldest.into_iter().chain(external).min().unwrap_or(Timestamp(u64::MAX));
         }
         Err(_) if group.host.running().is_err() || group.blobs.pauses.is_paused() != is_paused => {}
         Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),

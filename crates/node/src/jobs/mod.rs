@@ -4,6 +4,7 @@ mod autopilot;
 pub(crate) mod background;
 mod collect;
 mod collect_vaults;
+mod disks;
 pub(crate) mod erase;
 mod handovers;
 mod housekeeping;
@@ -29,6 +30,7 @@ use erase::Progress;
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
     housekeeping::spawn(group, &erasure);
+    disks::spawn(group);
     repair::spawn(group);
     scrub::spawn(group);
     tokio::spawn(markers::run(Background::of(group)));

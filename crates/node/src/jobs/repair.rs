@@ -1,4 +1,5 @@
-//! Background repair. Every member watches its peers; the first live member runs the passes.
+//! Background repair. Every member watches its peers; the first live member runs the passes, and so does a member
+//! whose own disks have changed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,6 +9,7 @@ use types::storage::ConfigureStorage;
 use types::{Epoch, Op, Outcome, ReplicaId};
 
 use super::background::Background;
+use super::disks::DiskSituation;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, while_running};
 use crate::host::folder::RESTORED;
@@ -104,11 +106,20 @@ impl Situation {
 
 async fn run_passes(background: Background) -> Option<()> {
     let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
-    let mut followed_at = Instant::now();
+    let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
     loop {
         tokio::time::sleep(TICK).await;
         let group = background.begin()?;
         let situation = Situation::of(&group);
+        let disks = DiskSituation::of(&group.blobs.vault);
+        if disks != known_disks && Instant::now() >= earliest && group.readiness.check().is_ok() {
+            let began = Instant::now();
+            let is_done = pass(&group).await;
+            let pause = if is_done { began.elapsed() * 4 } else { RETRY_AFTER };
+            earliest = Instant::now() + pause.min(group.host.config.storage.repair_every);
+            known_disks = if is_done { disks } else { known_disks };
+            continue;
+        }
         if !group.members.is_first_alive() || group.readiness.check().is_err() {
             (known, followed_at) = (None, Instant::now());
             continue;

@@ -127,10 +127,30 @@ async fn scrub(group: &Group, prefix: u8) -> bool {
             Chunk { len, digest: name.digest },
         ));
     }
+    if let Err(error) = scrub_shards(group, prefix, &pacer).await {
+        tracing::warn!(%error, "the scrub cannot list the shards");
+        return false;
+    }
     if !group.members.is_first_alive() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
         return true;
     }
     repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.is_ok()
+}
+
+async fn scrub_shards(group: &Group, prefix: u8, pacer: &Pacer) -> Result<(), VaultError> {
+    let blobs = &group.blobs;
+    for (name, len) in blobs.vault.list_shards(prefix).await? {
+        pacer.admit(group.identity.replica, len.min(types::limits::CHUNK_LEN as u64)).await;
+        blobs.health.count(|counters| counters.scrubbed_bytes += len);
+        match blobs.vault.get_shard(name).await {
+            Ok(_) | Err(VaultError::Missing(_)) => {}
+            Err(error) => {
+                tracing::warn!(%error, "the scrub found a damaged shard; the next repair pass replaces it");
+                blobs.health.suspect_index((name.placement, name.index));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn now_ms() -> u64 {

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use types::ReplicaId;
 
 use super::Link;
+
+/// A request is given up when its peer has been down or suspected for this long.
+const LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// What the node thinks of a peer: part of its status (`docs/monitoring.md`).
 #[derive(Clone, PartialEq, Debug, serde::Serialize)]
@@ -49,6 +53,22 @@ impl Links {
     /// Whether a peer has a link and is not suspected.
     pub(crate) fn is_up(&self, peer: ReplicaId) -> bool {
         self.link_to(peer).is_some() && !self.is_suspected(peer)
+    }
+
+    /// Returns once a peer has been down or suspected for a while.
+    pub(crate) async fn lost(&self, peer: ReplicaId) {
+        let mut since = Instant::now();
+        while since.elapsed() < LOST_AFTER {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            if self.is_up(peer) {
+                since = Instant::now();
+            }
+        }
+    }
+
+    /// The nodes to which a link is up.
+    pub(crate) fn peers(&self) -> Vec<ReplicaId> {
+        self.links.lock().keys().copied().collect()
     }
 
     /// The links that are up, those to the nearest nodes first, those to suspects last.

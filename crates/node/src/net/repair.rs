@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use minicbor::{Decode, Encode};
+use store::external::Shape;
 use types::object::PlacementId;
+use types::storage::PIECES_MAX;
+use types::{Epoch, ReplicaId, Timestamp};
 
 use super::requests::WireChunk;
 
@@ -19,6 +23,12 @@ pub(crate) struct ChunkPage {
     /// Chunks in that range that the member failed to read or found damaged.
     #[n(2)]
     pub(crate) suspects: Vec<(PlacementId, u32)>,
+    /// Body, index, shape and length of each shard; absent in the pages of earlier releases.
+    #[n(3)]
+    pub(crate) shards: Option<Vec<(PlacementId, u32, WireShape, u64)>>,
+    /// Why the member may have more than it lists: a disk is out of service.
+    #[n(4)]
+    pub(crate) outage: Option<String>,
 }
 
 /// The result of a repair pass. It counts object versions with large bodies, and names none.
@@ -70,6 +80,16 @@ pub struct Report {
     #[n(14)]
     #[serde(skip)]
     pub vault_loads: Option<BTreeMap<String, VaultLoad>>,
+    /// The part of `member_bytes` that is in shards; absent if there are none.
+    #[n(15)]
+    pub shard_bytes: Option<u64>,
+}
+
+impl Report {
+    pub(crate) fn add_shard(&mut self, member: ReplicaId, len: u64) {
+        *self.member_bytes.entry(member.0).or_default() += len;
+        *self.shard_bytes.get_or_insert_default() += len;
+    }
 }
 
 /// The scrub's work in one vault.
@@ -84,6 +104,74 @@ pub struct VaultLoad {
     /// Whether that replica is in another region than the vault.
     #[n(2)]
     pub is_remote: bool,
+}
+
+/// A request about the shards on a member's disks.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) enum ShardRequest {
+    /// Store this shard durably; with `true`, only if its body was not erased. The response is empty.
+    #[n(0)]
+    Put(#[n(0)] WireChunk, #[n(1)] WireShape, #[cbor(n(2), with = "types::object::cbor_bytes")] Bytes, #[n(3)] bool),
+    /// The shard, or its bytes from one offset to another and its block hashes. Empty if the peer has no good one.
+    #[n(1)]
+    Give(#[n(0)] WireChunk, #[n(1)] WireShape, #[n(2)] Option<(u32, u32)>),
+    /// Which shards of a chunk the peer has, of these codes and those that it knows ([`Located`]).
+    #[n(2)]
+    Locate(#[n(0)] WireChunk, #[n(1)] Vec<(u8, u8)>),
+    /// Whether the shard is good; with an epoch, also whether others may rely on it to remove what they have.
+    #[n(3)]
+    Confirm(#[n(0)] WireChunk, #[n(1)] WireShape, #[n(2)] Option<Epoch>),
+    /// Whether the order was carried out.
+    #[n(4)]
+    Discard(#[n(0)] DiscardOrder),
+}
+
+/// Data shards, parity shards, and the number of the shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct WireShape(#[n(0)] pub(crate) u8, #[n(1)] pub(crate) u8, #[n(2)] pub(crate) u8);
+
+impl WireShape {
+    /// `None` unless it is a shard of a valid code.
+    pub(crate) fn shard(self) -> Option<Shape> {
+        let Self(data, parity, shard) = self;
+        let width = usize::from(data) + usize::from(parity);
+        (data > 1 && parity > 0 && width <= PIECES_MAX && usize::from(shard) < width).then_some(Shape {
+            data,
+            parity,
+            shard,
+        })
+    }
+}
+
+impl From<Shape> for WireShape {
+    fn from(Shape { data, parity, shard }: Shape) -> Self {
+        Self(data, parity, shard)
+    }
+}
+
+/// The shards of a chunk on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct Located {
+    #[n(0)]
+    pub(crate) shapes: Vec<WireShape>,
+    /// Why the node may have more than it can see.
+    #[n(1)]
+    pub(crate) outage: Option<String>,
+}
+
+/// Shards, and full copies of coded chunks, that a member is to remove unless it is fenced or the order is stale.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct DiscardOrder {
+    /// The shape `1, 0, 0` is the full copy.
+    #[n(0)]
+    pub(crate) pieces: Vec<(WireChunk, WireShape)>,
+    #[n(1)]
+    pub(crate) epoch: Epoch,
+    /// Of the placement rules.
+    #[n(2)]
+    pub(crate) generation: u64,
+    #[n(3)]
+    pub(crate) deadline: Timestamp,
 }
 
 /// A request about the external vaults.

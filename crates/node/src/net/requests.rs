@@ -143,6 +143,9 @@ pub(crate) enum Request {
     /// A request about the external vaults. From cluster version 6 on.
     #[n(34)]
     Vaults(#[n(0)] super::repair::VaultRequest),
+    /// A request about the shards on the peer's disks. From cluster version 6 on.
+    #[n(35)]
+    Shards(#[n(0)] super::repair::ShardRequest),
     /// Pause garbage collection for the backup with this number, or no longer. From cluster version 5 on.
     #[n(75)]
     PauseCollection(#[n(0)] u64, #[n(1)] bool),

@@ -43,7 +43,7 @@ impl<'a> Download<'a> {
         let segments = directory.downloads();
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&segments);
         created.map_err(|error| RepositoryError::Io(segments.clone(), error))?;
-        let vault = Vault::local(directory.folder.vault()).map_err(|error| StartError::Vault(error.to_string()))?;
+        let vault = Vault::existing(directory.folder.vault()).map_err(|error| StartError::Vault(error.to_string()))?;
         Ok(Self { repository, directory, segments, vault, bytes: Cell::new(0) })
     }
 

@@ -269,7 +269,8 @@ async fn read_chunk(group: &Group, chunk: WireChunk, bucket: &str) -> Result<Byt
     if !(1..=types::limits::CHUNK_LEN).contains(&(chunk.chunk.len as usize)) {
         return Err(ExportError::Malformed);
     }
-    let whereabouts = Whereabouts::of(group.blobs.stripe(bucket)?.as_deref(), chunk.placement);
+    let whereabouts = Whereabouts::of(group.blobs.stripe(bucket)?.as_deref(), chunk.placement)
+        .with_layout(group.blobs.layout(bucket)?.as_ref(), chunk.placement);
     group.blobs.read_whole(chunk, &whereabouts).await.map_err(|error| match error {
         BodyError::State(error) => error.into(),
         BodyError::Damaged(reason) => ExportError::Damaged(reason),

@@ -34,6 +34,8 @@ pub struct Restore {
     pub policy: Option<Policy>,
     /// The new data directory.
     pub data: PathBuf,
+    /// The new node's disks, for the large bodies.
+    pub disks: Vec<PathBuf>,
     /// The new keys directory.
     pub keys: PathBuf,
     /// The new node's name.
@@ -124,6 +126,7 @@ pub fn prepare_restore(
     let mut downloaded_bytes = 0;
     let mut run = || {
         directory.reset_keys(&wanted.keys)?;
+        crate::host::disks::prepare(&directory.folder, &wanted.disks)?;
         let download = Download::new(repository, &directory)?;
         let missing = download.run(&manifest, runtime, report);
         downloaded_bytes = download.bytes.get();

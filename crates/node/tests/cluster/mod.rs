@@ -165,6 +165,8 @@ pub struct Group {
     pub placement_renewal: Option<Duration>,
     pub engine: node::Engine,
     pub storage: node::StorageConfig,
+    /// Disks of each node, at `disk-NODE-INDEX`.
+    pub disks: usize,
     pub nodes: Vec<Option<Node>>,
 }
 
@@ -233,6 +235,7 @@ impl Group {
             placement_renewal: None,
             engine: node::Engine::Dace,
             storage: node::StorageConfig::default(),
+            disks: 0,
             nodes: empty,
         }
     }
@@ -282,6 +285,7 @@ impl Group {
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
         config.storage = self.storage;
+        config.disks = (0..self.disks).map(|disk| self.folder().join(format!("disk-{replica}-{disk}"))).collect();
         config.group = Some(GroupConfig {
             cluster: cluster(),
             replica: ReplicaId(replica),

@@ -26,6 +26,8 @@ pub struct RescueConfig {
     pub also: Vec<PathBuf>,
     /// The new node's data directory.
     pub data: PathBuf,
+    /// The new node's disks, for the large bodies.
+    pub disks: Vec<PathBuf>,
     /// The new node's keys directory.
     pub keys: PathBuf,
     /// The new node's name. The default is derived from the region.
@@ -110,6 +112,7 @@ fn fill(
         group: record.group(old.cluster(), old.replica()),
         also: config.also.clone(),
         data: config.data.clone(),
+        disks: config.disks.clone(),
         keys: keys.clone(),
         region: region.clone(),
         mesh: mesh.clone(),

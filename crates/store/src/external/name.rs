@@ -49,7 +49,7 @@ pub struct PieceName {
 
 impl PieceName {
     /// The inverse of `to_string`; `None` for any other path.
-    pub(super) fn parse(path: &str) -> Option<Self> {
+    pub(crate) fn parse(path: &str) -> Option<Self> {
         let mut fields = path.split(['/', '-', '.']).skip(1);
         let mut placement = PlacementId([0; 16]);
         hex::decode_to_slice(fields.next()?, &mut placement.0).ok()?;

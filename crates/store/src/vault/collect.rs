@@ -6,7 +6,8 @@ use types::Timestamp;
 use types::limits::COLLECT_AFTER_NS;
 use types::object::PlacementId;
 
-use super::{ChunkName, Vault, VaultError};
+use super::name::Name;
+use super::{Vault, VaultError};
 
 /// Whether a body may be removed: nothing refers to it, and it was placed so long below the executed watermark
 /// that no command that is still to be executed may name it (such a command is refused after an hour).
@@ -26,16 +27,25 @@ pub struct Swept {
     pub oldest_waiting: Option<Timestamp>,
     /// Bodies removed.
     pub removed: u64,
-    /// Chunks of those.
+    /// Chunks and shards of those.
     pub chunks_removed: u64,
+    /// A disk was out of service or refused a removal, so more garbage may exist.
+    pub is_partial: bool,
 }
 
 impl Vault {
     /// Removes these bodies, however young: nothing refers to them, and nothing will. What is not there is no error.
+    /// Fails while a disk is out of service.
     pub async fn remove_bodies(&self, placements: &BTreeSet<PlacementId>) -> Result<(), VaultError> {
+        let mut is_complete = true;
         for prefix in placements.iter().map(|placement| placement.0[0]).collect::<BTreeSet<u8>>() {
-            let names = self.list_prefix(prefix).await?.into_iter().map(|(name, _)| name);
-            self.remove(names.filter(|name| placements.contains(&name.placement)).collect()).await?;
+            let listing = self.list_names(prefix).await?;
+            let names = listing.files.into_keys().filter(|name| placements.contains(&name.chunk().0));
+            is_complete &= self.remove_names(names.collect()).await? && listing.is_complete;
+        }
+        if !is_complete {
+            let reason = self.outage().unwrap_or_else(|| "a disk is failing".to_owned());
+            return Err(VaultError::Offline(format!("{reason}; it may still hold the removed bodies")));
         }
         Ok(())
     }
@@ -61,16 +71,19 @@ impl Vault {
         is_referenced: &mut (impl FnMut(PlacementId) -> Result<bool, String> + Send),
         swept: &mut Swept,
     ) -> Result<(), VaultError> {
-        let mut bodies: BTreeMap<(PlacementId, Timestamp), Vec<ChunkName>> = BTreeMap::new();
-        for (name, _) in self.list_prefix(prefix).await? {
-            bodies.entry((name.placement, name.placed_at)).or_default().push(name);
+        let mut bodies: BTreeMap<(PlacementId, Timestamp), Vec<Name>> = BTreeMap::new();
+        let listing = self.list_names(prefix).await?;
+        swept.is_partial |= !listing.is_complete;
+        for name in listing.files.into_keys() {
+            let (placement, placed_at, _) = name.chunk();
+            bodies.entry((placement, placed_at)).or_default().push(name);
         }
         for ((placement, placed_at), chunks) in bodies {
             let is_referenced = is_referenced(placement).map_err(VaultError::Reference)?;
             if collectable(placed_at, watermark, is_referenced) {
                 swept.removed += 1;
                 swept.chunks_removed += chunks.len() as u64;
-                self.remove(chunks).await?;
+                swept.is_partial |= !self.remove_names(chunks).await?;
             } else if is_referenced {
                 swept.kept += 1;
             } else {

@@ -1,52 +1,72 @@
-//! Bodies too large to travel inside commands: write-once chunks, durable before they are reported.
+//! Large bodies on a member: write-once chunks and shards, durable before they are reported.
 //!
-//! This is a member's own vault; `external` has the others. Layout: `docs/formats/vault.md`.
+//! They are stored in the data directory or, if the node has disks, on those. No index records which disk holds a file:
+//! readers try the likeliest disk and then ask the others. `external` has the vaults outside the members. The layout is in
+//! `docs/formats/vault.md`.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use object_store::local::LocalFileSystem;
-use object_store::{GetResultPayload, ObjectStore as _, ObjectStoreExt as _, PutPayload};
 use types::Timestamp;
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::{Chunk, Placement, PlacementId};
 
+mod calls;
 mod collect;
+mod directory;
+mod disk;
+mod listing;
+mod manage;
+mod moves;
 mod name;
 mod prepare;
+mod read;
+mod registry;
+mod status;
+mod volume;
+mod volumes;
+mod write;
 
 pub use collect::{Swept, collectable};
+pub use manage::{DISKS_MAX, DiskError};
+pub use moves::Moved;
 pub use name::ChunkName;
+pub use status::{DiskCondition, DiskStatus, DrainStatus};
 
-/// Chunks removed at once.
-const REMOVALS_AT_ONCE: usize = 8;
+use crate::external::PieceName;
+use name::Name;
+use volumes::{Mode, Volumes};
 
-/// Where bodies are. Cheap to clone.
+/// By default, a disk is taken out of service when a system call on it has not returned for this long.
+pub const DISK_TIMEOUT: Duration = Duration::from_secs(15);
+/// The longest shard. Codes round lengths up.
+const SHARD_LEN_MAX: usize = CHUNK_LEN + 4096;
+
+/// The chunks and shards of one member, on all its disks. Cheap to clone.
 #[derive(Clone)]
 pub struct Vault {
-    store: Arc<LocalFileSystem>,
-    folder: Arc<Path>,
-    /// Free bytes that bodies leave on the disk.
+    volumes: Arc<Volumes>,
+    /// Free bytes that bodies leave on each disk.
     reserve_len: u64,
 }
 
 /// What can go wrong with a vault.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum VaultError {
     /// Writing would leave less free than is kept in reserve, or the disk is full.
     #[error("{0}: not enough free space for more bodies")]
     Full(String),
-    /// A chunk is not there.
+    /// A chunk is not there, or only on a disk that is out of service.
     #[error("{0} is missing")]
     Missing(String),
     /// A chunk is not what was placed.
     #[error("{0} is damaged: its length or digest differs from what was written")]
     Damaged(String),
     /// The folder is of another version.
-    #[error("{file} says {found:?} and this build reads vaults of version 1: start the version that wrote it")]
+    #[error("{file} says {found:?} and this build reads vaults of versions 1 and 2: start the version that wrote it")]
     Version {
         /// The file that says so.
         file: String,
@@ -64,29 +84,46 @@ pub enum VaultError {
         /// The error.
         reason: String,
     },
+    /// Every disk is out of service, or already holds another shard of the stripe.
+    #[error("no disk can take the write: {0}")]
+    NoDisk(String),
+    /// The operation needs a disk that is out of service.
+    #[error("{0}")]
+    Offline(String),
     /// What the caller was asked during a sweep, it could not say.
     #[error("cannot determine whether a body is referenced: {0}")]
     Reference(String),
 }
 
 impl Vault {
-    /// The vault in a local folder, made if it is not there. Removes what a crash left half written.
+    /// The vault in a local folder, made if it is not there, with its disks. Removes what a crash left half written.
     ///
     /// Blocks for as long as it takes to list the folder.
     pub fn local(path: impl AsRef<Path>) -> Result<Self, VaultError> {
-        let folder: Arc<Path> = path.as_ref().into();
-        prepare::prepare(&folder)?;
-        let store = LocalFileSystem::new_with_prefix(&folder).map_err(|error| failed(&folder, &error))?;
-        // A put then returns only after file, name and folder are flushed.
-        Ok(Self { store: Arc::new(store.with_fsync(true)), folder, reserve_len: RESERVE_LEN })
+        Self::local_with_timeout(path, DISK_TIMEOUT)
     }
 
-    /// The vault in a local folder that is one already. Nothing is made or removed.
+    /// The same with another timeout than [`DISK_TIMEOUT`]. A disk that is unusable is no error: it is out of service.
+    pub fn local_with_timeout(path: impl AsRef<Path>, timeout: Duration) -> Result<Self, VaultError> {
+        prepare::prepare(path.as_ref())?;
+        Ok(Self { volumes: Arc::new(Volumes::open(path.as_ref(), Mode::Serve, timeout)?), reserve_len: RESERVE_LEN })
+    }
+
+    /// The vault in a local folder that is one already, with its disks. Nothing is made, removed or locked.
     pub fn existing(path: impl AsRef<Path>) -> Result<Self, VaultError> {
-        let folder: Arc<Path> = path.as_ref().into();
-        prepare::check(&folder)?;
-        let store = LocalFileSystem::new_with_prefix(&folder).map_err(|error| failed(&folder, &error))?;
-        Ok(Self { store: Arc::new(store.with_fsync(true)), folder, reserve_len: RESERVE_LEN })
+        let volumes = Volumes::open(path.as_ref(), Mode::Inspect, DISK_TIMEOUT)?;
+        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN })
+    }
+
+    /// Fails unless the folder is a vault that this build can open. Does not look at its disks.
+    pub fn check_exists(path: impl AsRef<Path>) -> Result<(), VaultError> {
+        prepare::check(path.as_ref()).map(|_| ())
+    }
+
+    /// The same vault, with another reserve than [`RESERVE_LEN`] left free on each disk, in bytes.
+    #[must_use]
+    pub fn with_reserve(self, len: u64) -> Self {
+        Self { reserve_len: len, ..self }
     }
 
     /// Places a chunk of a body, durably. Nobody else may place one of the same placement and index.
@@ -97,25 +134,30 @@ impl Vault {
         index: u32,
         bytes: Bytes,
     ) -> Result<Chunk, VaultError> {
-        let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let (len, hashed) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), bytes.clone());
+        let digest = blocking(self.volumes.folder(), move || Ok(*blake3::hash(&hashed).as_bytes())).await?;
+        self.put_named(ChunkName { placement, placed_at, index, digest }, bytes).await?;
+        Ok(Chunk { len, digest })
+    }
+
+    /// Places a chunk whose digest the caller has just computed or verified.
+    pub async fn put_named(&self, name: ChunkName, bytes: Bytes) -> Result<(), VaultError> {
         if bytes.is_empty() || bytes.len() > CHUNK_LEN {
             return Err(VaultError::Len(bytes.len()));
         }
-        let vault = self.clone();
-        let hashed = bytes.clone();
-        let digest = blocking(&self.folder, move || {
-            prepare::check_mounted(&vault.folder)?;
-            vault.check_room(u64::from(len))?;
-            Ok(*blake3::hash(&hashed).as_bytes())
-        });
-        let chunk = Chunk { len, digest: digest.await? };
-        let name = ChunkName { placement, placed_at, index, digest: chunk.digest };
-        let put = self.store.put(&name.path(), PutPayload::from_bytes(bytes)).await;
-        put.map_err(|error| failed(&self.file(&name), &error))?;
-        // The disk may have gone since the first check, and the chunk then lies under its mount point.
-        let folder = self.folder.clone();
-        blocking(&self.folder, move || prepare::check_mounted(&folder)).await?;
-        Ok(chunk)
+        write::chunk(&self.volumes, name, bytes, self.reserve_len).await
+    }
+
+    /// Stores shards of one stripe durably, each on a disk that holds no other shard of that stripe. If such disks run out, the
+    /// later shards fail or, with `may_share`, go to the disks with the fewest. A shard that is already stored is overwritten.
+    /// Returns one result for each shard.
+    pub async fn put_shards(&self, shards: Vec<(PieceName, Bytes)>, may_share: bool) -> Vec<Result<(), VaultError>> {
+        Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
+    }
+
+    /// Those of a few shards that a disk in service holds, sorted. Reads no contents.
+    pub async fn find_shards(&self, names: Vec<PieceName>) -> Vec<PieceName> {
+        Box::pin(listing::find_shards(&self.volumes, names)).await
     }
 
     /// The bytes of a chunk, compared with its length and digest.
@@ -130,26 +172,12 @@ impl Vault {
 
     /// The bytes of the chunk of this name, compared with this length and the digest in the name.
     pub async fn get_named(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
-        let chunk = Chunk { len, digest: name.digest };
-        let file = self.file(&name);
-        let got = self.store.get(&name.path()).await.map_err(|error| failed(&file, &error))?;
-        let found_len = got.meta.size;
-        if found_len != u64::from(chunk.len) {
-            return Err(VaultError::Damaged(file.display().to_string()));
-        }
-        let (bytes, digest) = match got.payload {
-            // One hop to a blocking thread for both reading and hashing.
-            GetResultPayload::File(open, _) => blocking(&file, move || read_and_hash(&open, chunk.len)).await?,
-            GetResultPayload::Stream(mut stream) => {
-                let mut bytes = Vec::with_capacity(chunk.len as usize);
-                while let Some(piece) = stream.next().await {
-                    bytes.extend_from_slice(&piece.map_err(|error| failed(&file, &error))?);
-                }
-                let digest = *blake3::hash(&bytes).as_bytes();
-                (Bytes::from(bytes), digest)
-            }
-        };
-        if digest == chunk.digest { Ok(bytes) } else { Err(VaultError::Damaged(file.display().to_string())) }
+        read::find(&self.volumes, Name::Chunk(name), Some(len.into())).await
+    }
+
+    /// The bytes of a shard, compared with the checksum that is stored with them.
+    pub async fn get_shard(&self, name: PieceName) -> Result<Bytes, VaultError> {
+        read::find(&self.volumes, Name::Shard(name), None).await
     }
 
     /// Removes a body. What is not there any more is no error; a crash may undo a removal, never more.
@@ -168,90 +196,61 @@ impl Vault {
         self.remove(chunks.into_iter().map(name).collect()).await
     }
 
-    /// The names of all chunks.
+    /// Removes chunks from the disks in service. What is not there is no error.
+    pub async fn remove(&self, names: Vec<ChunkName>) -> Result<(), VaultError> {
+        self.remove_names(names.into_iter().map(Name::Chunk).collect()).await.map(|_| ())
+    }
+
+    /// Removes shards from the disks in service. What is not there is no error.
+    pub async fn remove_shards(&self, names: Vec<PieceName>) -> Result<(), VaultError> {
+        self.remove_names(names.into_iter().map(Name::Shard).collect()).await.map(|_| ())
+    }
+
+    /// The names of all chunks on the disks in service, sorted.
     pub async fn list(&self) -> Result<Vec<ChunkName>, VaultError> {
         let mut names = Vec::new();
-        let mut listed = self.store.list(None);
-        while let Some(meta) = listed.next().await {
-            let meta = meta.map_err(|error| failed(&self.folder, &error))?;
-            names.extend(ChunkName::from_path(&meta.location));
+        for prefix in 0..=u8::MAX {
+            names.extend(self.list_prefix(prefix).await?.into_iter().map(|(name, _)| name));
         }
-        names.sort_unstable();
         Ok(names)
     }
 
-    /// Names and lengths of the chunks whose placement ID begins with this byte, sorted: one 256th of the vault.
+    /// Names and lengths of the chunks whose placement ID begins with this byte, sorted: one 256th of the vault. Disks that
+    /// are out of service are left out, which is how repair learns what to rebuild.
     pub async fn list_prefix(&self, prefix: u8) -> Result<Vec<(ChunkName, u64)>, VaultError> {
-        let folder = self.folder.clone();
-        blocking(&self.folder, move || {
-            let directory = folder.join(format!("{prefix:02x}"));
-            let entries = match std::fs::read_dir(&directory) {
-                // The next write creates the directory again.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && folder.exists() => return Ok(Vec::new()),
-                entries => entries.map_err(|error| io_failed(&directory, &error))?,
-            };
-            let mut chunks = Vec::new();
-            for entry in entries {
-                let entry = entry.map_err(|error| io_failed(&directory, &error))?;
-                let path = format!("{prefix:02x}/{}", entry.file_name().to_string_lossy());
-                // A file that was removed meanwhile has no metadata.
-                let len = entry.metadata().ok().map(|metadata| metadata.len());
-                chunks.extend(ChunkName::from_path(&path.as_str().into()).zip(len));
+        Ok(self.list_all(prefix).await?.0)
+    }
+
+    /// The same for shards.
+    pub async fn list_shards(&self, prefix: u8) -> Result<Vec<(PieceName, u64)>, VaultError> {
+        Ok(self.list_all(prefix).await?.1)
+    }
+
+    /// Chunks and shards, from one listing.
+    pub async fn list_all(&self, prefix: u8) -> Result<(Vec<(ChunkName, u64)>, Vec<(PieceName, u64)>), VaultError> {
+        let (mut chunks, mut shards) = (Vec::new(), Vec::new());
+        for (name, file) in self.list_names(prefix).await?.files {
+            match name {
+                Name::Chunk(name) => chunks.push((name, file.len)),
+                Name::Shard(name) => shards.push((name, file.len)),
             }
-            chunks.sort_unstable();
-            Ok(chunks)
-        })
-        .await
+        }
+        Ok((chunks, shards))
     }
 
-    /// The same vault, with another reserve than [`RESERVE_LEN`] left free on the disk, in bytes.
-    #[must_use]
-    pub fn with_reserve(self, len: u64) -> Self {
-        Self { reserve_len: len, ..self }
-    }
-
-    /// Whether a body of this length can be placed and leave the reserve free.
+    /// Whether this many bytes fit into the data directory and leave the reserve free.
     pub fn check_room(&self, len: u64) -> Result<(), VaultError> {
-        let free = crate::disk::free_len(&self.folder).map_err(|error| io_failed(&self.folder, &error))?;
-        if free < self.reserve_len.saturating_add(len) {
-            let (folder, reserve) = (self.folder.display(), self.reserve_len);
-            return Err(VaultError::Full(format!(
-                "{folder} ({free} bytes are free and {reserve} are kept in reserve)"
-            )));
-        }
-        Ok(())
+        write::check_data_directory(&self.volumes, len, self.reserve_len)
     }
 
-    /// Removes chunks. What is not there is no error.
-    pub async fn remove(&self, names: Vec<ChunkName>) -> Result<(), VaultError> {
-        let paths = names.into_iter().map(|name| (self.file(&name), name.path()));
-        let removals = paths.map(|(file, path)| async move {
-            match self.store.delete(&path).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(failed(&file, &error)),
-            }
-        });
-        let mut removals = futures::stream::iter(removals).buffer_unordered(REMOVALS_AT_ONCE);
-        while let Some(removed) = removals.next().await {
-            removed?;
-        }
-        Ok(())
+    async fn list_names(&self, prefix: u8) -> Result<listing::Listing, VaultError> {
+        listing::list(&self.volumes, prefix).await
     }
 
-    /// The file of a chunk, for messages.
-    fn file(&self, name: &ChunkName) -> PathBuf {
-        self.folder.join(name.path().as_ref())
+    /// Returns whether every disk has removed them.
+    async fn remove_names(&self, names: Vec<Name>) -> Result<bool, VaultError> {
+        listing::remove(&self.volumes, names).await
     }
-}
-
-/// The bytes of a file and their BLAKE3 digest.
-fn read_and_hash(file: &std::fs::File, len: u32) -> Result<(Bytes, [u8; 32]), VaultError> {
-    use std::io::Read as _;
-    let mut bytes = Vec::with_capacity(len as usize);
-    let read = file.take(u64::from(len)).read_to_end(&mut bytes);
-    read.map_err(|error| VaultError::Io { file: "a chunk".to_owned(), reason: error.to_string() })?;
-    let digest = *blake3::hash(&bytes).as_bytes();
-    Ok((bytes.into(), digest))
 }
 
 /// Runs what would hold up the tasks of this thread elsewhere.
@@ -263,21 +262,6 @@ async fn blocking<T: Send + 'static>(
         Ok(result) => result,
         Err(error) => Err(VaultError::Io { file: file.display().to_string(), reason: error.to_string() }),
     }
-}
-
-fn failed(file: &Path, error: &object_store::Error) -> VaultError {
-    let name = file.display().to_string();
-    if matches!(error, object_store::Error::NotFound { .. }) {
-        return VaultError::Missing(name);
-    }
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    while let Some(error) = cause {
-        if error.downcast_ref::<io::Error>().is_some_and(crate::disk::is_full) {
-            return VaultError::Full(name);
-        }
-        cause = error.source();
-    }
-    VaultError::Io { file: name, reason: error.to_string() }
 }
 
 fn io_failed(file: &Path, error: &io::Error) -> VaultError {

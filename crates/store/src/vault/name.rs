@@ -1,10 +1,11 @@
-//! The names of chunks: all that collection needs to know stands in them.
+//! The names of chunks and shards. A name holds everything that garbage collection needs.
 
 use std::fmt::Write as _;
 
-use object_store::path::Path;
 use types::Timestamp;
 use types::object::PlacementId;
+
+use crate::external::{PieceName, Shape};
 
 /// Names one chunk of one body.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -19,9 +20,51 @@ pub struct ChunkName {
     pub digest: [u8; 32],
 }
 
-impl ChunkName {
+/// Names one file of a vault.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Name {
+    Chunk(ChunkName),
+    Shard(PieceName),
+}
+
+impl Name {
     /// The path in the vault.
-    pub(super) fn path(&self) -> Path {
+    pub(super) fn path(&self) -> String {
+        match self {
+            Self::Chunk(name) => name.path(),
+            Self::Shard(PieceName { placement, placed_at, index, shape: Shape { data, parity, shard } }) => {
+                let id = hex::encode(placement.0);
+                format!("{}/{:016x}-{id}-{index:08x}-{data}-{parity}-{shard}.v1", &id[..2], placed_at.0)
+            }
+        }
+    }
+
+    /// The inverse of [`Name::path`]; `None` for any other path.
+    pub(super) fn from_path(path: &str) -> Option<Self> {
+        if !path.ends_with(".v1") {
+            return ChunkName::from_path(path).map(Self::Chunk);
+        }
+        let (prefix, file) = path.split_once('/')?;
+        let (placed_at, rest) = file.split_once('-')?;
+        let (id, rest) = rest.split_once('-')?;
+        PieceName::parse(&format!("{prefix}/{id}/{placed_at}-{rest}")).map(Self::Shard)
+    }
+
+    /// The body, when it was placed, and the chunk's index.
+    pub(super) fn chunk(&self) -> (PlacementId, Timestamp, u32) {
+        match self {
+            Self::Chunk(name) => (name.placement, name.placed_at, name.index),
+            Self::Shard(name) => (name.placement, name.placed_at, name.index),
+        }
+    }
+
+    pub(super) fn prefix(&self) -> u8 {
+        self.chunk().0.0[0]
+    }
+}
+
+impl ChunkName {
+    fn path(&self) -> String {
         let mut text = String::with_capacity(2 + 1 + 16 + 1 + 32 + 1 + 8 + 1 + 64);
         put_hex(&mut text, &self.placement.0[..1]);
         text.push('/');
@@ -32,12 +75,11 @@ impl ChunkName {
         put_hex(&mut text, &self.index.to_be_bytes());
         text.push('-');
         put_hex(&mut text, &self.digest);
-        Path::from(text)
+        text
     }
 
-    /// The inverse of [`ChunkName::path`]; `None` for the path of anything else.
-    pub(super) fn from_path(path: &Path) -> Option<Self> {
-        let (_, name) = path.as_ref().split_once('/')?;
+    fn from_path(path: &str) -> Option<Self> {
+        let (_, name) = path.split_once('/')?;
         let mut parts = name.split('-');
         let found = Self {
             placed_at: Timestamp(u64::from_be_bytes(hex(parts.next()?)?)),
@@ -45,7 +87,7 @@ impl ChunkName {
             index: u32::from_be_bytes(hex(parts.next()?)?),
             digest: hex(parts.next()?)?,
         };
-        (found.path() == *path).then_some(found)
+        (found.path() == path).then_some(found)
     }
 }
 

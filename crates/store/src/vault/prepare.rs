@@ -8,14 +8,15 @@ use super::{VaultError, io_failed};
 
 const VERSION_FILE: &str = "version";
 const VERSION: &str = "entangle vault 1\n";
+/// Releases that know no disks refuse this version. They would take the bodies on the disks for lost.
+const VERSION_WITH_DISKS: &str = "entangle vault 2\n";
 
 /// Makes the folder a vault, or checks that it is one, and removes chunks that were being written.
 pub(super) fn prepare(folder: &Path) -> Result<(), VaultError> {
-    let version = folder.join(VERSION_FILE);
     match check(folder) {
-        Err(VaultError::Missing(_)) => return make(folder, &version).map_err(|error| io_failed(folder, &error)),
+        Err(VaultError::Missing(_)) => return make(folder).map_err(|error| io_failed(folder, &error)),
         checked => checked?,
-    }
+    };
     for shard in 0..=u8::MAX {
         let shard = folder.join(format!("{shard:02x}"));
         sweep(&shard).map_err(|error| io_failed(&shard, &error))?;
@@ -23,12 +24,13 @@ pub(super) fn prepare(folder: &Path) -> Result<(), VaultError> {
     Ok(())
 }
 
-/// Refuses a folder of another version, or of none.
-pub(super) fn check(folder: &Path) -> Result<(), VaultError> {
+/// Refuses a folder of another version, or of none. Returns whether the vault has disks.
+pub(super) fn check(folder: &Path) -> Result<bool, VaultError> {
     let version = folder.join(VERSION_FILE);
     let file = version.display().to_string();
     match fs::read(&version) {
-        Ok(found) if found == VERSION.as_bytes() => Ok(()),
+        Ok(found) if found == VERSION.as_bytes() => Ok(false),
+        Ok(found) if found == VERSION_WITH_DISKS.as_bytes() => Ok(true),
         Ok(found) => Err(VaultError::Version { file, found: String::from_utf8_lossy(&found).into_owned() }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(VaultError::Missing(file)),
         Err(error) => Err(io_failed(&version, &error)),
@@ -37,14 +39,14 @@ pub(super) fn check(folder: &Path) -> Result<(), VaultError> {
 
 /// The version file is the marker of this store. Without it, a write would create its directory in an empty mount point.
 pub(super) fn check_mounted(folder: &Path) -> Result<(), VaultError> {
-    check(folder).map_err(|error| match error {
+    check(folder).map(|_| ()).map_err(|error| match error {
         VaultError::Missing(file) => VaultError::Io { file, reason: "it is missing; is the disk mounted?".to_owned() },
         other => other,
     })
 }
 
 /// Makes all folders first and the version last, so that a vault with a version is a whole one.
-fn make(folder: &Path, version: &Path) -> io::Result<()> {
+pub(super) fn make(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for shard in 0..=u8::MAX {
         fs::create_dir_all(folder.join(format!("{shard:02x}")))?;
@@ -53,10 +55,19 @@ fn make(folder: &Path, version: &Path) -> io::Result<()> {
     if let Some(parent) = folder.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         sync(parent)?;
     }
-    let making = version.with_extension("new");
-    fs::write(&making, VERSION)?;
-    File::open(&making)?.sync_all()?;
-    fs::rename(&making, version)?;
+    write_version(folder, false)
+}
+
+pub(super) fn write_version(folder: &Path, has_disks: bool) -> io::Result<()> {
+    replace_file(folder, VERSION_FILE, if has_disks { VERSION_WITH_DISKS } else { VERSION })
+}
+
+/// Writes a small file atomically and durably.
+pub(super) fn replace_file(folder: &Path, name: &str, text: &str) -> io::Result<()> {
+    let staged = folder.join(format!("{name}.new"));
+    fs::write(&staged, text)?;
+    File::open(&staged)?.sync_all()?;
+    fs::rename(&staged, folder.join(name))?;
     sync(folder)
 }
 
@@ -76,6 +87,6 @@ fn sweep(shard: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
+pub(super) fn sync(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }

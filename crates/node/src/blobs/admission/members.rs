@@ -40,9 +40,17 @@ impl Blobs {
         &self,
         flow: Flow,
         len: usize,
+        bucket: &str,
     ) -> Result<Option<Admitted<LinkLimit>>, WriteError> {
         let membership = self.membership();
-        let others = copies(membership.f, membership.members.len()).saturating_sub(1);
+        let (others, len) = match self.layout(bucket) {
+            // Any member may get a shard, so the farthest one that is up sets the pace.
+            Ok(Some(layout)) => {
+                let up = membership.members.iter().filter(|member| self.links.is_up(**member));
+                (up.count(), len / usize::from(layout.code.0))
+            }
+            _ => (copies(membership.f, membership.members.len()).saturating_sub(1), len),
+        };
         let farthest = self.links.links_to(&membership.members).into_iter().take(others).next_back();
         let Some(gate) = farthest.and_then(|link| self.admission.gate(&link)) else { return Ok(None) };
         let admitted = gate.enter(flow, len as u64, WAIT_MAX).await;

@@ -56,7 +56,8 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     let keys = Keys::open(&config.keys, unused && config.group.is_none())?;
     folder.claim(&config.keys)?;
     let cluster = cluster_id(&folder, unused, config.group.as_ref().map(|group| group.cluster))?;
-    let vault = open_vault(&folder, unused, config.reserve_len)?;
+    let vault = open_vault(&folder, unused, &config)?;
+    crate::host::disks::configure(&vault, &config.disks)?;
     let io = |source| StartError::Io { path: config.data.clone(), source };
     folder.state_folder().remove_others().map_err(io)?;
     let ledger_disk = open_disk(folder.ledger())?;

@@ -13,6 +13,7 @@ use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::grant::{ChunkGrant, KeyBytes};
+use crate::blobs::shards::layout::Layout;
 use crate::blobs::topology::Stripe;
 use crate::blobs::writer::content_digest;
 use crate::error::BodyError;
@@ -40,20 +41,32 @@ struct Placed {
     whereabouts: OnceLock<Whereabouts>,
 }
 
-pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
-    let fetches = plan(&object.pieces, &range);
-    // The rule only says where to look first, so a read does without it if the catalog fails.
-    let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
-    let stripe = if is_large { blobs.stripe(&object.bucket).ok().flatten() } else { None };
-    Box::pin(stream::iter(fetches).map(move |fetch| run(blobs.clone(), stripe.clone(), fetch)).buffered(READ_AHEAD))
+/// Where the bucket's rule puts bodies. That only says where to look first, so a read does without it if the catalog fails.
+#[derive(Clone, Default)]
+struct Expected {
+    stripe: Option<Arc<Stripe>>,
+    layout: Option<Arc<Layout>>,
 }
 
-async fn run(blobs: Arc<Blobs>, stripe: Option<Arc<Stripe>>, fetch: Fetch) -> Result<Bytes, BodyError> {
+impl Expected {
+    fn of(blobs: &Blobs, bucket: &str) -> Self {
+        Self { stripe: blobs.stripe(bucket).ok().flatten(), layout: blobs.layout(bucket).ok().flatten().map(Arc::new) }
+    }
+}
+
+pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
+    let fetches = plan(&object.pieces, &range);
+    let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
+    let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
+    Box::pin(stream::iter(fetches).map(move |fetch| run(blobs.clone(), expected.clone(), fetch)).buffered(READ_AHEAD))
+}
+
+async fn run(blobs: Arc<Blobs>, expected: Expected, fetch: Fetch) -> Result<Bytes, BodyError> {
     match fetch {
         Fetch::Inline(bytes) => Ok(bytes),
         Fetch::Chunk { body, index, wanted } => {
             let offset = offset_in_body(index, &wanted);
-            let bytes = body.read(&blobs, stripe.as_deref(), index, wanted).await?;
+            let bytes = body.read(&blobs, &expected, index, wanted).await?;
             if body.sealed_key.is_some() { decrypt(blobs, body, offset, bytes).await } else { Ok(bytes) }
         }
     }
@@ -66,7 +79,7 @@ fn offset_in_body(index: u32, wanted: &Range<usize>) -> u64 {
 /// A range of an object, cut into segments that lie in one chunk each, for a gateway to read and decrypt.
 pub struct Segments {
     blobs: Arc<Blobs>,
-    stripe: Option<Arc<Stripe>>,
+    expected: Expected,
     /// Each with its range in the object.
     fetches: Vec<(Range<u64>, Fetch)>,
 }
@@ -93,7 +106,7 @@ impl Segments {
             (start..end, fetch)
         };
         let fetches = plan(&object.pieces, range).into_iter().map(locate).collect();
-        Self { stripe: blobs.stripe(&object.bucket).ok().flatten(), blobs, fetches }
+        Self { expected: Expected::of(&blobs, &object.bucket), blobs, fetches }
     }
 
     /// The number of segments.
@@ -105,7 +118,7 @@ impl Segments {
     /// Whether the bucket keeps its bodies in external vaults.
     #[must_use]
     pub fn are_in_vaults(&self) -> bool {
-        self.stripe.is_some()
+        self.expected.stripe.is_some()
     }
 
     /// The place and the key of a segment.
@@ -113,7 +126,8 @@ impl Segments {
         let (range, fetch) = self.get(number)?;
         let mut source = SegmentSource { range: range.clone(), grant: None, key: None };
         if let Fetch::Chunk { body, index, wanted } = fetch {
-            let grant = self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_read(stripe, body.chunk(*index)));
+            let grant =
+                self.expected.stripe.as_ref().and_then(|stripe| ChunkGrant::to_read(stripe, body.chunk(*index)));
             source.grant = grant.map(|grant| (grant, wanted.clone()));
             let key = body.key(&self.blobs.host.keys.cluster).map_err(|error| BodyError::Damaged(error.to_string()))?;
             source.key = key.map(|key| (KeyBytes(*key.bytes()), offset_in_body(*index, wanted)));
@@ -126,7 +140,7 @@ impl Segments {
         match &self.get(number)?.1 {
             Fetch::Inline(bytes) => Ok(bytes.clone()),
             Fetch::Chunk { body, index, wanted } => {
-                body.read(&self.blobs, self.stripe.as_deref(), *index, wanted.clone()).await
+                body.read(&self.blobs, &self.expected, *index, wanted.clone()).await
             }
         }
     }
@@ -159,11 +173,13 @@ impl Placed {
     async fn read(
         &self,
         blobs: &Arc<Blobs>,
-        stripe: Option<&Stripe>,
+        expected: &Expected,
         index: u32,
         wanted: Range<usize>,
     ) -> Result<Bytes, BodyError> {
-        let whereabouts = self.whereabouts.get_or_init(|| Whereabouts::of(stripe, self.placement.id));
+        let (id, Expected { stripe, layout }) = (self.placement.id, expected);
+        let whereabouts =
+            self.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), id).with_layout(layout.as_deref(), id));
         blobs.read(self.chunk(index), wanted, whereabouts).await
     }
 

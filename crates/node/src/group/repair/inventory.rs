@@ -15,7 +15,9 @@ use types::{ReplicaId, Timestamp};
 
 use super::pieces::Search;
 use super::{Findings, PassError, Purpose, peers};
-use crate::blobs::topology::{Piece, Stripe, has};
+use crate::blobs::shards::layout::{Layout, Roster, are_enough};
+use crate::blobs::shards::{Shard, format};
+use crate::blobs::topology::{Piece, Stripe, has, tolerance};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::host::Host;
@@ -32,6 +34,9 @@ pub(super) struct Tracked {
     pub(super) owners: Vec<BodyOwner>,
     /// Copies in different buckets share a body, which then follows the rules of all of them.
     pub(super) stripes: Vec<Arc<Stripe>>,
+    /// The codes in which the members store it.
+    pub(super) layouts: Vec<Arc<Layout>>,
+    /// Whether the members store full copies.
     pub(super) is_for_members: bool,
     /// One for each chunk.
     pub(super) found: Vec<Found>,
@@ -44,9 +49,31 @@ pub(super) struct Found {
     pub(super) pieces: Vec<Piece>,
     /// Listed pieces that were read and are damaged.
     pub(super) damaged: Vec<Piece>,
+    /// The shards on members, and those of them that were read and are damaged.
+    pub(super) shards: Vec<Shard>,
+    pub(super) damaged_shards: Vec<Shard>,
+}
+
+impl Found {
+    pub(super) fn is_readable(&self) -> bool {
+        self.is_readable_on_members() || tolerance(&self.pieces).is_some()
+    }
+
+    pub(super) fn is_readable_on_members(&self) -> bool {
+        !self.members.is_empty() || are_enough(&self.shards)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.members.len() + self.pieces.len() + self.shards.len()
+    }
 }
 
 impl Tracked {
+    /// The shards that each chunk should have on the members.
+    pub(super) fn wanted_shards(&self) -> Vec<Shard> {
+        self.layouts.iter().flat_map(|layout| layout.assign(self.placement.id)).collect()
+    }
+
     /// The pieces that each chunk should have.
     pub(super) fn wanted(&self) -> Vec<Piece> {
         let mut wanted = Vec::new();
@@ -73,7 +100,12 @@ pub(super) struct Inventory {
     /// The catalog was read after this instant, when its rules had been known for `rules_age`.
     pub(super) taken_at: Timestamp,
     pub(super) rules_age: Duration,
+    /// The members that should hold shards, and whether they have been the same for the grace period.
+    pub(super) roster: Roster,
+    pub(super) is_roster_settled: bool,
     pub(super) listed_members: BTreeSet<ReplicaId>,
+    /// A listed member has a disk out of service.
+    pub(super) has_outage: bool,
     pub(super) listed_vaults: BTreeSet<String>,
     pub(super) suspects: BTreeSet<(PlacementId, u32)>,
 }
@@ -92,8 +124,17 @@ impl Inventory {
         let (membership, view) = (group.members.current(), group.state.view());
         let vaults = group.blobs.vaults_in(&view)?;
         let rules_age = group.blobs.health.age_of(vaults.row.generation);
-        let (host, known, first) = (group.host.clone(), vaults.clone(), *range.start());
-        let (mut bodies, last) = blocking(move || scan(&host, &view, &known, range)).await??;
+        let roster = match purpose {
+            Purpose::Members(next, f, _) => {
+                group.blobs.roster(&view, &Membership { members: next.clone(), f: *f, ..(*membership).clone() })?
+            }
+            _ => group.blobs.roster(&view, &membership)?,
+        };
+        let grace_ns = u64::try_from(group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
+        let is_roster_settled = roster.since.plus_ns(grace_ns) < taken_at;
+        let (host, first, is_change) = (group.host.clone(), *range.start(), matches!(purpose, Purpose::Members(..)));
+        let targets = Targets { vaults: vaults.clone(), roster: roster.clone(), is_change };
+        let (mut bodies, last) = blocking(move || scan(&host, &view, &targets, range)).await??;
         if let Purpose::Scrub(Some((bucket, prefix))) = purpose {
             bodies.retain(|_, body| {
                 body.owners.retain(|owner| owner.bucket == *bucket && owner.key.starts_with(prefix));
@@ -108,13 +149,19 @@ impl Inventory {
         let shared = Mutex::new((bodies, BTreeSet::new()));
         let of_members: Vec<_> =
             members.iter().map(|member| list_member(group, *member, first..=last, &shared)).collect();
-        let (of_members, mut listed_members) = (join_all(of_members).await, BTreeSet::new());
+        let (of_members, mut listed_members, mut has_outage) = (join_all(of_members).await, BTreeSet::new(), false);
         findings.lock().report.generation = vaults.row.generation;
         for (member, listed) in members.into_iter().zip(of_members) {
             match listed {
-                Ok(len) => {
+                Ok(Listed { copies_len, shards_len, outage }) => {
                     listed_members.insert(member);
-                    *findings.lock().report.member_bytes.entry(member.0).or_default() += len;
+                    has_outage |= outage.is_some();
+                    outage.inspect(|outage| findings.lock().problem(&format_args!("member {member}: {outage}")));
+                    let report = &mut findings.lock().report;
+                    *report.member_bytes.entry(member.0).or_default() += copies_len;
+                    if shards_len > 0 {
+                        report.add_shard(member, shards_len);
+                    }
                 }
                 // Its copies cannot be counted, and treating them as missing would copy everything.
                 Err(AskError::Failed(_))
@@ -130,19 +177,56 @@ impl Inventory {
         let (mut bodies, suspects) = shared.into_inner();
         let search = Search { group, purpose, vaults: &vaults, range: first..=last, findings };
         let listed_vaults = Box::pin(search.run(&mut bodies, &suspects)).await;
-        Ok(Self { bodies, last, membership, vaults, taken_at, rules_age, listed_members, listed_vaults, suspects })
+        Ok(Self {
+            bodies,
+            last,
+            membership,
+            vaults,
+            taken_at,
+            rules_age,
+            roster,
+            is_roster_settled,
+            listed_members,
+            has_outage,
+            listed_vaults,
+            suspects,
+        })
+    }
+}
+
+/// What the rules of buckets are applied to.
+struct Targets {
+    vaults: Arc<Vaults>,
+    roster: Roster,
+    is_change: bool,
+}
+
+enum Target {
+    Copies,
+    Shards(Arc<Layout>),
+    Vaults(Arc<Stripe>),
+}
+
+impl Targets {
+    fn of(&self, view: &dyn StateRead, bucket: &str) -> Result<Target, ReadError> {
+        if let Some(stripe) = self.vaults.stripe_of(view, bucket)? {
+            return Ok(Target::Vaults(stripe));
+        }
+        let rule = query::rule(view, bucket)?.or_else(|| self.vaults.row.default.clone());
+        let Some(layout) = rule.and_then(|rule| self.roster.layout(&rule)) else { return Ok(Target::Copies) };
+        Ok(Target::Shards(Arc::new(if self.is_change { layout.for_change() } else { layout })))
     }
 }
 
 fn scan(
     host: &Host,
     view: &dyn StateRead,
-    vaults: &Vaults,
+    targets: &Targets,
     range: RangeInclusive<u8>,
 ) -> Result<(Bodies, u8), PassError> {
     let (first, mut last) = range.into_inner();
     let (mut bodies, mut entries) = (Bodies::new(), 0);
-    let mut stripes: HashMap<String, Option<Arc<Stripe>>> = HashMap::new();
+    let mut of_buckets: HashMap<String, Target> = HashMap::new();
     let mut failed: Option<ReadError> = None;
     query::each_body(view, |owner, placement| {
         if host.running().is_err() {
@@ -151,9 +235,9 @@ fn scan(
         if !(first..=last).contains(&placement.id.0[0]) {
             return ControlFlow::Continue(());
         }
-        if !stripes.contains_key(&owner.bucket) {
-            match vaults.stripe_of(view, &owner.bucket) {
-                Ok(stripe) => drop(stripes.insert(owner.bucket.clone(), stripe)),
+        if !of_buckets.contains_key(&owner.bucket) {
+            match targets.of(view, &owner.bucket) {
+                Ok(target) => drop(of_buckets.insert(owner.bucket.clone(), target)),
                 Err(error) => {
                     failed = Some(error);
                     return ControlFlow::Break(());
@@ -163,16 +247,24 @@ fn scan(
         let body = bodies.entry(placement.id).or_insert_with(|| {
             entries += placement.chunks.len();
             let found = vec![Found::default(); placement.chunks.len()];
-            Tracked { placement, owners: Vec::new(), stripes: Vec::new(), is_for_members: false, found }
+            Tracked {
+                placement,
+                owners: Vec::new(),
+                stripes: Vec::new(),
+                layouts: Vec::new(),
+                is_for_members: false,
+                found,
+            }
         });
         body.owners.push(owner.clone());
         entries += 1;
-        match &stripes[&owner.bucket] {
-            None => body.is_for_members = true,
-            Some(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
+        match &of_buckets[&owner.bucket] {
+            Target::Copies => body.is_for_members = true,
+            Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
+            Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
                 body.stripes.push(stripe.clone());
             }
-            Some(_) => {}
+            Target::Shards(_) | Target::Vaults(_) => {}
         }
         while entries > ENTRIES_MAX && last > first {
             let mut start = [0; 16];
@@ -192,29 +284,47 @@ fn scan(
 
 type Shared = Mutex<(Bodies, BTreeSet<(PlacementId, u32)>)>;
 
-/// Returns the referenced bytes. A chunk of the wrong length counts as missing.
+/// The referenced bytes on a member, and why it may have more.
+#[derive(Default)]
+struct Listed {
+    copies_len: u64,
+    shards_len: u64,
+    outage: Option<String>,
+}
+
+/// A file of the wrong length counts as missing.
 async fn list_member(
     group: &Group,
     member: ReplicaId,
     range: RangeInclusive<u8>,
     shared: &Shared,
-) -> Result<u64, AskError> {
-    let ((mut first, last), mut total) = (range.into_inner(), 0);
+) -> Result<Listed, AskError> {
+    let ((mut first, last), mut listed) = (range.into_inner(), Listed::default());
     loop {
         let page: ChunkPage = peers::ask(group, member, &Request::ListChunks(first, last)).await?;
         let (bodies, suspects) = &mut *shared.lock();
         suspects.extend(page.suspects);
+        listed.outage = listed.outage.or(page.outage);
         for (id, index, len) in page.chunks {
             if let Some(body) = bodies.get_mut(&id)
                 && body.chunk(index).is_some_and(|chunk| u64::from(chunk.chunk.len) == len)
                 && !body.found[index as usize].members.contains(&member)
             {
                 body.found[index as usize].members.push(member);
-                total += len;
+                listed.copies_len += len;
+            }
+        }
+        for (id, index, shape, len) in page.shards.unwrap_or_default() {
+            if let Some((body, shape)) = bodies.get_mut(&id).zip(shape.shard())
+                && body.chunk(index).is_some_and(|chunk| format::stored_len(chunk.chunk, shape) as u64 == len)
+                && !body.found[index as usize].shards.contains(&(member, shape))
+            {
+                body.found[index as usize].shards.push((member, shape));
+                listed.shards_len += len;
             }
         }
         if page.last >= last {
-            return Ok(total);
+            return Ok(listed);
         }
         first = page.last.max(first) + 1;
     }

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use catalog::query;
 use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
-use store::external::ExternalError;
+use store::external::{ExternalError, Shape};
 use types::ReplicaId;
 use types::object::PlacementId;
 
 use super::inventory::{Found, Inventory, Tracked};
 use super::reports::{self, Reports};
 use super::retire::{self, Surplus};
+use super::shards::ShardMender;
 use super::{Condition, Findings, Pacer, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
+use crate::blobs::shards::{Shard, layout};
 use crate::blobs::store::put_pieces;
 use crate::blobs::topology::{Piece, copies, has, ranked, tolerance};
 use crate::blobs::vaults::{Handle, stored_len};
@@ -37,6 +39,7 @@ pub(super) struct Mender<'a> {
     copies: usize,
     /// Members that have been unreachable so briefly that their copies are expected back.
     awaited: usize,
+    shards: ShardMender<'a>,
     overfull: Vec<ReplicaId>,
     surplus: Mutex<Vec<Surplus>>,
     still_suspect: Mutex<BTreeSet<(PlacementId, u32)>>,
@@ -62,7 +65,7 @@ impl<'a> Mender<'a> {
             !inventory.listed_members.contains(*member)
                 && absent.get(*member).is_some_and(|since| since.elapsed() < after)
         };
-        let awaited = if pacer.is_some() { members.iter().filter(is_awaited).count() } else { 0 };
+        let awaited: Vec<ReplicaId> = members.iter().filter(|_| pacer.is_some()).filter(is_awaited).copied().collect();
         let stored =
             group.blobs.health.report.lock().as_ref().map(|report| report.member_bytes.clone()).unwrap_or_default();
         let mean = stored.values().sum::<u64>() / stored.len().max(1) as u64;
@@ -76,7 +79,8 @@ impl<'a> Mender<'a> {
             findings,
             members,
             copies: copies(f, members.len()),
-            awaited,
+            awaited: awaited.len(),
+            shards: ShardMender { group, purpose, inventory, findings, members, awaited },
             overfull: overfull.map(|(member, _)| ReplicaId(*member)).collect(),
             surplus: Mutex::default(),
             still_suspect: Mutex::default(),
@@ -91,21 +95,19 @@ impl<'a> Mender<'a> {
             let is_suspect = self.inventory.suspects.contains(&(chunk.placement, index));
             // The vault that is to be removed may hold the only good piece, so the others are read first.
             let is_leaving = matches!(self.purpose, Purpose::Without(name) if found.pieces.iter().any(|(vault, _)| vault.name() == name));
-            // So may a leaving member, if only one copy is to remain.
+            // So may a leaving member, if only one copy or no spare shard is to remain.
+            let holders = || found.members.iter().chain(found.shards.iter().map(|(member, _)| member));
             let is_last_pair = matches!(self.purpose, Purpose::Members(..))
-                && self.copies == 1
-                && found.members.iter().any(|member| !self.members.contains(member));
+                && (self.copies == 1 || body.layouts.iter().any(|layout| layout.promised == 0))
+                && holders().any(|member| !self.members.contains(member));
             let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let wanted = body.wanted();
-            let damaged_before = found.members.len() + found.pieces.len() < {
-                let listed = &body.found[index as usize];
-                listed.members.len() + listed.pieces.len()
-            };
+            let damaged_before = found.count() < body.found[index as usize].count();
             let mut condition = self.place(body, chunk, &wanted, &mut found, is_sure).await;
             // A copy that is listed and not readable shows only when something has to be copied from it.
             if condition == Condition::UnderReplicated && self.still_suspect.lock().contains(&(chunk.placement, index)) {
                 let is_sure = self.verify(chunk, &mut found, true).await;
-                condition = self.condition(body, &wanted, &found, is_sure);
+                condition = self.condition(body, chunk, &wanted, &found, is_sure);
             }
             if condition != Condition::Healthy && !self.is_referenced(chunk) {
                 return Condition::Healthy;
@@ -151,6 +153,21 @@ impl<'a> Mender<'a> {
             }
             found.members.retain(|holder| *holder != member);
         }
+        for shard in found.shards.clone().into_iter().filter(|_| reads_members) {
+            if let Some(pacer) = self.pacer {
+                pacer.admit(shard.0, super::shards::len_of(chunk, shard.1)).await;
+            }
+            match self.shards.is_good(chunk, shard).await {
+                Some(true) => continue,
+                Some(false) => {
+                    damaged += 1;
+                    tracing::warn!(member = %shard.0, shard = %chunk.piece(shard.1), "found a damaged shard");
+                    found.damaged_shards.push(shard);
+                }
+                None => is_sure = false,
+            }
+            found.shards.retain(|other| *other != shard);
+        }
         let reads_vaults = reads_members || matches!(self.purpose, Purpose::VerifyVaults(_));
         for piece in found.pieces.clone().into_iter().filter(|_| reads_vaults) {
             let own = self.group.identity.replica;
@@ -184,50 +201,55 @@ impl<'a> Mender<'a> {
         found: &mut Found,
         is_sure: bool,
     ) -> Condition {
-        let is_readable = !found.members.is_empty() || tolerance(&found.pieces).is_some();
+        let is_readable = found.is_readable();
         let is_change = matches!(self.purpose, Purpose::Members(..));
         if is_readable && !is_change {
             self.write_pieces(body, chunk, wanted, found).await;
         }
         // A node that has just left is not listed, but may hold the only copy of a body written during the change.
-        if (is_readable || is_change) && self.needs_members(body, wanted, found) {
-            self.write_copies(body, chunk, found).await;
+        if is_readable || is_change {
+            Box::pin(self.write_shards(body, chunk, found)).await;
+            if self.needs_members(body, wanted, found) || ShardMender::lacks_copies(body, found) {
+                self.write_copies(body, chunk, found).await;
+            }
         }
-        self.condition(body, wanted, found, is_sure)
+        self.condition(body, chunk, wanted, found, is_sure)
     }
 
     /// A membership change also protects bodies that have not reached their vaults yet, and skips those that are safe there.
     fn needs_members(&self, body: &Tracked, wanted: &[Piece], found: &Found) -> bool {
         // Pieces of a body that is moving to the members are about to be deleted, so they do not count.
-        if body.is_for_members || !matches!(self.purpose, Purpose::Members(..)) {
+        if body.is_for_members || !body.layouts.is_empty() || !matches!(self.purpose, Purpose::Members(..)) {
             return body.is_for_members;
         }
         let is_in_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own())) >= Some(1)
             || wanted.iter().all(|piece| has(&found.pieces, piece));
-        !is_in_vaults && (!found.members.is_empty() || tolerance(&found.pieces).is_none())
+        !is_in_vaults && (found.is_readable_on_members() || tolerance(&found.pieces).is_none())
     }
 
     fn holders(&self, found: &Found) -> usize {
         found.members.iter().filter(|member| self.members.contains(member)).count()
     }
 
-    fn condition(&self, body: &Tracked, wanted: &[Piece], found: &Found, is_sure: bool) -> Condition {
+    fn condition(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &Found, is_sure: bool) -> Condition {
         let inventory = self.inventory;
         let has_copies = !self.needs_members(body, wanted, found) || self.holders(found) >= self.copies;
         let has_pieces =
             matches!(self.purpose, Purpose::Members(..)) || wanted.iter().all(|piece| has(&found.pieces, piece));
-        if has_copies && has_pieces {
+        if has_copies && has_pieces && self.shards.is_done(body, chunk, found) {
             return Condition::Healthy;
         }
-        if found.members.is_empty() && tolerance(&found.pieces).is_none() {
+        if !found.is_readable() {
             let is_complete =
                 inventory.membership.members.iter().all(|member| inventory.listed_members.contains(member))
-                    && inventory.listed_vaults.len() == inventory.vaults.handles.len();
+                    && inventory.listed_vaults.len() == inventory.vaults.handles.len()
+                    && !inventory.has_outage;
             return if is_sure && is_complete { Condition::Lost } else { Condition::Unavailable };
         }
         let of_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own()));
-        let present = of_vaults.max(self.holders(found).checked_sub(1));
+        let present = of_vaults.max(layout::tolerance(self.members, &found.members, &found.shards));
         let parities = body.stripes.iter().map(|stripe| usize::from(stripe.rule.parity));
+        let parities = parities.chain(body.layouts.iter().map(|layout| layout.promised));
         let promised = parities.chain(body.is_for_members.then(|| self.copies - 1)).max();
         if present >= promised && !matches!(self.purpose, Purpose::Members(..)) {
             Condition::Moving
@@ -260,7 +282,8 @@ impl<'a> Mender<'a> {
             return;
         }
         self.pace(chunk).await;
-        let bytes = match self.group.blobs.read_whole(chunk, &Whereabouts::at(found.pieces.clone())).await {
+        let whereabouts = Whereabouts::at(found.pieces.clone()).with_shards(found.shards.clone());
+        let bytes = match self.group.blobs.read_whole(chunk, &whereabouts).await {
             Ok(bytes) => bytes,
             Err(_) => return self.keep_suspect(chunk),
         };
@@ -279,6 +302,27 @@ impl<'a> Mender<'a> {
                     found.pieces.push(piece);
                 }
                 Err(failure) => self.findings.lock().problem(&failure),
+            }
+        }
+    }
+
+    async fn write_shards(&self, body: &Tracked, chunk: WireChunk, found: &mut Found) {
+        for layout in &body.layouts {
+            let mut failed = Vec::new();
+            loop {
+                let missing = self.shards.missing(layout, chunk, found, &failed);
+                if missing.is_empty() || !self.is_referenced(chunk) {
+                    break;
+                }
+                self.pace(chunk).await;
+                let Ok(written) = self.shards.write(chunk, &missing, found).await else {
+                    return self.keep_suspect(chunk);
+                };
+                written.stored.iter().for_each(|_| self.count_repair());
+                if written.failures.is_empty() {
+                    break;
+                }
+                failed.extend(written.failures.into_keys());
             }
         }
     }
@@ -349,15 +393,23 @@ impl<'a> Mender<'a> {
                 }
             }
         }
-        let count = (extra.len() + pieces.len()) as u64;
+        let wanted_shards = body.wanted_shards();
+        let mut coded: Vec<Shard> =
+            listed.shards.iter().filter(|shard| !wanted_shards.contains(shard)).copied().collect();
+        // Where shards belong depends on the members as well as on the rules.
+        let is_due = self.inventory.is_roster_settled || (wanted_shards.is_empty() && coded.is_empty());
+        if !wanted_shards.is_empty() {
+            coded.extend(extra.drain(..).map(|member| (member, Shape::COPY)));
+        }
+        let count = (extra.len() + pieces.len() + coded.len()) as u64;
         if count == 0 {
             return;
         }
         self.findings.lock().report.surplus += count;
-        if self.inventory.rules_age >= self.group.host.config.storage.grace {
+        if is_due && self.inventory.rules_age >= self.group.host.config.storage.grace {
             self.pace(chunk).await;
-            if retire::verify_wanted(self.group, self.inventory, chunk, &holders, wanted).await {
-                self.surplus.lock().push(Surplus { chunk, members: extra, pieces });
+            if retire::verify_wanted(self.group, self.inventory, chunk, (&holders, &wanted_shards), wanted).await {
+                self.surplus.lock().push(Surplus { chunk, members: extra, pieces, coded });
             } else {
                 self.keep_suspect(chunk);
             }

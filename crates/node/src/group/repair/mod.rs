@@ -10,6 +10,7 @@ pub(crate) mod peers;
 mod pieces;
 pub(crate) mod reports;
 mod retire;
+mod shards;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use crate::net::requests::{AskError, Request, ask_peer, decode, encode};
 
 /// Enough for a member to fetch a chunk, with one source that does not respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
-/// A page ends with the first byte at which it reaches this many chunks.
+/// A page ends with the first byte at which it reaches this many chunks and shards.
 const PAGE_CHUNKS: usize = 20_000;
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 
@@ -52,18 +52,9 @@ pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()> + Send + 'a>(
         let link = group.links.link_to(member).ok_or(AskError::Unreachable)?;
         // A node that is about to join is no member yet, and counts as suspected.
         let is_member = group.members.current().has(member);
-        let lost = async {
-            let mut since = Instant::now();
-            while since.elapsed() < Duration::from_secs(2) {
-                if !is_member || group.links.is_up(member) {
-                    since = Instant::now();
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
         tokio::select! {
             response = ask_peer(link.as_ref(), request, RESPONSE_LEN_MAX, REQUEST_TIMEOUT) => response,
-            () = lost => Err(AskError::Unreachable),
+            () = group.links.lost(member), if is_member => Err(AskError::Unreachable),
         }
     }
     .boxed()
@@ -75,6 +66,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::ListChunks(first, last) => return Ok(encode(&list(group, first, last).await?)),
         Request::TestVault(spec, token) => return Ok(encode(&test_vault(group, spec, token).await)),
         Request::Vaults(request) => return Box::pin(super::reports::serve(group, request)).await,
+        Request::Shards(request) => return Ok(Box::pin(blobs.serve_shards(request)).await?),
         Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
         Request::Fetch(chunk) => blobs.acquire(chunk).await?,
         Request::ReleaseChunk(chunk) => blobs.release(chunk).await?,
@@ -114,13 +106,16 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
 async fn list(group: &Group, first: u8, last: u8) -> Result<ChunkPage, ChunkError> {
     let mut page = ChunkPage::default();
     for prefix in first..=last {
-        let chunks = group.blobs.vault.list_prefix(prefix).await?;
+        let (chunks, listed) = group.blobs.vault.list_all(prefix).await?;
         page.chunks.extend(chunks.into_iter().map(|(name, len)| (name.placement, name.index, len)));
+        let shards = page.shards.get_or_insert_default();
+        shards.extend(listed.into_iter().map(|(name, len)| (name.placement, name.index, name.shape.into(), len)));
         page.last = prefix;
-        if page.chunks.len() >= PAGE_CHUNKS {
+        if page.chunks.len() + shards.len() >= PAGE_CHUNKS {
             break;
         }
     }
+    page.outage = group.blobs.vault.outage();
     let suspects = group.blobs.health.suspects.lock();
     page.suspects = suspects.iter().filter(|(id, _)| (first..=page.last).contains(&id.0[0])).copied().collect();
     Ok(page)

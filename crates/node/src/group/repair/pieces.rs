@@ -73,8 +73,10 @@ impl Search<'_> {
         suspects.iter().for_each(|(body, _)| wanted.insert(*body));
         wanted.bodies.retain(|body| bodies.contains_key(body));
         // Such a body is on its way between the members and the vaults, or it has no copy on the members that respond.
-        let is_moving =
-            |body: &&Tracked| body.found.iter().any(|found| found.members.is_empty() == body.is_for_members);
+        let is_moving = |body: &&Tracked| {
+            let is_for_members = body.is_for_members || !body.layouts.is_empty();
+            body.found.iter().any(|found| found.is_readable_on_members() != is_for_members)
+        };
         bodies.values().filter(is_moving).for_each(|body| wanted.insert(body.placement.id));
         if *self.range.start() == 0 && survey.lock().begin_sample(self.group.host.config.storage.repair_every) {
             let working = self.vaults.own().filter(|vault| vault.trouble().is_none());

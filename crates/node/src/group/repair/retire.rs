@@ -1,24 +1,29 @@
-//! Deletes what a move between vaults, or between vaults and members, has left behind.
+//! Deletes what a move between vaults, members, copies and shards has left behind.
 //!
 //! Two passes with different rules or references could each delete what the other relies on. Two conditions prevent that:
 //!
 //! - A pass verifies the wanted pieces only when the rules, and all references to the body, are older than the grace period.
 //! - It deletes only within half a grace period of a linearizable read that shows both unchanged.
 //!
-//! So every deletion under an older view has ended before a pass with a newer view verifies.
+//! So every deletion under an older view has ended before a pass with a newer view verifies. Where shards on members are
+//! involved, the view includes the members and their regions, and a member that is fenced for a change removes nothing.
 
 use std::collections::BTreeMap;
 
 use catalog::query;
 use parking_lot::Mutex;
+use store::external::Shape;
 use types::{ReplicaId, Timestamp};
 
 use super::inventory::Inventory;
+use super::shards::len_of;
 use super::{Findings, PassError, peers};
+use crate::blobs::shards::Shard;
 use crate::blobs::topology::Piece;
 use crate::blobs::vaults::stored_len;
 use crate::group::handle::Group;
 use crate::host::clock;
+use crate::net::repair::{DiscardOrder, ShardRequest};
 use crate::net::requests::{Request, WireChunk};
 
 /// Copies and pieces of a chunk that its placement does not want.
@@ -26,18 +31,26 @@ pub(super) struct Surplus {
     pub(super) chunk: WireChunk,
     pub(super) members: Vec<ReplicaId>,
     pub(super) pieces: Vec<Piece>,
+    /// Shards on members, and full copies that such shards replace.
+    pub(super) coded: Vec<Shard>,
 }
 
-/// Reads every wanted copy and piece back.
+/// Reads every wanted copy, shard and piece back.
 pub(super) async fn verify_wanted(
     group: &Group,
     inventory: &Inventory,
     chunk: WireChunk,
-    members: &[ReplicaId],
+    (members, shards): (&[ReplicaId], &[Shard]),
     pieces: &[Piece],
 ) -> bool {
     let request = Request::Confirm(chunk, Some(inventory.membership.epoch));
     for member in members {
+        if !peers::ask::<bool>(group, *member, &request).await.unwrap_or(false) {
+            return false;
+        }
+    }
+    for (member, shape) in shards {
+        let request = Request::Shards(ShardRequest::Confirm(chunk, (*shape).into(), Some(inventory.membership.epoch)));
         if !peers::ask::<bool>(group, *member, &request).await.unwrap_or(false) {
             return false;
         }
@@ -47,7 +60,7 @@ pub(super) async fn verify_wanted(
             return false;
         }
     }
-    !members.is_empty() || !pieces.is_empty()
+    !members.is_empty() || !shards.is_empty() || !pieces.is_empty()
 }
 
 pub(super) async fn delete(
@@ -65,14 +78,19 @@ pub(super) async fn delete(
     if query::storage(&view)?.generation != generation || group.members.current().epoch != inventory.membership.epoch {
         return Ok(());
     }
+    if group.blobs.roster(&view, &inventory.membership)? != inventory.roster {
+        return Ok(());
+    }
+    let mut of_codes: BTreeMap<ReplicaId, Vec<(WireChunk, Shape)>> = BTreeMap::new();
     let mut on_members: BTreeMap<ReplicaId, Vec<WireChunk>> = BTreeMap::new();
     let mut in_vaults: BTreeMap<String, (Vec<_>, u64)> = BTreeMap::new();
-    for Surplus { chunk, members, pieces } in surplus {
+    for Surplus { chunk, members, pieces, coded } in surplus {
         let newest = query::newest_reference(&view, chunk.placement)?;
         if newest.is_none_or(|order| order.timestamp.plus_ns(grace_ns) >= inventory.taken_at) {
             continue;
         }
         members.into_iter().for_each(|member| on_members.entry(member).or_default().push(chunk));
+        coded.into_iter().for_each(|(member, shape)| of_codes.entry(member).or_default().push((chunk, shape)));
         for (vault, shape) in pieces {
             let (names, len) = in_vaults.entry(vault.name().to_owned()).or_default();
             names.push(chunk.piece(shape));
@@ -80,6 +98,9 @@ pub(super) async fn delete(
         }
     }
     drop(view);
+    for (member, pieces) in of_codes {
+        discard_coded(group, inventory, (member, &pieces), deadline, findings).await;
+    }
     for (member, chunks) in on_members {
         for batch in chunks.chunks(256) {
             if peers::ask::<bool>(group, member, &Request::Discard(batch.to_vec(), generation, deadline))
@@ -109,4 +130,28 @@ pub(super) async fn delete(
         }
     }
     Ok(())
+}
+
+async fn discard_coded(
+    group: &Group,
+    inventory: &Inventory,
+    (member, pieces): (ReplicaId, &[(WireChunk, Shape)]),
+    deadline: Timestamp,
+    findings: &Mutex<Findings>,
+) {
+    let (epoch, generation) = (inventory.membership.epoch, inventory.vaults.row.generation);
+    for batch in pieces.chunks(256) {
+        let pieces = batch.iter().map(|(chunk, shape)| (*chunk, (*shape).into())).collect();
+        let request = Request::Shards(ShardRequest::Discard(DiscardOrder { pieces, epoch, generation, deadline }));
+        if !peers::ask::<bool>(group, member, &request).await.unwrap_or(false) {
+            continue;
+        }
+        let report = &mut findings.lock().report;
+        report.surplus -= batch.len() as u64;
+        for (chunk, shape) in batch {
+            let less = |stored: &mut u64| *stored = stored.saturating_sub(len_of(*chunk, *shape));
+            report.member_bytes.entry(member.0).and_modify(less);
+            report.shard_bytes.iter_mut().filter(|_| *shape != Shape::COPY).for_each(less);
+        }
+    }
 }

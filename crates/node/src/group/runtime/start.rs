@@ -25,10 +25,10 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::group::handle::{Group, Opened};
 use crate::group::identity::{FIRST_LOGIC, GROUP, alone, cluster_id, first};
-use crate::host::clock;
 use crate::host::epochs::{EpochFolders, FIRST};
 use crate::host::folder::DataFolder;
 use crate::host::keys::{Keys, random};
+use crate::host::{clock, disks};
 use crate::replica::Replica;
 use crate::replica::overlay::Layered;
 use crate::replica::seal::{Head, Sealer};
@@ -45,7 +45,7 @@ pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
     let keys = Keys::open(&config.keys, unused && config.group.is_none())?;
     folder.claim(&config.keys)?;
     let cluster = cluster_id(&folder, unused, config.group.as_ref().map(|group| group.cluster))?;
-    let vault = open_vault(&folder, unused, config.reserve_len)?;
+    let vault = open_vault(&folder, unused, &config)?;
     folder.state_folder().remove_others().map_err(|source| StartError::Io { path: config.data.clone(), source })?;
     let journal = has_first || over < FIRST;
     let open = |membership: Membership| {
@@ -63,11 +63,14 @@ pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
     let founded = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
     let recovered = recover(places, config.state_cache_len, config.ledger, &keys, founded)?;
     opens_secrets(&recovered.layered(), &keys, &config.keys)?;
+    if disks::may_have_disks(&vault, &recovered.membership, recovered.group.replica) {
+        disks::configure(&vault, &config.disks)?;
+    }
     run(config, folder, keys, vault, recovered)
 }
 
 /// Bodies once acknowledged are not replaced by an empty vault, which a disk that is not mounted would be taken for.
-pub(crate) fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) -> Result<Vault, StartError> {
+pub(crate) fn open_vault(folder: &DataFolder, create: bool, config: &NodeConfig) -> Result<Vault, StartError> {
     let refused = |error: store::vault::VaultError| {
         StartError::Vault(format!(
             "{error}; it holds the bodies of large objects: mount or put back the original directory, or restore a \
@@ -75,13 +78,16 @@ pub(crate) fn open_vault(folder: &DataFolder, create: bool, reserve_len: u64) ->
         ))
     };
     if !create {
-        Vault::existing(folder.vault()).map_err(refused)?;
+        Vault::check_exists(folder.vault()).map_err(refused)?;
     }
-    let vault = Vault::local(folder.vault()).map_err(|error| match error {
+    let vault = Vault::local_with_timeout(folder.vault(), config.disk_timeout).map_err(|error| match error {
         store::vault::VaultError::Full(_) => StartError::DiskFull { path: folder.vault() },
         error => StartError::Vault(error.to_string()),
     })?;
-    Ok(vault.with_reserve(reserve_len))
+    if create {
+        disks::configure(&vault, &config.disks)?;
+    }
+    Ok(vault.with_reserve(config.reserve_len))
 }
 
 /// With another cluster key nobody could sign in any more.

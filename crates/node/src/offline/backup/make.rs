@@ -111,7 +111,8 @@ impl Source {
         let marker =
             SealMarker::from_bytes(&applied.unwrap_or_default()).map_err(|error| unsound(&error.to_string()))?;
         let vault = Vault::existing(folder.vault()).map_err(|error| unsound(&error.to_string()))?;
-        let chunks = Chunks::new(vault).map_err(io_at(folder.root()))?;
+        let storage = query::storage(recovered.state.as_ref()).map_err(|error| unsound(&error.to_string()))?;
+        let chunks = Chunks::new(vault).map_err(io_at(folder.root()))?.with_codes(storage.codes());
         Ok(Self { cluster, recovered, marker, chunks, end, _copy: copy })
     }
 

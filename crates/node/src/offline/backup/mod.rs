@@ -160,5 +160,15 @@ pub fn backup(data: &Path, keys: &Path, to: &Path, report: Report<'_>) -> Result
 /// Makes a new data folder of a backup. Refuses a folder that holds anything; verifies what it has made before the
 /// folder becomes one that a node starts on.
 pub fn restore(from: &Path, data: &Path, keys: &Path, report: Report<'_>) -> Result<BackupReport, BackupError> {
-    restore::restore(from, data, keys, report)
+    restore_to_disks(from, (data, &[]), keys, report)
+}
+
+/// The same for a node with disks, which get the large bodies.
+pub fn restore_to_disks(
+    from: &Path,
+    (data, disks): (&Path, &[PathBuf]),
+    keys: &Path,
+    report: Report<'_>,
+) -> Result<BackupReport, BackupError> {
+    restore::restore(from, (data, disks), keys, report)
 }

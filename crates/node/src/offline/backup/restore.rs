@@ -30,11 +30,17 @@ use crate::replica::{Head, SealMarker};
 /// Incarnations that a restored node skips: those that the lost folder may have opened after its backup.
 const INCARNATIONS_SKIPPED: u32 = 1 << 16;
 
-pub(super) fn restore(from: &Path, data: &Path, keys: &Path, report: Report<'_>) -> Result<BackupReport, BackupError> {
+pub(super) fn restore(
+    from: &Path,
+    (data, disks): (&Path, &[PathBuf]),
+    keys: &Path,
+    report: Report<'_>,
+) -> Result<BackupReport, BackupError> {
     let keys = Keys::open(keys, false)?;
     let backup = Backup::open(from, &keys, report)?;
     let target = Unfinished::open(data, "file", &backup.manifest.root)?;
-    let restored = fill(&target.folder, &backup, from, &keys, report).and_then(|report| {
+    let prepared = crate::host::disks::prepare(&target.folder, disks).map_err(BackupError::from);
+    let restored = prepared.and_then(|()| fill(&target.folder, &backup, from, &keys, report)).and_then(|report| {
         target.finish(None)?;
         Ok(report)
     });

@@ -15,6 +15,7 @@ use types::state::ReadError;
 
 use super::RescueError;
 use crate::host::folder::DataFolder;
+use crate::net::requests::WireChunk;
 use crate::offline::progress::{Phase, Report, Unit};
 use crate::offline::verify::Chunks;
 
@@ -49,6 +50,7 @@ struct Wanted {
 }
 
 /// Copies every body that the state refers to into the vault of the new folder. Each chunk is compared with its digest.
+/// A chunk without a good copy is decoded from the shards of all the members together.
 pub(super) fn gather(
     state: &FjallState,
     source: &DataFolder,
@@ -56,9 +58,10 @@ pub(super) fn gather(
     target: &DataFolder,
     report: Report<'_>,
 ) -> Result<Gathered, RescueError> {
+    let storage = query::storage(state).map_err(|error| crate::error::StartError::State(error.to_string()))?;
     let open = |path: PathBuf| {
         let vault = Vault::existing(&path).map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
-        let chunks = Chunks::new(vault).map_err(super::io_at(&path))?;
+        let chunks = Chunks::new(vault).map_err(super::io_at(&path))?.with_codes(storage.codes());
         let names = chunks.list().map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
         Ok::<_, RescueError>((chunks, names))
     };
@@ -82,7 +85,8 @@ pub(super) fn gather(
             let chunk_name = ChunkName { placement: id, placed_at, index, digest: chunk.digest };
             let places = places.get(&chunk_name).map(Vec::as_slice).unwrap_or_default();
             let found = places.iter().find_map(|at| vaults[*at].get(chunk_name, chunk.len).ok());
-            let Some(bytes) = found else {
+            let assemble = || vaults[0].assemble(&vaults[1..], WireChunk::new(id, placed_at, index, *chunk));
+            let Some(bytes) = found.or_else(assemble) else {
                 is_whole = false;
                 break;
             };

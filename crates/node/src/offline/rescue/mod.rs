@@ -56,6 +56,8 @@ pub struct Rescue {
     pub data: PathBuf,
     /// See `data`.
     pub keys: PathBuf,
+    /// The new node's disks, for the large bodies.
+    pub disks: Vec<PathBuf>,
     /// The region of the new node.
     pub region: String,
     /// How its mesh is reached.
@@ -186,6 +188,7 @@ fn fill(
     (target, new_keys): (&DataFolder, &Keys),
     report: Report<'_>,
 ) -> Result<Rescued, RescueError> {
+    crate::host::disks::prepare(target, &rescue.disks)?;
     let cluster = rescue.group.cluster;
     let node = |replica: ReplicaId| PutNode {
         member: Member { replica, name: Member::name_of(cluster, replica), key: new_keys.node.public_key() },

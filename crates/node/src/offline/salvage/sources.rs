@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::{Salvage, SalvageError};
 use crate::blobs::fetch::Whereabouts;
+use crate::blobs::shards::format::assemble;
 use crate::blobs::{Blobs, Catalog};
 use crate::config::NodeConfig;
 use crate::error::StartError;
@@ -59,7 +60,12 @@ impl Sources {
                     return Ok(bytes);
                 }
             }
-            self.blobs.read_whole(chunk, whereabouts).await.map_err(|error| error.to_string())
+            let error = match self.blobs.read_whole(chunk, whereabouts).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error.to_string(),
+            };
+            let all = [std::slice::from_ref(&self.blobs.vault), &self.others].concat();
+            assemble(&all, chunk, &self.blobs.codes()).await.ok_or(error)
         })
     }
 }

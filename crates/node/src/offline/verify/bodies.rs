@@ -47,6 +47,9 @@ pub(super) fn check(
     if let Err(error) = bodies.check_reverse() {
         bodies.found.finding("state", error);
     }
+    if let Err(error) = bodies.check_shards() {
+        bodies.found.finding("vault", error);
+    }
     let elsewhere = bodies.found.report.bodies_elsewhere;
     if elsewhere > 0 {
         let what = format!(
@@ -272,6 +275,20 @@ impl Bodies<'_> {
                     let what =
                         format!("{orphans} chunks belong to unreferenced bodies; garbage collection will remove them");
                     self.found.note("vault", what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads each shard of a referenced body, including those that no chunk needed or that are too few to give one.
+    fn check_shards(&mut self) -> Result<(), VaultError> {
+        for prefix in 0..=u8::MAX {
+            for (name, _) in self.chunks.list_shards(prefix)? {
+                if self.seen.contains(&name.placement)
+                    && let Err(error) = self.chunks.check_shard(name)
+                {
+                    self.found.finding("vault", error);
                 }
             }
         }

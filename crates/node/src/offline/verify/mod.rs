@@ -188,7 +188,10 @@ fn verify_parts(
     guarded(found, "state", |found| rows::check_access_keys(&sources.state, keys, found));
     match Vault::existing(folder.vault()) {
         Ok(vault) => {
+            vault.outage().into_iter().for_each(|outage| found.finding("vault", outage));
             let chunks = Chunks::new(vault).map_err(|source| VerifyError::Io { path: folder.vault(), source })?;
+            // A state that cannot be read is a finding of the other checks.
+            let chunks = chunks.with_codes(catalog::query::storage(sources.state.as_ref()).unwrap_or_default().codes());
             let bodies = (&chunks, is_shared || may_lack_bodies);
             let check = |found: &mut _| bodies::check(&sources.state, &keys.cluster, bodies, found, progress);
             guarded(found, "state", check);
@@ -241,7 +244,7 @@ fn place_of(error: &StartError) -> &'static str {
     match error {
         StartError::State(_) => "state",
         StartError::Ledger(_) => "ledger",
-        StartError::Vault(_) => "vault",
+        StartError::Vault(_) | StartError::Disk(_) => "vault",
         StartError::Journal(_) | StartError::Core(_) => "journal",
         _ => "data",
     }

@@ -1,0 +1,105 @@
+//! A single node with `--disk`, through the commands of an operator.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::support::{Ended, Place, Serving, files};
+
+const OBJECTS: u8 = 24;
+
+fn body(index: u8) -> Vec<u8> {
+    vec![index; 140_000]
+}
+
+fn chunks(place: &Place, directory: &str) -> usize {
+    files(&place.path(directory).join("vault")).iter().filter(|file| file.to_string_lossy().len() > 120).count()
+}
+
+fn ask(place: &Place, serving: &Serving, arguments: &[&str]) -> Ended {
+    place.run(&[arguments, &["--endpoint", serving.endpoint(), "--keys", "data-keys"]].concat())
+}
+
+fn disks(place: &Place, serving: &Serving) -> Value {
+    ask(place, serving, &["disk", "list", "--json"]).json()["disks"].take()
+}
+
+async fn fill(serving: &Serving) {
+    let client = serving.client();
+    client.create_bucket("box").await.unwrap();
+    for index in 0..OBJECTS {
+        client.put_object("box", &index.to_string(), body(index)).await.unwrap();
+    }
+}
+
+async fn readable(serving: &Serving) -> usize {
+    let (client, mut count) = (serving.client(), 0);
+    for index in 0..OBJECTS {
+        let read = client.read_object("box", &index.to_string(), 1 << 20).await;
+        count += usize::from(read.is_ok_and(|bytes| bytes == body(index)));
+    }
+    count
+}
+
+#[tokio::test]
+async fn disks_are_added_drained_and_removed_while_the_node_serves() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    fill(&serving).await;
+    assert!(ask(&place, &serving, &["disk", "list"]).out.contains("has no disks"));
+    assert!(ask(&place, &serving, &["disk", "add", "a"]).sentence().contains("No such file"));
+    for disk in ["a", "b\"q"] {
+        fs::create_dir(place.path(disk)).unwrap();
+        assert_eq!(ask(&place, &serving, &["disk", "add", disk]).code, 0);
+    }
+    assert!(ask(&place, &serving, &["disk", "remove", "a"]).sentence().contains("has not been drained"));
+    assert_eq!(ask(&place, &serving, &["disk", "drain", "c"]).code, 4);
+    let drained = ask(&place, &serving, &["disk", "drain", "a", "--wait"]);
+    assert!(drained.out.contains("online, drained"), "{drained:?}");
+    assert_eq!(ask(&place, &serving, &["disk", "remove", "a"]).code, 0);
+    assert_eq!(["data", "a", "b\"q"].map(|directory| chunks(&place, directory)), [0, 0, OBJECTS.into()]);
+    assert_eq!(readable(&serving).await, usize::from(OBJECTS));
+
+    let admin = crate::support::client(&format!("http://{}", serving.text("admin")), None);
+    let metrics = admin.send_ok(client::Request::new(http::Method::GET, "/metrics")).await.unwrap();
+    let metrics = String::from_utf8(metrics.bytes(1 << 20).await.unwrap().to_vec()).unwrap();
+    assert!(metrics.lines().any(|line| line.starts_with("entangle_body_disk_up{") && line.ends_with("/b\\\"q\"} 1")));
+    serving.kill();
+    let serving = place.serve(&["--disk", "a"]);
+    assert_eq!((disks(&place, &serving).as_array().unwrap().len(), readable(&serving).await), (1, OBJECTS.into()));
+    assert!(serving.log().contains("ignoring a disk that was removed"));
+}
+
+#[tokio::test]
+async fn offline_commands_see_all_disks_and_a_node_starts_without_one() {
+    let (place, flags) = (Place::new(), ["--disk", "a", "--disk", "b"]);
+    let serving = place.serve(&flags);
+    fill(&serving).await;
+    serving.stop();
+    assert_eq!(place.run(&["ledger", "verify", "--data", "data"]).code, 0);
+    assert_eq!(place.run(&["backup", "--data", "data", "--to", "copy"]).code, 0);
+    let restore = ["restore", "--from", "copy", "--data", "new", "--keys", "data-keys", "--disk", "c", "--disk"];
+    assert!(place.run(&[&restore[..], &["a"]].concat()).sentence().contains("another data directory"));
+    let restored = place.run(&[&restore[..], &["d"]].concat());
+    assert_eq!(restored.code, 0, "{restored:?}");
+    assert_eq!((chunks(&place, "new"), chunks(&place, "c") + chunks(&place, "d")), (0, OBJECTS.into()));
+
+    fs::rename(place.path("a"), place.path("away")).and_then(|()| fs::create_dir(place.path("a"))).unwrap();
+    let verified = place.run(&["ledger", "verify", "--data", "data"]);
+    assert!(verified.code == 3 && verified.out.contains("is out of service (missing)"), "{verified:?}");
+    assert_eq!(place.run(&["backup", "--data", "data", "--to", "incomplete"]).code, 1);
+    let serving = place.serve(&flags);
+    assert_eq!(readable(&serving).await, chunks(&place, "b"));
+    serving.client().put_object("box", "more", body(0)).await.unwrap();
+    let status = ask(&place, &serving, &["status"]);
+    assert!(status.code == 0 && status.out.contains("mount it, or run `entangle disk replace`"), "{status:?}");
+
+    fs::rename(place.path("away"), place.path("a")).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(240);
+    while disks(&place, &serving)[0]["state"] != "online" {
+        assert!(Instant::now() < deadline, "{}", serving.log());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(readable(&serving).await, usize::from(OBJECTS));
+}

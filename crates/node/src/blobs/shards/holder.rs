@@ -1,0 +1,105 @@
+//! Serves the requests for this member's own shards.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use store::external::{PieceName, Shape};
+use store::vault::VaultError;
+use types::Timestamp;
+use types::object::PlacementId;
+
+use super::format::{shapes, stored_len};
+use crate::blobs::range::hashes_len;
+use crate::blobs::{Blobs, ChunkError};
+use crate::net::repair::{Located, ShardRequest, WireShape};
+use crate::net::requests::{WireChunk, encode};
+
+impl Blobs {
+    pub(crate) async fn serve_shards(&self, request: ShardRequest) -> Result<Bytes, ChunkError> {
+        let checked = |shape: WireShape| shape.shard().ok_or(ChunkError::Mismatch);
+        Ok(match request {
+            ShardRequest::Put(chunk, shape, bytes, is_repair) => {
+                let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes)], is_repair).await?;
+                stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
+            }
+            ShardRequest::Give(chunk, shape, range) => self.give_shard(chunk, checked(shape)?, range).await?,
+            ShardRequest::Locate(chunk, codes) => encode(&self.locate_shards(chunk, codes).await),
+            ShardRequest::Confirm(chunk, shape, epoch) => {
+                let is_good = self.own_shard(chunk, checked(shape)?).await.is_ok();
+                encode(&(is_good && self.is_reliable(epoch).await))
+            }
+            ShardRequest::Discard(order) => encode(&self.discard_coded(&order).await?),
+        })
+    }
+
+    /// Stores shards of one chunk durably, and returns a result for each.
+    pub(super) async fn keep_shards(
+        &self,
+        chunk: WireChunk,
+        shards: Vec<(Shape, Bytes)>,
+        is_repair: bool,
+    ) -> Result<Vec<Result<(), VaultError>>, ChunkError> {
+        self.host.has_space()?;
+        if shards.iter().any(|(shape, bytes)| bytes.len() != stored_len(chunk.chunk, *shape)) {
+            return Err(ChunkError::Mismatch);
+        }
+        let _permit = if is_repair { Some(self.permit_rewrite(chunk).await?.ok_or(ChunkError::Erased)?) } else { None };
+        // In a cluster the failure domain is the member, so two of its shards may share a disk.
+        let may_share = self.membership().members != [self.replica];
+        let named = shards.into_iter().map(|(shape, bytes)| (chunk.piece(shape), bytes)).collect();
+        Ok(self.vault.put_shards(named, may_share).await)
+    }
+
+    /// Removes this member's shards of the first `chunks` chunks of a body that no command will name.
+    pub(in crate::blobs) async fn remove_abandoned_shards(
+        &self,
+        (placement, placed_at): (PlacementId, Timestamp),
+        chunks: u32,
+    ) -> Result<(), VaultError> {
+        let codes = self.codes();
+        for index in (0..chunks).filter(|_| !codes.is_empty()) {
+            let name = |shape| PieceName { placement, placed_at, index, shape };
+            self.vault.remove_shards(codes.iter().copied().flat_map(shapes).map(name).collect()).await?;
+        }
+        Ok(())
+    }
+
+    /// Every code that shards on the members may have.
+    pub(crate) fn codes(&self) -> Vec<(u8, u8)> {
+        self.vaults().map(|vaults| vaults.row.codes().to_vec()).unwrap_or_default()
+    }
+
+    /// The shard, or a range of it with the block hashes. Empty if this member has no good one.
+    async fn give_shard(&self, chunk: WireChunk, shape: Shape, range: Option<(u32, u32)>) -> Result<Bytes, ChunkError> {
+        let bytes = match self.own_shard(chunk, shape).await {
+            Ok(bytes) => bytes,
+            Err(VaultError::Missing(_)) => return Ok(Bytes::new()),
+            Err(error) => {
+                self.health.suspect(chunk);
+                return if matches!(error, VaultError::Damaged(_)) { Ok(Bytes::new()) } else { Err(error.into()) };
+            }
+        };
+        let Some((start, end)) = range else { return Ok(bytes) };
+        let (part, hashes) = bytes.split_at(bytes.len() - hashes_len(chunk.chunk));
+        Ok([part.get(start as usize..end as usize).ok_or(ChunkError::Mismatch)?, hashes].concat().into())
+    }
+
+    async fn own_shard(&self, chunk: WireChunk, shape: Shape) -> Result<Bytes, VaultError> {
+        let bytes = self.vault.get_shard(chunk.piece(shape)).await?;
+        if bytes.len() != stored_len(chunk.chunk, shape) {
+            return Err(VaultError::Damaged(format!("shard {}", chunk.piece(shape))));
+        }
+        Ok(bytes)
+    }
+
+    /// The asker or this member may lag and not know the newest code, so the codes of both count.
+    async fn locate_shards(&self, chunk: WireChunk, asked: Vec<(u8, u8)>) -> Located {
+        let codes: BTreeSet<(u8, u8)> = asked.into_iter().chain(self.codes()).collect();
+        let mut shapes_found = Vec::new();
+        for code in codes.into_iter().filter(|(data, parity)| WireShape(*data, *parity, 0).shard().is_some()) {
+            let found = self.vault.find_shards(shapes(code).map(|shape| chunk.piece(shape)).collect()).await;
+            shapes_found.extend(found.into_iter().map(|name| WireShape::from(name.shape)));
+        }
+        Located { shapes: shapes_found, outage: self.vault.outage() }
+    }
+}

@@ -1,0 +1,175 @@
+//! Reads a chunk, or whole blocks of it, from shards on the members. Every byte is verified against the chunk's digest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{FutureExt as _, join_all, try_join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use store::external::Shape;
+use store::external::code::shard_len;
+use types::ReplicaId;
+
+use super::layout::are_enough;
+use super::{Shard, format};
+use crate::blobs::fetch::{Failures, HEDGE_MIN, Source, hedged};
+use crate::blobs::{Blobs, range};
+use crate::host::lifetime::blocking;
+use crate::net::repair::{Located, ShardRequest};
+use crate::net::requests::{AskError, WireChunk, decode};
+
+/// Round trips count in steps of this length. Within a step, data shards come first, because they need no decoding.
+const DISTANCE_STEP_MS: u128 = 10;
+const LOCATED_LEN_MAX: usize = 64 * 1024;
+
+impl Blobs {
+    /// Reads from the shards of these that are on reachable members.
+    pub(in crate::blobs) async fn read_expected_shards(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        mut shards: Vec<Shard>,
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        shards.retain(|(member, _)| self.is_up(*member));
+        self.read_shards(chunk, blocks, &shards, failures).await
+    }
+
+    /// Asks every node for its shards of a chunk, and reads them. Also returns the shards.
+    pub(in crate::blobs) async fn search_shards(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        failures: &Failures,
+    ) -> Option<(Bytes, Vec<Shard>)> {
+        let (codes, membership) = (self.codes(), self.membership());
+        // A node that is joining does not know the codes yet.
+        if codes.is_empty() && membership.logic < catalog::LOGIC_WITH_MEMBER_CODES && membership.has(self.replica) {
+            return None;
+        }
+        let locate = |node: ReplicaId| {
+            let asked = self.ask_holder(node, ShardRequest::Locate(chunk, codes.clone()), LOCATED_LEN_MAX);
+            async move { (node, asked.await.and_then(|response| Ok(decode::<Located>(&response)?))) }
+        };
+        let mut asked: FuturesUnordered<_> = self.links.peers().into_iter().chain([self.replica]).map(locate).collect();
+        let (mut found, mut tried) = (Vec::new(), 0);
+        loop {
+            // With enough shards, a silent member is not waited for, unless they turn out to be unreadable.
+            let is_ready = found.len() > tried && are_enough(&found);
+            let wait = if is_ready { HEDGE_MIN } else { super::REQUEST_TIMEOUT };
+            match tokio::time::timeout(wait, asked.next()).await {
+                Ok(Some((node, Ok(located)))) => {
+                    found.extend(located.shapes.iter().filter_map(|shape| Some((node, shape.shard()?))));
+                    failures.outages.lock().extend(located.outage.map(|outage| format!("member {node}: {outage}")));
+                }
+                Ok(Some((node, Err(error)))) if membership.has(node) => note_outage(failures, node, &error),
+                Ok(Some(_)) => {}
+                _ if is_ready => match self.read_shards(chunk, blocks, &found, failures).await {
+                    Some(bytes) => return Some((bytes, found)),
+                    None => tried = found.len(),
+                },
+                Err(_) => {}
+                Ok(None) => break,
+            }
+        }
+        if !found.is_empty() {
+            failures.reasons.lock().push("too few good shards are left".to_owned());
+        }
+        None
+    }
+
+    async fn read_shards(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        shards: &[Shard],
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        let mut codes: BTreeMap<(u8, u8), Vec<Shard>> = BTreeMap::new();
+        shards.iter().for_each(|shard| codes.entry(shard.1.code()).or_default().push(*shard));
+        for mut shards in codes.into_values().filter(|shards| are_enough(shards)) {
+            shards.sort_by_cached_key(|(member, shape)| {
+                let steps = self.round_trip_to(*member).as_millis() / DISTANCE_STEP_MS;
+                (!self.is_up(*member), steps, shape.shard >= shape.data, *member != self.replica)
+            });
+            if let Some(blocks) = blocks
+                && let Some(bytes) = self.read_blocks(chunk, blocks, &shards, failures).await
+            {
+                return Some(bytes);
+            }
+            if let Some(bytes) = self.decode_shards(chunk, &shards, failures).await {
+                return Some(bytes.slice(blocks.clone().unwrap_or(0..bytes.len())));
+            }
+        }
+        None
+    }
+
+    /// The whole chunk, from the first shards of one code that arrive.
+    async fn decode_shards(&self, chunk: WireChunk, shards: &[Shard], failures: &Failures) -> Option<Bytes> {
+        let sources = || shards.iter().map(|shard| self.shard_source(chunk, *shard, None, failures));
+        let needed = shards.first()?.1.data.into();
+        let first = hedged(sources().collect(), needed, |one, other| one.0 == other.0).await?;
+        let uses_parity = first.iter().any(|(shape, _)| shape.shard >= shape.data);
+        self.health.count(|counters| counters.decoded_chunks += u64::from(uses_parity));
+        if let Some(bytes) = blocking(move || format::decode(chunk.chunk, &first)).await.ok()? {
+            return Some(bytes);
+        }
+        tracing::warn!(shard = %chunk.piece(shards[0].1), "shards with valid checksums do not give their chunk");
+        let mut all: Vec<_> = join_all(sources().map(|(_, read)| read)).await.into_iter().flatten().collect();
+        let mut seen = BTreeSet::new();
+        all.retain(|(shape, _)| seen.insert(*shape));
+        blocking(move || format::decode(chunk.chunk, &all)).await.ok()?
+    }
+
+    /// Whole blocks, from the data shards that hold them.
+    async fn read_blocks(
+        &self,
+        chunk: WireChunk,
+        blocks: &Range<usize>,
+        shards: &[Shard],
+        failures: &Failures,
+    ) -> Option<Bytes> {
+        let len = shard_len(chunk.chunk.len as usize, shards.first()?.1.data);
+        let read_part = |number: usize| async move {
+            let holder = shards.iter().find(|(_, shape)| usize::from(shape.shard) == number).ok_or(())?;
+            let wanted = blocks.start.saturating_sub(number * len)..(blocks.end - number * len).min(len);
+            let (hedge, read) = self.shard_source(chunk, *holder, Some(wanted.clone()), failures);
+            // A slow data shard is hedged by decoding the chunk from the other shards.
+            let (_, mut bytes) = tokio::time::timeout(hedge * 8, read).await.ok().flatten().ok_or(())?;
+            Ok::<_, ()>((bytes.split_to(wanted.len()), bytes))
+        };
+        let parts = try_join_all((blocks.start / len..blocks.end.div_ceil(len)).map(read_part)).await.ok()?;
+        let proof: Vec<&[u8]> =
+            [&parts.first()?.1[..]].into_iter().chain(parts.iter().map(|part| &part.0[..])).collect();
+        range::verify(chunk.chunk, blocks, &proof.concat().into())
+    }
+
+    /// A shard, or a range of it. Either is followed by the block hashes, and has the right length.
+    fn shard_source<'a>(
+        &'a self,
+        chunk: WireChunk,
+        (member, shape): Shard,
+        range: Option<Range<usize>>,
+        failures: &'a Failures,
+    ) -> Source<'a, (Shape, Bytes)> {
+        let whole_len = format::stored_len(chunk.chunk, shape);
+        let len = range.as_ref().map_or(whole_len, |range| range.len() + range::hashes_len(chunk.chunk));
+        let request =
+            ShardRequest::Give(chunk, shape.into(), range.map(|range| (range.start as u32, range.end as u32)));
+        let read = async move {
+            let read = self.ask_holder(member, request, len).await;
+            let bytes = read.map_err(|error| note_outage(failures, member, &error)).ok()?;
+            (bytes.len() == len).then_some((shape, bytes))
+        };
+        (HEDGE_MIN + self.round_trip_to(member) * 3, read.boxed())
+    }
+
+    fn round_trip_to(&self, member: ReplicaId) -> Duration {
+        self.links.link_to(member).and_then(|link| link.round_trip()).unwrap_or_default()
+    }
+}
+
+fn note_outage(failures: &Failures, member: ReplicaId, error: &AskError) {
+    failures.outages.lock().push(format!("member {member}: {error}"));
+}

@@ -1,0 +1,165 @@
+//! Writes the shards of a chunk to their members, for an upload or for repair.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
+use store::external::Shape;
+use tokio::time::Instant;
+use types::ReplicaId;
+
+use super::layout::Layout;
+use super::{Shard, format};
+use crate::blobs::Blobs;
+use crate::blobs::range::BlockHashes;
+use crate::error::WriteError;
+use crate::host::lifetime::blocking;
+use crate::net::repair::ShardRequest;
+use crate::net::requests::WireChunk;
+
+/// Once another member has stored its shard, an upload waits this long for the rest, plus three times what that took.
+const STRAGGLER_WAIT: Duration = Duration::from_secs(10);
+/// For this long afterwards, uploads do without a member that was too slow.
+const AVOID_FOR: Duration = Duration::from_secs(30);
+
+/// When each member last kept an upload waiting. Full copies need only the nearest members, so without this a member with
+/// a hung disk would delay every coded upload and no other.
+#[derive(Default)]
+pub(in crate::blobs) struct SlowMembers(Mutex<BTreeMap<ReplicaId, Instant>>);
+
+/// The shards that were stored, and why some members did not store theirs.
+#[derive(Default)]
+pub(crate) struct Written {
+    pub(crate) stored: Vec<Shard>,
+    pub(crate) failures: BTreeMap<ReplicaId, String>,
+}
+
+impl SlowMembers {
+    fn note(&self, member: ReplicaId) {
+        self.0.lock().insert(member, Instant::now());
+    }
+
+    fn current(&self) -> BTreeSet<ReplicaId> {
+        let mut members = self.0.lock();
+        members.retain(|_, since| since.elapsed() < AVOID_FOR);
+        members.keys().copied().collect()
+    }
+}
+
+impl Blobs {
+    /// Stores a new chunk as shards. Returns `false` if the members or disks that work cannot make it safe that way.
+    pub(in crate::blobs) async fn store_shards(
+        &self,
+        layout: &Layout,
+        chunk: WireChunk,
+        bytes: &Bytes,
+        hashes: BlockHashes,
+    ) -> Result<bool, WriteError> {
+        let mut avoided = self.slow_members.current();
+        let plan = |avoided: &BTreeSet<ReplicaId>| {
+            layout.plan(chunk.placement, |member| self.is_up(member) && !avoided.contains(&member))
+        };
+        let mut round = plan(&avoided);
+        if layout.is_single_node() {
+            round.truncate(self.vault.healthy_disks());
+        }
+        if !layout.is_safe(&[], &round) {
+            return Ok(false);
+        }
+        let (encoded, mut stored) = (encode(bytes.clone(), Some(hashes), layout.code).await?, Vec::new());
+        loop {
+            let written = self.put_shards(chunk, &round, &encoded, false).await;
+            stored.extend(written.stored);
+            if written.failures.is_empty() {
+                return Ok(layout.is_safe(&[], &stored));
+            }
+            tracing::debug!(failures = ?written.failures, "some members did not store their shards");
+            avoided.extend(written.failures.into_keys());
+            round = plan(&avoided);
+            round.retain(|shard| !stored.contains(shard));
+            if !layout.is_safe(&[], &[&stored[..], &round].concat()) {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Encodes a verified chunk again, and writes these shards of one code unless its body was erased.
+    pub(crate) async fn rewrite_shards(
+        &self,
+        chunk: WireChunk,
+        shards: &[Shard],
+        bytes: Bytes,
+    ) -> Result<Written, WriteError> {
+        let Some((_, shape)) = shards.first() else { return Ok(Written::default()) };
+        Ok(self.put_shards(chunk, shards, &encode(bytes, None, shape.code()).await?, true).await)
+    }
+
+    async fn put_shards(&self, chunk: WireChunk, shards: &[Shard], encoded: &[Bytes], is_repair: bool) -> Written {
+        let mut by_member: BTreeMap<ReplicaId, Vec<(Shape, Bytes)>> = BTreeMap::new();
+        for (member, shape) in shards {
+            by_member.entry(*member).or_default().push((*shape, encoded[usize::from(shape.shard)].clone()));
+        }
+        let mut pending: BTreeSet<ReplicaId> = by_member.keys().copied().collect();
+        let put = |(member, own)| async move { (member, self.put_at(member, chunk, own, is_repair).await) };
+        let mut puts: FuturesUnordered<_> = by_member.into_iter().map(put).collect();
+        let (began, mut deadline, mut written) = (Instant::now(), None, Written::default());
+        loop {
+            let next = match deadline {
+                Some(deadline) => tokio::time::timeout_at(deadline, puts.next()).await.ok().flatten(),
+                None => puts.next().await,
+            };
+            let Some((member, (shapes, failure))) = next else { break };
+            if !is_repair && failure.is_none() && member != self.replica {
+                deadline = deadline.or(Some(Instant::now() + STRAGGLER_WAIT + began.elapsed() * 3));
+            }
+            pending.remove(&member);
+            written.stored.extend(shapes.into_iter().map(|shape| (member, shape)));
+            written.failures.extend(failure.map(|failure| (member, failure)));
+        }
+        for member in pending {
+            self.slow_members.note(member);
+            written.failures.insert(member, "it is too slow".to_owned());
+        }
+        written
+    }
+
+    /// Returns the shards that a member has stored, and why it did not store the others.
+    async fn put_at(
+        &self,
+        member: ReplicaId,
+        chunk: WireChunk,
+        shards: Vec<(Shape, Bytes)>,
+        is_repair: bool,
+    ) -> (Vec<Shape>, Option<String>) {
+        let (mut stored, mut failure) = (Vec::new(), None);
+        if member == self.replica {
+            let shapes: Vec<Shape> = shards.iter().map(|(shape, _)| *shape).collect();
+            let results = match self.keep_shards(chunk, shards, is_repair).await {
+                Ok(results) => results,
+                Err(error) => return (stored, Some(error.to_string())),
+            };
+            for (shape, result) in shapes.into_iter().zip(results) {
+                match result {
+                    Ok(()) => stored.push(shape),
+                    Err(error) => failure = Some(error.to_string()),
+                }
+            }
+            return (stored, failure);
+        }
+        // One after the other, so that the member sees which disks have a shard already.
+        for (shape, bytes) in shards {
+            match self.ask_holder(member, ShardRequest::Put(chunk, shape.into(), bytes, is_repair), 0).await {
+                Ok(_) => stored.push(shape),
+                Err(error) => return (stored, Some(error.to_string())),
+            }
+        }
+        (stored, None)
+    }
+}
+
+async fn encode(bytes: Bytes, hashes: Option<BlockHashes>, code: (u8, u8)) -> Result<Vec<Bytes>, WriteError> {
+    let encoded = blocking(move || format::encode(&bytes, &hashes.unwrap_or_else(|| BlockHashes::of(&bytes)), code));
+    encoded.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))
+}

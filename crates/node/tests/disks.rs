@@ -1,0 +1,92 @@
+//! Members with several disks: repair after a disk is lost, the cluster version, and rescue.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use node::{Change, DiskAction, DiskChangeError, StorageConfig, WriteError};
+
+use crate::cluster::{Group, within};
+use crate::common::{bytes, create_bucket, put};
+use crate::storage::{LEN, TIMEOUT, chunks, reads_all, stored};
+
+const OBJECTS: u64 = 24;
+
+fn disk(group: &Group, node: u32, disk: usize) -> PathBuf {
+    group.folder().join(format!("disk-{node}-{disk}"))
+}
+
+fn files(group: &Group, node: u32) -> usize {
+    (0..2).map(|index| stored(&disk(group, node, index)).len()).sum()
+}
+
+/// Three members with objects that member 2 has written. Only a change of disks starts a repair pass.
+async fn start(disks: usize) -> Group {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.storage = StorageConfig { repair_every: Duration::from_secs(3600), ..StorageConfig::default() };
+    group.disks = disks;
+    (1..=3).for_each(|node| group.start_node(node));
+    create_bucket(group.node(2), "photos").await;
+    for seed in 0..OBJECTS {
+        put(group.node(2), "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    group
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copies_of_an_emptied_disk_are_rebuilt_and_its_replacement_is_used() {
+    let group = start(2).await;
+    let total = || (1..=3).map(|node| files(&group, node)).sum::<usize>() as u64;
+    assert!(total() >= 2 * OBJECTS && (1..=3).all(|node| chunks(&group, node).is_empty()));
+    let lost = disk(&group, 2, 0);
+    assert!(!stored(&lost).is_empty());
+    fs::rename(&lost, group.folder().join("lost")).and_then(|()| fs::create_dir(&lost)).unwrap();
+    reads_all(group.node(2), OBJECTS).await;
+    within(TIMEOUT, async || (total() >= 2 * OBJECTS).then_some(())).await;
+    assert_eq!(fs::read_dir(&lost).unwrap().count(), 0);
+    let told = async || group.node(1).member_health().await.remove(1).disk_states?.remove(lost.to_str()?);
+    assert_eq!(within(TIMEOUT, told).await, "missing");
+
+    let node = group.node(2);
+    node.change_disk("", lost.clone(), DiskAction::Replace).await.unwrap();
+    node.change_disk("", disk(&group, 2, 1), DiskAction::Drain).await.unwrap();
+    within(TIMEOUT, async || node.disks()[1].drained.then_some(())).await;
+    assert!(stored(&disk(&group, 2, 1)).is_empty() && !stored(&lost).is_empty() && total() >= 2 * OBJECTS);
+    reads_all(node, OBJECTS).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_takes_its_first_disks_only_after_the_upgrade() {
+    let mut group = start(0).await;
+    group.stop_node(2).await;
+    group.disks = 2;
+    group.start_node(2);
+    let refused = group.node(2).change_disk("", disk(&group, 2, 0), DiskAction::Add).await;
+    assert!(matches!(refused, Err(DiskChangeError::Write(WriteError::Outdated { .. }))), "{refused:?}");
+    assert!(group.node(2).disks().is_empty() && !disk(&group, 2, 0).exists());
+    within(TIMEOUT, async || {
+        let _ = group.node(1).change(Change::Upgrade).await;
+        (group.node(2).disks().len() == 2).then_some(())
+    })
+    .await;
+    within(TIMEOUT, async || chunks(&group, 2).is_empty().then_some(())).await;
+    assert_eq!(files(&group, 2) as u64, OBJECTS);
+    reads_all(group.node(2), OBJECTS).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rescue_reads_the_old_disks_and_fills_new_ones() {
+    let mut group = start(2).await;
+    for node in 1..=3 {
+        group.stop_node(node).await;
+    }
+    let (moved, new) = (group.folder().join("moved"), group.folder().join("new-disk"));
+    fs::rename(disk(&group, 2, 0), &moved).unwrap();
+    let wanted = node::rescue::Rescue { disks: vec![new.clone()], ..crate::rescue::of(&group, 2) };
+    let refused = node::rescue::rescue(&wanted, &mut |_| {});
+    assert!(matches!(refused, Err(node::rescue::RescueError::Bodies { .. })), "{refused:?}");
+    let made = node::rescue::rescue(&node::rescue::Rescue { also: vec![moved], ..wanted }, &mut |_| {}).unwrap();
+    assert_eq!((made.bodies, stored(&new).len() as u64), (OBJECTS, OBJECTS));
+}

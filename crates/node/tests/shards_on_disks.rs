@@ -1,0 +1,105 @@
+//! Erasure coding over the disks of a single node.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use node::backup::{backup, restore};
+use node::verify::verify;
+use node::{DiskAction, Node, NodeConfig, StorageConfig, StorageError};
+use tempfile::TempDir;
+
+use crate::cluster::within;
+use crate::common::{self, bytes, create_bucket, put};
+use crate::shards::{is_shard, set_code};
+use crate::storage::{LEN, TIMEOUT, eager, reads_all, reports, rot, rule, scrub, stored};
+
+fn disks(folder: &TempDir) -> Vec<PathBuf> {
+    (0..4).map(|disk| folder.path().join(format!("disk-{disk}"))).collect()
+}
+
+fn start(folder: &TempDir, storage: StorageConfig) -> Node {
+    Node::start(NodeConfig { disks: disks(folder), storage, ..common::config(folder) }).unwrap()
+}
+
+/// The chunks and shards on a disk.
+fn bodies(disk: &Path) -> Vec<PathBuf> {
+    let mut files = stored(disk);
+    files.retain(|path| !path.ends_with("probe"));
+    files
+}
+
+/// Whether each disk holds one shard of each of `count` chunks, and nothing else holds anything.
+fn is_coded(folder: &TempDir, count: usize) -> Option<()> {
+    let has_one_of_each = |disk: &PathBuf| {
+        let files = bodies(disk);
+        let stripe = |path: &PathBuf| Some(path.file_name()?.to_str()?.rsplit_once('-')?.0.to_owned());
+        let stripes: std::collections::BTreeSet<_> = files.iter().filter(|path| is_shard(path)).map(stripe).collect();
+        (files.len(), stripes.len()) == (count, count)
+    };
+    (disks(folder).iter().all(has_one_of_each) && bodies(&folder.path().join("data/vault")).is_empty()).then_some(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_bodies_are_coded_over_new_disks_and_survive_the_loss_of_each() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(common::config(&folder)).unwrap();
+    create_bucket(&node, "photos").await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    let refusal = node.set_placement("", None, rule(&[], 3, 1), false).await;
+    assert!(matches!(refusal, Err(StorageError::Invalid(reason)) if reason.contains("a disk for each shard")));
+    node.shutdown().await;
+    drop(node);
+
+    let node = start(&folder, eager());
+    set_code(&node, "photos", 3, 1).await;
+    put(&node, "photos", "o1", &bytes(1, LEN)).await;
+    within(TIMEOUT, async || is_coded(&folder, 2)).await;
+    for (count, disk) in (2..).zip(disks(&folder)) {
+        fs::rename(&disk, disk.with_extension("lost")).and_then(|()| fs::create_dir(&disk)).unwrap();
+        reads_all(&node, count).await;
+        put(&node, "photos", &format!("o{count}"), &bytes(count, LEN)).await;
+        reports(&node, |report| report.under_replicated == count + 1 && report.lost == 0).await;
+        node.change_disk("", disk, DiskAction::Replace).await.unwrap();
+        within(TIMEOUT, async || is_coded(&folder, count as usize + 1)).await;
+    }
+    reads_all(&node, 6).await;
+    assert_eq!(node.health().cache_bytes, 0, "what was read from the node's own disks is not cached");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_and_backup_of_a_stopped_node_read_shards() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, keys) = (folder.path().join("data"), folder.path().join("data-keys"));
+    let node = start(&folder, StorageConfig::default());
+    create_bucket(&node, "photos").await;
+    set_code(&node, "photos", 3, 1).await;
+    for seed in 0..2 {
+        put(&node, "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    let mut abandoned = node.place().unwrap();
+    abandoned.set_bucket("photos");
+    abandoned.write(bytes(9, 4 << 20).into()).await.unwrap();
+    within(TIMEOUT, async || is_coded(&folder, 3)).await;
+    drop(abandoned);
+    within(TIMEOUT, async || is_coded(&folder, 2)).await;
+    node.shutdown().await;
+    drop(node);
+    let report = verify(&data, &keys, &mut |_| {}).unwrap();
+    assert_eq!((report.findings, report.bodies, report.bodies_elsewhere), (vec![], 2, 0));
+
+    bodies(&disks(&folder)[0]).iter().for_each(|path| rot(path));
+    let report = verify(&data, &keys, &mut |_| {}).unwrap();
+    assert_eq!((report.findings.len(), report.bodies), (2, 2), "{report:?}");
+    let (file, restored) = (folder.path().join("backup"), folder.path().join("restored"));
+    backup(&data, &keys, &file, &mut |_| {}).unwrap();
+    restore(&file, &restored, &keys, &mut |_| {}).unwrap();
+    let node = Node::start(NodeConfig { data: restored, ..common::config(&folder) }).unwrap();
+    reads_all(&node, 2).await;
+    assert_eq!(scrub(&node).await.findings.report.under_replicated, 0, "without disks, the node keeps full copies");
+    node.shutdown().await;
+    drop(node);
+
+    bodies(&disks(&folder)[1]).iter().for_each(|path| rot(path));
+    assert!(backup(&data, &keys, &folder.path().join("second"), &mut |_| {}).is_err());
+}

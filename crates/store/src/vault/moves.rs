@@ -1,0 +1,159 @@
+//! Moves files off draining disks and the data directory, copies them off failing disks, and removes the duplicates that a
+//! disk brings back after an outage. A file is removed only after a verified copy is durable on another volume.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use types::object::PlacementId;
+
+use super::name::Name;
+use super::status::DrainStatus;
+use super::volume::Volume;
+use super::{Vault, VaultError, write};
+
+/// Damaged files that one pass names.
+const DAMAGED_MAX: usize = 1000;
+/// Files that are moved into the data directory leave this many times the reserve free. At the reserve, all writes stop.
+const DATA_DIRECTORY_RESERVES: u64 = 4;
+
+/// What a pass did.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Moved {
+    /// Files that were written to another volume.
+    pub files: u64,
+    /// Their bytes.
+    pub len: u64,
+    /// Files that should move and could not.
+    pub stuck: u64,
+    /// Why the last of them could not.
+    pub obstacle: Option<String>,
+    /// The body and chunk index of some that are damaged. They move once repair has rewritten them.
+    pub damaged: Vec<(PlacementId, u32)>,
+}
+
+impl Vault {
+    /// Runs one pass over all files, at no more than `rate` bytes per second. Only one pass may run at a time. `may_share` is as
+    /// in [`Vault::put_shards`].
+    pub async fn move_files(&self, rate: u64, may_share: bool) -> Result<Moved, VaultError> {
+        let mut drains: Vec<(Arc<Volume>, Option<String>)> =
+            self.volumes.all().into_iter().filter(|volume| volume.is_draining()).map(|disk| (disk, None)).collect();
+        let mut moved = Moved::default();
+        for prefix in 0..=u8::MAX {
+            let listing = self.list_names(prefix).await?;
+            for (disk, obstacle) in &mut drains {
+                if !listing.volumes.iter().any(|listed| Arc::ptr_eq(listed, disk)) {
+                    *obstacle = Some("the disk cannot be listed".to_owned());
+                }
+            }
+            let writable = self.volumes.writable();
+            let is_writable = |volume: &Arc<Volume>| writable.iter().any(|known| Arc::ptr_eq(known, volume));
+            for (name, file) in listing.files {
+                let holders = (0..).zip(&listing.volumes).filter(|(index, _)| file.holders >> index & 1 == 1);
+                let (staying, leaving): (Vec<_>, Vec<_>) =
+                    holders.map(|(_, volume)| volume.clone()).partition(is_writable);
+                let is_only_on_failing = leaving.iter().all(|volume| !volume.is_healthy() && !volume.is_draining());
+                if staying.len() == 1 && is_only_on_failing {
+                    continue;
+                }
+                match Box::pin(self.move_file(name, &staying, &leaving, may_share, &mut moved)).await {
+                    Ok(()) => tokio::time::sleep(Duration::from_secs_f64(file.len as f64 / rate.max(1) as f64)).await,
+                    Err(error) => {
+                        let held = drains.iter_mut().filter(|(disk, _)| leaving.iter().any(|it| Arc::ptr_eq(it, disk)));
+                        held.for_each(|(_, obstacle)| *obstacle = Some(error.to_string()));
+                        moved.note_stuck(name, &error);
+                    }
+                }
+            }
+        }
+        for (disk, obstacle) in drains {
+            // A drain that was done stays so when the operator unmounts the disk.
+            if let Some(drain) = disk.drain.lock().as_mut().filter(|drain| !drain.is_done) {
+                *drain = DrainStatus { is_done: obstacle.is_none(), obstacle };
+            }
+        }
+        Ok(moved)
+    }
+
+    async fn move_file(
+        &self,
+        name: Name,
+        staying: &[Arc<Volume>],
+        leaving: &[Arc<Volume>],
+        may_share: bool,
+        moved: &mut Moved,
+    ) -> Result<(), VaultError> {
+        let _moving = self.volumes.moving.write().await;
+        let kept = match first_good(name, staying).await {
+            Ok(Some((volume, _))) => volume,
+            unusable => {
+                // Checked first, so that a drain that cannot proceed does not read the whole disk on every pass.
+                self.check_target(name, may_share).await?;
+                let Some((_, bytes)) = first_good(name, leaving).await? else { return unusable.map(|_| ()) };
+                let len = bytes.len() as u64;
+                self.write_moved(name, bytes, may_share).await?;
+                (moved.files, moved.len) = (moved.files + 1, moved.len + len);
+                // The write may have replaced a damaged copy on one of `staying`, which must then be kept.
+                let written = first_good(name, &self.volumes.writable()).await?;
+                written.ok_or_else(|| VaultError::Missing(format!("the new copy of {}", name.path())))?.0
+            }
+        };
+        self.volumes.moves.fetch_add(1, Ordering::SeqCst);
+        // By path: a disk whose drain was ended during this pass has a new `Volume`, and may have taken the copy itself.
+        let others = staying.iter().chain(leaving).filter(|volume| volume.folder != kept.folder);
+        for volume in others.cloned().collect::<Vec<_>>() {
+            if volume.is_healthy() {
+                volume.remove([name].into()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_target(&self, name: Name, may_share: bool) -> Result<(), VaultError> {
+        write::check_room(&self.volumes, types::limits::CHUNK_LEN as u64, self.move_reserve_len())?;
+        match name {
+            Name::Chunk(_) => Ok(()),
+            Name::Shard(name) => write::check_stripe(&self.volumes, name, may_share).await,
+        }
+    }
+
+    async fn write_moved(&self, name: Name, bytes: Bytes, may_share: bool) -> Result<(), VaultError> {
+        let reserve_len = self.move_reserve_len();
+        match name {
+            Name::Chunk(name) => write::chunk(&self.volumes, name, bytes, reserve_len).await,
+            Name::Shard(name) => {
+                write::shards(&self.volumes, vec![(name, bytes)], may_share, reserve_len).await.into_iter().collect()
+            }
+        }
+    }
+
+    fn move_reserve_len(&self) -> u64 {
+        let is_data_directory = self.volumes.is_active(&self.volumes.data_directory);
+        self.reserve_len.saturating_mul(if is_data_directory { DATA_DIRECTORY_RESERVES } else { 1 })
+    }
+}
+
+impl Moved {
+    fn note_stuck(&mut self, name: Name, error: &VaultError) {
+        (self.stuck, self.obstacle) = (self.stuck + 1, Some(error.to_string()));
+        if matches!(error, VaultError::Damaged(_) | VaultError::Io { .. }) && self.damaged.len() < DAMAGED_MAX {
+            let (placement, _, index) = name.chunk();
+            self.damaged.push((placement, index));
+        }
+    }
+}
+
+/// The first of these volumes that has a good copy. `None` if the file has been removed from all of them.
+async fn first_good(name: Name, volumes: &[Arc<Volume>]) -> Result<Option<(Arc<Volume>, Bytes)>, VaultError> {
+    let mut failure = None;
+    for volume in volumes {
+        match volume.read(name, None).await {
+            Ok(bytes) => return Ok(Some((volume.clone(), bytes))),
+            // The file is also missing from a mount point whose disk has just gone.
+            Err(VaultError::Missing(_)) => failure = failure.or(volume.check_mounted().await.err()),
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}

@@ -1,0 +1,166 @@
+//! One place that holds files: the data directory or a disk. Operations on a disk are limited, timed and counted.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use types::limits::CHUNK_LEN;
+
+use super::calls::{Call, Kind};
+use super::disk::{Disk, VAULT};
+use super::name::Name;
+use super::status::DrainStatus;
+use super::{VaultError, blocking, directory, io_failed, prepare};
+
+pub(super) struct Volume {
+    /// The vault directory.
+    pub(super) folder: Arc<Path>,
+    /// `None` for the data directory. The node cannot run without that, so it has no health of its own.
+    pub(super) disk: Option<Arc<Disk>>,
+    pub(super) drain: Mutex<Option<DrainStatus>>,
+    /// The hash of the path, for ranking.
+    pub(super) seed: u64,
+}
+
+impl Volume {
+    pub(super) fn data_directory(folder: &Path) -> Arc<Self> {
+        Arc::new(Self { folder: folder.into(), disk: None, drain: Mutex::default(), seed: 0 })
+    }
+
+    pub(super) fn on_disk(disk: Arc<Disk>, is_draining: bool) -> Arc<Self> {
+        Arc::new(Self {
+            folder: disk.path.join(VAULT).into(),
+            seed: xxhash_rust::xxh3::xxh3_64(disk.path.as_os_str().as_encoded_bytes()),
+            disk: Some(disk),
+            drain: Mutex::new(is_draining.then(DrainStatus::default)),
+        })
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.drain.lock().is_some()
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        self.disk.as_ref().is_none_or(|disk| disk.fault().is_none())
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        self.disk.as_ref().and_then(|disk| disk.fault()).is_none_or(|(condition, _)| condition.is_readable())
+    }
+
+    /// The free bytes of a disk at its last write or check.
+    pub(super) fn free_len(&self) -> Option<u64> {
+        self.disk.as_ref().map(|disk| disk.usage.lock().free_len)
+    }
+
+    pub(super) async fn write(&self, name: Name, bytes: Bytes, reserve_len: u64) -> Result<(), VaultError> {
+        let (len, bytes) = (bytes.len() as u64, Arc::new(bytes));
+        let borrowed = Arc::downgrade(&bytes);
+        let written = self.run(Kind::Write(len), move |folder, disk, _| {
+            check_mounted(folder, disk)?;
+            let free = disk.map_or_else(|| crate::disk::free_len(folder), Disk::measure);
+            check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
+            let written = directory::write(folder, name, &borrowed);
+            // The disk may have gone since the first check, and the file then lies under its mount point.
+            check_mounted(folder, disk).and(written)
+        });
+        let written = written.await;
+        drop(bytes);
+        match (&self.disk, &written) {
+            (Some(disk), Ok(())) => disk.usage.lock().written(name.prefix(), len),
+            (Some(disk), Err(error @ VaultError::Io { .. })) => disk.note_failure(error),
+            _ => {}
+        }
+        written
+    }
+
+    pub(super) async fn read(&self, name: Name, len: Option<u64>) -> Result<Bytes, VaultError> {
+        let expected_len = match name {
+            Name::Chunk(_) => len.unwrap_or(CHUNK_LEN as u64),
+            Name::Shard(name) => CHUNK_LEN as u64 / u64::from(name.shape.data.max(1)),
+        };
+        let read = self.run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, len)).await;
+        match (&self.disk, &read) {
+            (Some(disk), Ok(bytes)) => disk.usage.lock().read_len += bytes.len() as u64,
+            (Some(disk), Err(VaultError::Io { .. } | VaultError::Damaged(_))) => disk.note_damage(),
+            _ => {}
+        }
+        read
+    }
+
+    /// Those of the names that it holds.
+    pub(super) async fn holds(&self, names: Vec<Name>) -> Result<Vec<Name>, VaultError> {
+        self.run(Kind::Lookup, move |folder, _, _| {
+            let found = |name| directory::contains(folder, name).map(|is_held| is_held.then_some(name)).transpose();
+            names.into_iter().filter_map(found).collect()
+        })
+        .await
+    }
+
+    pub(super) async fn list(&self, prefix: u8) -> Result<Vec<(Name, u64)>, VaultError> {
+        let listed = self.run(Kind::Bulk, move |folder, disk, call| {
+            let listed = directory::list(folder, prefix, disk.is_some_and(|disk| disk.is_served), call);
+            // An empty mount point must not pass for an empty disk.
+            disk.map_or(Ok(()), Disk::check_mounted).and(listed)
+        });
+        let listed = listed.await;
+        match (&self.disk, &listed) {
+            (Some(disk), Ok(files)) => {
+                disk.usage.lock().listed(prefix, files.len() as u64, files.iter().map(|(_, len)| len).sum());
+            }
+            (Some(disk), Err(error @ VaultError::Io { .. })) => disk.note_failure(error),
+            _ => {}
+        }
+        listed
+    }
+
+    pub(super) async fn remove(&self, names: Arc<[Name]>) -> Result<(), VaultError> {
+        let removed = self.run(Kind::Bulk, move |folder, disk, call| {
+            disk.map_or(Ok(()), Disk::check_mounted)?;
+            for name in names.iter() {
+                call.progress();
+                if let Some((len, disk)) = directory::remove(folder, *name)?.zip(disk) {
+                    disk.usage.lock().removed(name.prefix(), len);
+                }
+            }
+            Ok(())
+        });
+        let removed = removed.await;
+        if let (Some(disk), Err(error @ VaultError::Io { .. })) = (&self.disk, &removed) {
+            disk.note_failure(error);
+        }
+        removed
+    }
+
+    pub(super) async fn check_mounted(&self) -> Result<(), VaultError> {
+        self.run(Kind::Lookup, |folder, disk, _| check_mounted(folder, disk)).await
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        kind: Kind,
+        act: impl FnOnce(&Path, Option<&Disk>, &Call) -> Result<T, VaultError> + Send + 'static,
+    ) -> Result<T, VaultError> {
+        let folder = self.folder.clone();
+        let Some(disk) = &self.disk else {
+            return blocking(&self.folder, move || act(&folder, None, &Call::default())).await;
+        };
+        let shared = disk.clone();
+        let result = Box::pin(disk.calls.run(kind, move |call| act(&folder, Some(&shared), call))).await;
+        result.unwrap_or_else(|error| Err(disk.offline(&disk.fault().map_or(error.to_string(), |fault| fault.1))))
+    }
+}
+
+/// Fails unless `len` more bytes leave the reserve free.
+pub(super) fn check_free(folder: &Path, free: u64, len: u64, reserve: u64) -> Result<(), VaultError> {
+    if free < reserve.saturating_add(len) {
+        let folder = folder.display();
+        return Err(VaultError::Full(format!("{folder} ({free} bytes are free and {reserve} are kept in reserve)")));
+    }
+    Ok(())
+}
+
+fn check_mounted(folder: &Path, disk: Option<&Disk>) -> Result<(), VaultError> {
+    disk.map_or_else(|| prepare::check_mounted(folder), Disk::check_mounted)
+}

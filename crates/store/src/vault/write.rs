@@ -1,0 +1,163 @@
+//! Chooses the volumes for new files, and falls back to others when a write fails.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+
+use super::name::Name;
+use super::volume::{Volume, check_free};
+use super::volumes::Volumes;
+use super::{ChunkName, SHARD_LEN_MAX, VaultError, io_failed};
+use crate::external::{PieceName, Shape};
+
+pub(super) async fn chunk(
+    volumes: &Volumes,
+    name: ChunkName,
+    bytes: Bytes,
+    reserve_len: u64,
+) -> Result<(), VaultError> {
+    let (name, mut tried, mut failure) = (Name::Chunk(name), Vec::new(), None);
+    loop {
+        let mut untried = volumes.writable();
+        untried.retain(|volume| !contains(&tried, volume));
+        volumes.rank(&mut untried, name, reserve_len);
+        let Some(volume) = untried.into_iter().next() else { return Err(failure.unwrap_or_else(|| no_disk(volumes))) };
+        match write(volumes, &volume, name, bytes.clone(), reserve_len).await {
+            Ok(()) => return Ok(()),
+            Err(error) => failure = Some(error),
+        }
+        tried.push(volume);
+    }
+}
+
+pub(super) async fn shards(
+    volumes: &Volumes,
+    shards: Vec<(PieceName, Bytes)>,
+    may_share: bool,
+    reserve_len: u64,
+) -> Vec<Result<(), VaultError>> {
+    let Some(first) = shards.first().map(|(name, _)| *name) else { return Vec::new() };
+    let stripe = stripe_of(first);
+    let mut results: Vec<_> = shards.iter().map(|(name, bytes)| validate(*name, bytes, &stripe)).collect();
+    let mut pending: Vec<usize> = (0..shards.len()).filter(|index| results[*index].is_ok()).collect();
+    let _stripe = volumes.stripe_lock(&first).lock().await;
+    let mut candidates = survey(volumes, &stripe).await;
+    while !pending.is_empty() {
+        let mut writes = Vec::new();
+        for index in std::mem::take(&mut pending) {
+            let (name, bytes) = (Name::Shard(shards[index].0), shards[index].1.clone());
+            match take_best(volumes, &mut candidates, name, may_share, reserve_len) {
+                Some(volume) => {
+                    writes
+                        .push(async move { (index, write(volumes, &volume, name, bytes, reserve_len).await, volume) });
+                }
+                None if results[index].is_ok() => results[index] = Err(no_disk(volumes)),
+                // Keeps the error of the disk that was tried.
+                None => {}
+            }
+        }
+        for (index, result, volume) in join_all(writes).await {
+            if result.is_err() {
+                pending.push(index);
+                candidates.retain(|(other, _)| !Arc::ptr_eq(other, &volume));
+            }
+            results[index] = result;
+        }
+    }
+    results
+}
+
+/// Fails if no writable volume may take this shard.
+pub(super) async fn check_stripe(volumes: &Volumes, name: PieceName, may_share: bool) -> Result<(), VaultError> {
+    let mut candidates = survey(volumes, &stripe_of(name)).await;
+    take_best(volumes, &mut candidates, Name::Shard(name), may_share, 0).map(|_| ()).ok_or_else(|| no_disk(volumes))
+}
+
+pub(super) fn check_data_directory(volumes: &Volumes, len: u64, reserve_len: u64) -> Result<(), VaultError> {
+    let folder = volumes.folder();
+    check_free(folder, crate::disk::free_len(folder).map_err(|error| io_failed(folder, &error))?, len, reserve_len)
+}
+
+/// Fails unless the writable volumes have this many bytes above their reserves.
+pub(super) fn check_room(volumes: &Volumes, len: u64, reserve_len: u64) -> Result<(), VaultError> {
+    let writable = volumes.writable();
+    if writable.is_empty() {
+        return Err(no_disk(volumes));
+    }
+    let Some(free) = writable.iter().map(|volume| volume.free_len()).collect::<Option<Vec<u64>>>() else {
+        return check_data_directory(volumes, len, reserve_len);
+    };
+    let usable = free.iter().fold(0, |sum: u64, free| sum.saturating_add(free.saturating_sub(reserve_len)));
+    if usable < len {
+        return Err(VaultError::Full(format!("the disks ({usable} bytes are free above their reserves)")));
+    }
+    Ok(())
+}
+
+async fn write(
+    volumes: &Volumes,
+    volume: &Arc<Volume>,
+    name: Name,
+    bytes: Bytes,
+    reserve_len: u64,
+) -> Result<(), VaultError> {
+    volume.write(name, bytes, reserve_len).await?;
+    // A drain that began meanwhile may have listed the disk already, and would report it empty.
+    if volume.disk.is_some() && !volumes.is_active(volume) {
+        return Err(VaultError::NoDisk(format!("{} is being drained", volume.folder.display())));
+    }
+    Ok(())
+}
+
+fn stripe_of(name: PieceName) -> Vec<Name> {
+    let sibling = |shard| Name::Shard(PieceName { shape: Shape { shard, ..name.shape }, ..name });
+    (0..name.shape.data.saturating_add(name.shape.parity)).map(sibling).collect()
+}
+
+fn validate(name: PieceName, bytes: &Bytes, stripe: &[Name]) -> Result<(), VaultError> {
+    let name = Name::Shard(name);
+    if !stripe.contains(&name) || Name::from_path(&name.path()).is_none() {
+        return Err(VaultError::Io { file: name.path(), reason: "it is not a shard of this stripe".to_owned() });
+    }
+    if bytes.is_empty() || bytes.len() > SHARD_LEN_MAX { Err(VaultError::Len(bytes.len())) } else { Ok(()) }
+}
+
+/// The writable volumes, each with the shards of the stripe that it holds.
+async fn survey(volumes: &Volumes, stripe: &[Name]) -> Vec<(Arc<Volume>, Vec<Name>)> {
+    let ask = |volume: Arc<Volume>| async move { volume.holds(stripe.to_vec()).await.ok().map(|held| (volume, held)) };
+    join_all(volumes.writable().into_iter().map(ask)).await.into_iter().flatten().collect()
+}
+
+/// Chooses among the volumes with the fewest other shards of the stripe: one that holds this shard already, or else the best.
+fn take_best(
+    volumes: &Volumes,
+    candidates: &mut [(Arc<Volume>, Vec<Name>)],
+    name: Name,
+    may_share: bool,
+    reserve_len: u64,
+) -> Option<Arc<Volume>> {
+    let cost = |held: &[Name]| (held.iter().filter(|other| **other != name).count(), !held.contains(&name));
+    let least = candidates.iter().map(|(_, held)| cost(held)).min().filter(|(others, _)| may_share || *others == 0)?;
+    let eligible = candidates.iter().filter(|(_, held)| cost(held) == least);
+    let mut eligible: Vec<_> = eligible.map(|(volume, _)| volume.clone()).collect();
+    volumes.rank(&mut eligible, name, reserve_len);
+    let (best, held) = candidates.iter_mut().find(|(volume, _)| Arc::ptr_eq(volume, &eligible[0]))?;
+    if least.1 {
+        held.push(name);
+    }
+    Some(best.clone())
+}
+
+fn contains(volumes: &[Arc<Volume>], volume: &Arc<Volume>) -> bool {
+    volumes.iter().any(|known| Arc::ptr_eq(known, volume))
+}
+
+fn no_disk(volumes: &Volumes) -> VaultError {
+    let reason = match volumes.writable().len() {
+        0 => "none is healthy".to_owned(),
+        1 => "the only usable one holds another shard of the stripe".to_owned(),
+        count => format!("each of the {count} usable ones holds another shard of the stripe"),
+    };
+    VaultError::NoDisk(volumes.outage().map_or_else(|| reason.clone(), |outage| format!("{reason}; {outage}")))
+}
