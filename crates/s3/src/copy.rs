@@ -274,7 +274,7 @@ impl S3Api {
         checksum: Option<ChecksumAlgorithm>,
         encryption: Encryption<'_>,
     ) -> S3Result<Stored> {
-        let _memory = self.node.memory().reserve(Transfer::Copy(len)).await.map_err(|error| error::write(&error))?;
+        let _memory = self.node.reserve(bucket, Transfer::Copy(len)).await.map_err(|error| error::write(&error))?;
         let wanted = DigestChoice { payload_sha256: false, checksum };
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::with_customer_key(&self.node, len, wanted, encryption.by_node, keystream);
@@ -290,7 +290,7 @@ impl S3Api {
 
     async fn hash_stored(&self, object: &Arc<CachedObject>, algorithm: ChecksumAlgorithm) -> S3Result<Bytes> {
         let wanted = DigestChoice { payload_sha256: false, checksum: Some(algorithm) };
-        let reserved = self.node.memory().reserve(Transfer::Download(object.row.len)).await;
+        let reserved = self.node.reserve(&object.bucket, Transfer::Download(object.row.len)).await;
         let _memory = reserved.map_err(|error| error::write(&error))?;
         let mut hashes = Box::new(Hashes::without_md5(wanted));
         let mut pieces = self.node.body(object, 0..object.row.len);

@@ -72,6 +72,6 @@ impl S3Api {
         }
         let salted = customer_key.take().map(|key| (key, salted_bodies(object)));
         let key_of = move |range| salted.as_ref().map(|(key, bodies)| key.key_of_range(bodies, &range)).transpose();
-        Some(delegate.download(self.node.clone(), (segments, len), key_of))
+        Some(delegate.download((segments, len), key_of))
     }
 }

@@ -309,7 +309,7 @@ impl S3Api {
         has_key: bool,
     ) -> S3Result<Body> {
         let transfer = Transfer::Download(object.row.len);
-        let reserve = || self.node.memory().reserve(transfer).map_err(|error| error::write(&error));
+        let reserve = || self.node.reserve(&object.bucket, transfer).map_err(|error| error::write(&error));
         if let Some(inline) = inline_bytes(object, &bytes).filter(|_| customer_key.is_none()) {
             return Ok(Body::from(holding(inline, reserve().await?)));
         }

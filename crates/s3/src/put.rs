@@ -191,7 +191,7 @@ impl S3Api {
         }
         let payload = form_file.unwrap_or_else(|| context.take_payload(self.body_idle, PUT_LEN_MAX));
         if len > UNRESERVED_LEN_MAX {
-            let reserved = self.node.memory().reserve(Transfer::Upload(len)).await;
+            let reserved = self.node.reserve(bucket, Transfer::Upload(len)).await;
             context.hold(reserved.map_err(|error| error::write(&error))?);
         }
         let keystream = encryption.customer_key.map(CustomerKey::keystream);

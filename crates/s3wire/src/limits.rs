@@ -16,8 +16,8 @@ pub const DOCUMENT_LEN_MAX: usize = 8 * 1024 * 1024;
 pub const FORM_FIELDS_MAX: usize = 128;
 /// Bytes of a form upload before the content of the file (AWS: 20 KB).
 pub const FORM_FIELDS_LEN_MAX: usize = 32 * 1024;
-/// Bytes of a body that are hashed at a time on a blocking thread while the next ones come in.
-pub const HASH_BATCH_LEN: usize = 512 * 1024;
+/// Bytes of a body that are handed to the hashing threads at a time. Up to four such batches are in memory.
+pub const HASH_BATCH_LEN: usize = 256 * 1024;
 /// Bytes of a chunk header line in an aws-chunked body.
 pub const CHUNK_LINE_LEN_MAX: usize = 256;
 /// Bytes of the trailers of an aws-chunked body.

@@ -323,3 +323,59 @@ fn only_empty_directories_and_own_disks_are_added() {
     fs::remove_file(node.data().join("vault/disks")).unwrap();
     assert!(Vault::existing(node.data().join("vault")).err().unwrap().to_string().contains("list of disks"));
 }
+
+#[tokio::test]
+async fn a_vault_that_is_linked_to_a_disk_loses_nothing() {
+    let (mut node, other) = (Node::new(0), Node::new(0));
+    node.put(0..5).await;
+    other.put(0..1).await;
+    let link = |node: &Node| std::os::unix::fs::symlink(node.data().join("vault"), node.disk(0).join("vault")).unwrap();
+    fs::create_dir(node.disk(0)).unwrap();
+    link(&node);
+    assert!(node.vault.add_disk(&node.disk(0)).unwrap_err().to_string().contains("through a link"));
+    assert!(node.vault.add_disk(&other.data()).unwrap_err().to_string().contains("holds bodies"));
+    // The link is made after the disk was added.
+    fs::remove_file(node.disk(0).join("vault")).unwrap();
+    node.vault.add_disk(&node.disk(0)).unwrap();
+    fs::remove_dir_all(node.disk(0).join("vault")).unwrap();
+    link(&node);
+    node.reopen(Duration::from_secs(600));
+    assert!(node.move_files().await.obstacle.unwrap().contains("same directory"));
+    assert_eq!(node.readable(0..5).await, 5);
+}
+
+#[tokio::test]
+async fn the_marker_of_a_replaced_disk_is_refused_until_that_disk_is_taken_into_use_again() {
+    let mut node = Node::new(1);
+    node.put(0..5).await;
+    node.unmount(0);
+    node.vault.replace_disk(&node.disk(0)).unwrap();
+    fs::remove_dir_all(node.disk(0)).unwrap();
+    node.mount(0);
+    node.reopen(Duration::from_secs(600));
+    assert_eq!(node.vault.disks()[0].condition, DiskCondition::Foreign);
+    assert!(node.vault.put_named(chunk(9), contents(9)).await.is_err());
+    node.vault.replace_disk(&node.disk(0)).unwrap();
+    assert_eq!(node.readable(0..5).await, 5);
+}
+
+#[tokio::test]
+async fn errors_of_a_failing_disk_are_an_outage_and_not_a_damaged_copy() {
+    let node = Node::new(2);
+    fs::create_dir(node.disk(0).join("vault/probe")).unwrap();
+    let prefix = node.disk(0).join("vault/07");
+    fs::remove_dir(&prefix).and_then(|()| fs::write(&prefix, "")).unwrap();
+    node.vault.list_prefix(7).await.unwrap();
+    let read = node.vault.get_named(chunk(7), 100).await;
+    assert!(matches!(&read, Err(VaultError::Missing(text)) if text.contains("disk0")), "{read:?}");
+}
+
+#[tokio::test]
+async fn a_tagged_chunk_that_was_changed_is_refused() {
+    let node = Node::new(0);
+    node.vault.set_tag_secret(&[1; 32]);
+    node.put(7..8).await;
+    assert_eq!(node.vault.get_tagged(chunk(7), 100).await.unwrap(), contents(7));
+    fs::write(&files(&node.data())[0], contents(8)).unwrap();
+    assert!(matches!(node.vault.get_tagged(chunk(7), 100).await, Err(VaultError::Damaged(_))));
+}

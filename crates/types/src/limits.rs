@@ -148,8 +148,8 @@ pub const OVERLAY_LEN_MAX: usize = 256 * 1024 * 1024;
 pub const UNSEALED_MAX: usize = 131_072;
 /// Bodies that stream through the gateway at once; one more answers `SlowDown`.
 pub const BODIES_MAX: usize = 256;
-/// Chunks of one body on their way to the disk at once.
-pub const BODY_CHUNKS_IN_FLIGHT_MAX: usize = 4;
+/// Chunks of one body on their way to the disk at once: over twice what a link of 1 Gbit/s holds at a round trip of 150 ms.
+pub const BODY_CHUNKS_IN_FLIGHT_MAX: usize = 12;
 /// Chunks of all bodies on their way to the disk at once, beside the one that each body may always have.
 pub const CHUNKS_AHEAD_MAX: usize = 16;
 /// Bytes of a zone: a bucket, a separator and a prefix of a key.

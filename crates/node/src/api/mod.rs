@@ -42,6 +42,7 @@ use crate::group::watch::{Watch, WatchError, WatchFrom};
 use crate::group::write::accept::WriteRequest;
 use crate::group::write::ack::Written;
 use crate::host::keys::{BodyKey, Secret};
+use crate::host::memory::{Reservation, Transfer};
 use crate::jobs;
 use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
@@ -339,6 +340,11 @@ impl Node {
     #[must_use]
     pub fn memory(&self) -> &crate::host::memory::Memory {
         &self.group().host.memory
+    }
+
+    /// Reserves memory for a transfer to or from a bucket, including the shards of the bucket's erasure code.
+    pub async fn reserve(&self, bucket: &str, transfer: Transfer) -> Result<Reservation, WriteError> {
+        self.group().blobs.reserve(bucket, transfer).await
     }
 
     /// Its counters.

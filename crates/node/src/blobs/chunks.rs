@@ -46,7 +46,7 @@ impl Blobs {
 
     /// The bytes of a chunk, for another member.
     pub(crate) async fn give_chunk(&self, chunk: WireChunk) -> Result<Bytes, ChunkError> {
-        let found = self.vault.get_named(chunk.name(), chunk.chunk.len).await;
+        let found = self.vault.get_tagged(chunk.name(), chunk.chunk.len).await;
         if matches!(found, Err(VaultError::Damaged(_))) {
             self.health.suspect(chunk);
         }

@@ -70,7 +70,7 @@ impl Blobs {
         wanted: Range<usize>,
         whereabouts: &Whereabouts,
     ) -> Result<Bytes, BodyError> {
-        let local = match self.vault.get_named(chunk.name(), chunk.chunk.len).await {
+        let local = match self.read_local(chunk, whereabouts).await {
             Ok(bytes) => return Ok(bytes.slice(wanted)),
             Err(error) => error,
         };
@@ -100,6 +100,23 @@ impl Blobs {
             let _ = blocking(move || blobs.cache.insert(round, (chunk.placement, chunk.index, start), &bytes)).await;
         }
         Ok(fetched.slice(wanted.start - start..wanted.end - start))
+    }
+
+    /// The local copy. Finding that there is none takes a response from every disk, so where shards or pieces are expected,
+    /// those are read too if a disk is slow.
+    async fn read_local(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
+        let local = self.vault.get_tagged(chunk.name(), chunk.chunk.len);
+        if whereabouts.shards.lock().is_empty() && whereabouts.pieces.lock().is_empty() {
+            return local.await;
+        }
+        let elsewhere = async {
+            tokio::time::sleep(HEDGE_MIN).await;
+            self.fetch(chunk, None, whereabouts).await
+        };
+        tokio::select! {
+            local = local => local,
+            Ok(bytes) = elsewhere => Ok(bytes),
+        }
     }
 
     /// The cache gives way long before writes are refused.
@@ -153,6 +170,7 @@ impl Blobs {
                     });
                     return Ok(bytes);
                 }
+                failures.outages.lock().extend(self.vault.outage());
                 if !failures.outages.lock().is_empty() {
                     let mut outages = failures.outages.into_inner();
                     outages.sort();
@@ -363,6 +381,9 @@ pub(super) async fn hedged<T>(
     let (mut waiting, mut running, mut values) = (sources.into_iter(), FuturesUnordered::new(), Vec::new());
     let (mut more, mut hedge) = (needed, Duration::ZERO);
     while values.len() < needed {
+        if values.len() + running.len() + waiting.len() < needed {
+            return None;
+        }
         for (delay, read) in waiting.by_ref().take(more) {
             hedge = delay;
             running.push(read);
@@ -393,5 +414,13 @@ mod tests {
             (never, async { panic!("one source too many was asked") }.boxed()),
         ];
         assert_eq!(hedged(sources, 1, |_, _| false).await, Some(vec![7]));
+    }
+
+    #[tokio::test]
+    async fn a_silent_source_is_not_awaited_if_it_cannot_make_enough() {
+        let never = Duration::from_secs(3600);
+        let sources: Vec<Source<'_, u8>> =
+            vec![(never, std::future::pending().boxed()), (never, async { None }.boxed())];
+        assert_eq!(hedged(sources, 2, |_, _| false).await, None);
     }
 }

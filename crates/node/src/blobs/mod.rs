@@ -35,7 +35,9 @@ use types::ReplicaId;
 use types::limits::BODIES_MAX;
 use types::state::{ReadError, StateRead};
 
+use crate::error::WriteError;
 use crate::host::Host;
+use crate::host::memory::{Reservation, Transfer};
 use crate::net::Links;
 use cache::ChunkCache;
 use health::Health;
@@ -44,6 +46,7 @@ use renew::Placed;
 use shards::layout::{Layout, Roster};
 use surplus::Fence;
 use topology::Stripe;
+use types::Timestamp;
 use vaults::Vaults;
 
 pub(crate) use chunks::ChunkError;
@@ -72,6 +75,8 @@ pub(crate) struct Blobs {
     pub(crate) health: Health,
     fence: Fence,
     slow_members: shards::SlowMembers,
+    /// Whether the node had several disks when a roster was last read, and since when.
+    several_disks: Mutex<(bool, Timestamp)>,
     pub(crate) pauses: Pauses,
     /// Read-locked while a chunk is written again (`erased.rs`).
     rewrites: RwLock<()>,
@@ -85,7 +90,9 @@ impl Blobs {
         membership: watch::Receiver<Arc<Membership>>,
         (replica, catalog): (ReplicaId, Catalog),
     ) -> Self {
+        vault.set_tag_secret(&host.keys.tag_secret);
         Self {
+            several_disks: Mutex::new((vault.configured_disks() > 1, Timestamp::ZERO)),
             chunks_ahead: Arc::new(Semaphore::new(host.memory.plan().chunks_ahead)),
             replica,
             catalog,
@@ -161,8 +168,30 @@ impl Blobs {
     /// The members of an epoch, as holders of shards.
     pub(crate) fn roster(&self, rows: &dyn StateRead, membership: &Membership) -> Result<Roster, ReadError> {
         // The disks of another node are unknown, so a member that is about to be alone gets full copies.
-        let disks = if membership.members == [self.replica] { self.vault.configured_disks() } else { 1 };
-        Roster::read(rows, membership, disks)
+        if membership.members != [self.replica] {
+            return Roster::read(rows, membership, 1);
+        }
+        // A second disk turns copies into shards. Like any change of the roster, that must settle before a pass deletes.
+        let (disks, since) = {
+            let (mut known, disks) = (self.several_disks.lock(), self.vault.configured_disks());
+            if known.0 != (disks > 1) {
+                *known = (disks > 1, self.host.cluster_clock.now());
+            }
+            (disks, known.1)
+        };
+        let mut roster = Roster::read(rows, membership, disks)?;
+        roster.since = roster.since.max(since);
+        Ok(roster)
+    }
+
+    /// Reserves memory for a transfer to or from a bucket, including the shards of its code.
+    pub(crate) async fn reserve(&self, bucket: &str, transfer: Transfer) -> Result<Reservation, WriteError> {
+        let code = if transfer.is_large() { self.code(bucket) } else { None };
+        self.host.memory.reserve_coded(transfer, code).await
+    }
+
+    fn code(&self, bucket: &str) -> Option<(u8, u8)> {
+        self.layout(bucket).ok().flatten().map(|layout| layout.code)
     }
 
     fn with_rows<T>(&self, read: impl Fn(&dyn StateRead) -> Result<T, ReadError>) -> Result<T, ReadError> {

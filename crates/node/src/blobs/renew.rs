@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
-use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, PLACEMENT_AGE_NS_MAX};
+use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Body, Placement, PlacementId};
 use types::storage::VaultState;
 use types::transaction::Operation;
@@ -22,6 +22,9 @@ use super::topology::Stripe;
 use super::vaults::Vaults;
 use crate::error::WriteError;
 use crate::net::requests::WireChunk;
+
+/// Chunks of one body that are copied to new members at once.
+const COPIES_AT_ONCE: usize = 4;
 
 /// No command may name a body that was placed longer ago.
 const NAMED_WITHIN: Duration = Duration::from_nanos(PLACEMENT_AGE_NS_MAX);
@@ -211,7 +214,7 @@ impl<'a> Named<'a> {
                 blobs.store((to, bucket), (body.id, body.placed_at, index), bytes).await.map(drop)
             };
             let again = stream::iter((0..).take(body.chunks.len())).map(again);
-            again.buffer_unordered(BODY_CHUNKS_IN_FLIGHT_MAX).try_collect::<()>().await?;
+            again.buffer_unordered(COPIES_AT_ONCE).try_collect::<()>().await?;
             if let Some(at) = blobs.placed.0.lock().get_mut(&body.id) {
                 (at.epoch, at.stripe) = (epoch, new);
             }

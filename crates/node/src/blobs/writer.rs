@@ -21,6 +21,7 @@ use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::keys::{BodyKey, ClusterKey, random};
+use crate::host::memory::{Reservation, Transfer};
 use crate::net::requests::WireChunk;
 
 /// What a finished body is: where its bytes are, and what they are.
@@ -111,6 +112,12 @@ impl BodyWriter {
     /// Names the access key that uploads. Keys share narrow links equally.
     pub fn set_principal(&mut self, principal: &str) {
         principal.clone_into(&mut self.principal);
+    }
+
+    /// Reserves the memory for receiving a body of this length.
+    pub fn reserve(&self, len: u64) -> impl Future<Output = Result<Reservation, WriteError>> + use<> {
+        let (blobs, bucket) = (self.blobs.clone(), self.bucket.clone());
+        async move { blobs.reserve(&bucket, Transfer::Upload(len)).await }
     }
 
     /// Takes the next bytes. Waits while the disk is behind.
@@ -316,12 +323,14 @@ impl BodyWriter {
     /// Room for one more chunk on its way; waits for those before it where there is none. Gives the permit to be
     /// ahead, where the chunk is not the only one.
     async fn room(&mut self) -> Result<Option<OwnedSemaphorePermit>, WriteError> {
+        let shards_len = self.blobs.code(&self.bucket).map_or(0, |code| Transfer::Upload(u64::MAX).shards_len(code));
+        let permits = u32::try_from(1 + shards_len.div_ceil(CHUNK_LEN as u64)).unwrap_or(u32::MAX);
         loop {
             if self.flying.is_empty() {
                 return Ok(None);
             }
             if self.flying.len() < BODY_CHUNKS_IN_FLIGHT_MAX
-                && let Ok(permit) = self.blobs.chunks_ahead.clone().try_acquire_owned()
+                && let Ok(permit) = self.blobs.chunks_ahead.clone().try_acquire_many_owned(permits)
             {
                 return Ok(Some(permit));
             }

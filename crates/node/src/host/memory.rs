@@ -110,6 +110,23 @@ impl Transfer {
         };
         u32::try_from(len).unwrap_or(u32::MAX)
     }
+
+    pub(crate) fn is_large(self) -> bool {
+        let (Self::Upload(len) | Self::Download(len) | Self::Copy(len)) = self;
+        len > INLINE_BODY_LEN_MAX as u64
+    }
+
+    /// What an erasure code adds to [`Transfer::held_len`].
+    pub(crate) fn shards_len(self, code @ (data, parity): (u8, u8)) -> u64 {
+        let chunk = CHUNK_LEN as u64;
+        match self {
+            // The shards of the chunk that is being written, and the requests that carry them.
+            Self::Upload(len) => 2 * len.min(chunk) * (u64::from(data) + u64::from(parity)) / u64::from(data.max(1)),
+            // The shards of the chunks that are being decoded.
+            Self::Download(len) => len.min(2 * chunk),
+            Self::Copy(len) => Self::Upload(len).shards_len(code) + Self::Download(len).shards_len(code),
+        }
+    }
 }
 
 /// The pool that transfers reserve their buffers from.
@@ -146,11 +163,21 @@ impl Memory {
 
     /// Reserves memory for a transfer. Requests wait in order of arrival, and get `SlowDown` after ten seconds.
     pub async fn reserve(&self, transfer: Transfer) -> Result<Reservation, WriteError> {
-        let (share, len) = match transfer {
-            Transfer::Upload(len) | Transfer::Copy(len) => (&self.uploads, len),
-            Transfer::Download(len) => (&self.downloads, len),
-        };
-        let (is_large, held) = (len > INLINE_BODY_LEN_MAX as u64, transfer.held_len());
+        self.reserve_coded(transfer, None).await
+    }
+
+    /// The same for a body that is stored as shards. A transfer that needs more than its share gets all of that.
+    pub(crate) async fn reserve_coded(
+        &self,
+        transfer: Transfer,
+        code: Option<(u8, u8)>,
+    ) -> Result<Reservation, WriteError> {
+        let share = if matches!(transfer, Transfer::Download(_)) { &self.downloads } else { &self.uploads };
+        let (is_large, mut held) = (transfer.is_large(), transfer.held_len());
+        if let Some(code) = code {
+            let len = (u64::from(held) + transfer.shards_len(code)).min(self.plan.share_len() as u64);
+            held = u32::try_from(len).unwrap_or(held);
+        }
         if !is_large && let Ok(permit) = Arc::clone(&self.pool).try_acquire_many_owned(held) {
             return Ok(Reservation { _permits: [Some(permit), None, None] });
         }

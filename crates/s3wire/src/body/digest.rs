@@ -1,4 +1,4 @@
-//! The digests of a body. They are computed together, or in two *lanes* that run in parallel.
+//! The digests of a body. A large body has its MD5 computed apart from the others, in `md5_pool`.
 
 use aws_lc_rs::digest as lc;
 use md5::{Digest as _, Md5};
@@ -23,7 +23,7 @@ impl DigestChoice {
         self.payload_sha256 || self.checksum == Some(ChecksumAlgorithm::Sha256)
     }
 
-    /// Whether a slow hash is needed besides MD5, which then gets a lane of its own.
+    /// Whether a slow hash is needed besides MD5, which then runs on a blocking thread.
     pub(crate) fn is_heavy(self) -> bool {
         use ChecksumAlgorithm::{Md5, Sha1, Sha512};
         self.sha256() || matches!(self.checksum, Some(Sha1 | Sha512 | Md5))
@@ -110,11 +110,6 @@ impl Hashes {
     /// MD5 and all hashes in `wanted`.
     pub fn all(wanted: DigestChoice) -> Self {
         Self { md5: Some(Md5::new()), ..Self::without_md5(wanted) }
-    }
-
-    /// MD5 alone.
-    pub(crate) fn md5_only() -> Self {
-        Self { md5: Some(Md5::new()), sha256: None, rare: None, crc: None }
     }
 
     /// All but MD5.
@@ -211,17 +206,16 @@ mod tests {
         }
     }
 
-    #[test]
-    fn two_lanes_give_what_one_gives() {
-        for algorithm in ALGORITHMS {
-            let wanted = DigestChoice { payload_sha256: true, checksum: Some(algorithm) };
-            let together = digest(wanted, b"some bytes");
-            let mut apart = Digests::default();
-            for mut lane in [Hashes::md5_only(), Hashes::without_md5(wanted)] {
-                lane.update(b"some bytes");
-                lane.finish(wanted, &mut apart);
+    #[tokio::test]
+    async fn a_large_body_gets_the_digests_that_a_small_one_would() {
+        let bytes: bytes::Bytes = (0..crate::limits::HASH_BATCH_LEN + 1000).map(|at| (at % 251) as u8).collect();
+        for (algorithm, payload_sha256) in ALGORITHMS.into_iter().zip([false, true].into_iter().cycle()) {
+            let wanted = DigestChoice { payload_sha256, checksum: Some(algorithm) };
+            let mut hasher = crate::body::Hasher::new(wanted);
+            for piece in [bytes.slice(..bytes.len() - 7), bytes.slice(bytes.len() - 7..)] {
+                hasher.push(piece).await.expect("the runtime is running");
             }
-            assert_eq!(apart, together);
+            assert_eq!(hasher.finish().await.ok(), Some(digest(wanted, &bytes)));
         }
     }
 }

@@ -10,6 +10,7 @@ mod digest;
 mod expected;
 mod form;
 mod inbound;
+mod md5_pool;
 mod raw;
 mod reader;
 mod sink;

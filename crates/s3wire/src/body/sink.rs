@@ -1,5 +1,5 @@
 //! Stores a body as it is received. A small body stays in memory and travels in its command. A larger one goes to the vaults, while
-//! blocking threads hash it.
+//! other threads hash it.
 
 use bytes::Bytes;
 use node::{BodyWriter, Node, PlacedBody, WriteError};
@@ -8,6 +8,7 @@ use types::limits::INLINE_BODY_LEN_MAX;
 use types::object::{Body, SealedKey};
 
 use super::digest::Hashes;
+use super::md5_pool::PooledMd5;
 use super::{DigestChoice, Digests, Keystream};
 use crate::limits::HASH_BATCH_LEN;
 
@@ -66,11 +67,13 @@ pub struct Encrypting {
     inner: Sink,
 }
 
-/// Hashes a body in batches on blocking threads.
+/// Hashes a body in batches, beside the task that receives it.
 pub struct Hasher {
     batch: Vec<Bytes>,
     batch_len: usize,
-    lanes: Vec<Lane>,
+    md5: PooledMd5,
+    /// The hashes besides MD5.
+    others: Lane,
     wanted: DigestChoice,
 }
 
@@ -175,7 +178,13 @@ impl Placing {
 impl Hasher {
     /// Computes the MD5, and the digests in `wanted`.
     pub fn new(wanted: DigestChoice) -> Self {
-        Self { batch: Vec::new(), batch_len: 0, lanes: Lane::of(wanted), wanted }
+        Self {
+            batch: Vec::new(),
+            batch_len: 0,
+            md5: PooledMd5::new(),
+            others: Lane::Idle(Box::new(Hashes::without_md5(wanted))),
+            wanted,
+        }
     }
 
     /// Hashes the next bytes.
@@ -185,15 +194,17 @@ impl Hasher {
         if self.batch_len >= HASH_BATCH_LEN { self.hash_batch().await } else { Ok(()) }
     }
 
-    /// Waits for the previous batch, which bounds the memory in use, and then hands this batch to the lanes.
+    /// Waits for the earlier batches, which bounds the memory in use, and then hands this batch on.
     async fn hash_batch(&mut self) -> Result<(), WriteError> {
         self.batch_len = 0;
         let batch = core::mem::take(&mut self.batch);
-        let last = self.lanes.len() - 1;
-        for lane in &mut self.lanes[..last] {
-            lane.start(batch.clone()).await?;
+        match &mut self.others {
+            // A CRC of one batch takes less time than a switch to another thread.
+            Lane::Idle(hashes) if !self.wanted.is_heavy() => batch.iter().for_each(|bytes| hashes.update(bytes)),
+            others => others.start(batch.clone()).await?,
         }
-        self.lanes[last].start(batch).await
+        self.md5.push(batch).await;
+        Ok(())
     }
 
     /// Returns the digests of all bytes.
@@ -201,10 +212,8 @@ impl Hasher {
         if !self.batch.is_empty() {
             self.hash_batch().await?;
         }
-        let mut digests = Digests::default();
-        for lane in self.lanes {
-            lane.finish().await?.finish(self.wanted, &mut digests);
-        }
+        let mut digests = Digests { md5: self.md5.finish().await, ..Digests::default() };
+        self.others.finish().await?.finish(self.wanted, &mut digests);
         Ok(digests)
     }
 }
@@ -220,16 +229,6 @@ enum Lane {
 }
 
 impl Lane {
-    /// MD5 is the slowest hash, so other slow hashes run in a second lane.
-    fn of(wanted: DigestChoice) -> Vec<Self> {
-        if wanted.is_heavy() {
-            let lanes = [Hashes::md5_only(), Hashes::without_md5(wanted)];
-            lanes.into_iter().map(|hashes| Self::Idle(Box::new(hashes))).collect()
-        } else {
-            vec![Self::Idle(Box::new(Hashes::all(wanted)))]
-        }
-    }
-
     async fn start(&mut self, batch: Vec<Bytes>) -> Result<(), WriteError> {
         let mut hashes = core::mem::replace(self, Self::Lost).finish().await?;
         *self = Self::Busy(spawn_blocking(move || {

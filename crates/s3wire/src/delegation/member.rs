@@ -12,7 +12,6 @@ use futures::StreamExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use node::grant::{KeyBytes, Segments};
-use node::memory::Transfer;
 use node::{BodyError, BodyWriter, Node};
 use parking_lot::Mutex;
 use s3s::{Body, S3Result};
@@ -128,7 +127,7 @@ impl Delegate {
                     let grant = grant.filter(|_| self.offer.has_vaults);
                     pending.push_back((chunk, grant.is_some()));
                     if grant.is_none() && memory.is_none() {
-                        memory = Some(node.memory().reserve(Transfer::Upload(len)).await.map_err(failed)?);
+                        memory = Some(writer.reserve(len).await.map_err(failed)?);
                     }
                     channel.send(Destination { grant, may_overlap: !writer.is_aging() }).await?;
                 }
@@ -147,7 +146,7 @@ impl Delegate {
                 UploadCall::Fail(failure) => return Err(failure.into()),
             }
             if needs_memory {
-                memory = Some(node.memory().reserve(Transfer::Upload(len)).await.map_err(failed)?);
+                memory = Some(writer.reserve(len).await.map_err(failed)?);
             }
         }
     }
@@ -158,7 +157,6 @@ impl Delegate {
     /// `customer_key` gives the SSE-C key of a range of the object, and the range's offset in that keystream.
     pub fn download(
         self: &Arc<Self>,
-        node: Node,
         (segments, len): (Segments, u64),
         customer_key: impl Fn(Range<u64>) -> Result<Option<(KeyBytes, u64)>, BodyError> + Send + Sync + 'static,
     ) -> Body {
@@ -181,7 +179,7 @@ impl Delegate {
                 match call {
                     DownloadCall::Describe(number) => channel.send(describe(number).map_err(unreadable)).await?,
                     DownloadCall::Read(number) => {
-                        let memory = node.memory().reserve(Transfer::Download(len)).await;
+                        let memory = segments.reserve(len).await;
                         let read = match &memory {
                             Ok(_) => segments.read(number).await.map(StoredBytes).map_err(unreadable),
                             Err(error) => Err(error::write(error).into()),

@@ -1,7 +1,8 @@
 //! The files of one vault directory. Every function blocks.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{LazyLock, Weak};
@@ -10,7 +11,8 @@ use bytes::Bytes;
 
 use super::calls::Call;
 use super::name::Name;
-use super::{SHARD_LEN_MAX, VaultError, io_failed, prepare};
+use super::tag::TagKey;
+use super::{SHARD_LEN_MAX, VaultError, direct, io_failed, prepare};
 
 const CHECKSUM_LEN: usize = 32;
 
@@ -18,9 +20,9 @@ const CHECKSUM_LEN: usize = 32;
 static PROCESS: LazyLock<u32> = LazyLock::new(rand::random);
 static STAGED: AtomicU32 = AtomicU32::new(0);
 
-/// Writes a file durably. The bytes are borrowed only while they are copied, so a disk that hangs in `open` or `fsync` does
+/// Writes a file durably. The bytes are borrowed only while they are written, so a disk that hangs in `open` or `fsync` does
 /// not keep them in memory.
-pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>) -> Result<(), VaultError> {
+pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>, key: Option<&TagKey>) -> Result<(), VaultError> {
     let path = name.path();
     let number = u64::from(*PROCESS) << 32 | u64::from(STAGED.fetch_add(1, Ordering::Relaxed));
     let (file, staged) = (folder.join(&path), folder.join(format!("{path}#{number}")));
@@ -38,9 +40,11 @@ pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>) -> Result<()
         };
         // The caller has gone, and does not look at the result.
         let Some(bytes) = bytes.upgrade() else { return fs::remove_file(&staged) };
-        open.write_all(&bytes)?;
-        if let Name::Shard(_) = name {
-            open.write_all(&checksum(&path, &bytes))?;
+        direct::write_all(&open, &bytes)?;
+        match (name, key) {
+            (Name::Shard(_), _) => open.write_all(&checksum(&path, &bytes))?,
+            (Name::Chunk(name), Some(key)) => key.attach(&open, &name.digest, &bytes),
+            (Name::Chunk(_), None) => {}
         }
         drop(bytes);
         open.sync_all()?;
@@ -53,8 +57,9 @@ pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>) -> Result<()
     })
 }
 
-/// Reads and verifies a file, whose contents must have `len` bytes if that is given.
-pub(super) fn read(folder: &Path, name: Name, len: Option<u64>) -> Result<Bytes, VaultError> {
+/// Reads and verifies a file, whose contents must have `len` bytes if that is given. With a `key`, a valid tag stands in for
+/// the digest of a chunk.
+pub(super) fn read(folder: &Path, name: Name, len: Option<u64>, key: Option<&TagKey>) -> Result<Bytes, VaultError> {
     let path = name.path();
     let file = folder.join(&path);
     let failed = |error: io::Error| match error.kind() {
@@ -69,9 +74,19 @@ pub(super) fn read(folder: &Path, name: Name, len: Option<u64>) -> Result<Bytes,
         return Err(damaged());
     }
     let mut bytes = Vec::with_capacity(usize::try_from(file_len).unwrap_or(0));
-    open.take(file_len).read_to_end(&mut bytes).map_err(failed)?;
+    // `read_to_end` would begin with small reads.
+    while (bytes.len() as u64) < file_len {
+        match rustix::io::read(&open, rustix::buffer::spare_capacity(&mut bytes)) {
+            Ok(0) => return Err(damaged()),
+            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Err(errno) => return Err(failed(errno.into())),
+        }
+    }
     let is_intact = match name {
-        Name::Chunk(name) => *blake3::hash(&bytes).as_bytes() == name.digest,
+        Name::Chunk(name) => match key {
+            Some(key) => key.verify(&open, &name.digest, &bytes),
+            None => blake3::hash(&bytes) == name.digest,
+        },
         Name::Shard(_) => {
             let stored = bytes.split_off(bytes.len().saturating_sub(CHECKSUM_LEN));
             !bytes.is_empty() && stored == checksum(&path, &bytes)
@@ -83,6 +98,11 @@ pub(super) fn read(folder: &Path, name: Name, len: Option<u64>) -> Result<Bytes,
 pub(super) fn contains(folder: &Path, name: Name) -> Result<bool, VaultError> {
     let file = folder.join(name.path());
     file.try_exists().map_err(|error| io_failed(&file, &error))
+}
+
+/// The device and inode, which are the same under every path that leads to this directory.
+pub(super) fn identity(folder: &Path) -> io::Result<(u64, u64)> {
+    fs::metadata(folder).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 /// Names and lengths of the files under a prefix. With `removes_stale`, also removes what a crash left half written.
@@ -104,8 +124,12 @@ pub(super) fn list(
         let entry = entry.map_err(|error| io_failed(&directory, &error))?;
         let path = format!("{prefix:02x}/{}", entry.file_name().to_string_lossy());
         if let Some(name) = Name::from_path(&path) {
-            // A file that was removed meanwhile has no metadata.
-            files.extend(entry.metadata().ok().map(|metadata| (name, contents_len(name, metadata.len()))));
+            match entry.metadata() {
+                Ok(metadata) => files.push((name, contents_len(name, metadata.len()))),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                // A drain or an erasure would otherwise end with this file still there.
+                Err(error) => return Err(io_failed(&entry.path(), &error)),
+            }
         } else if removes_stale && is_stale(&path) {
             // The next listing tries again.
             let _ = fs::remove_file(entry.path());

@@ -19,6 +19,8 @@ use crate::marker::{Marker, MarkerError};
 
 /// The vault directory on a disk.
 pub(super) const VAULT: &str = "vault";
+/// Why a marker is locked.
+pub(super) const IN_USE: &str = "it is in use by another process, or by this node under another path";
 /// The file that test writes go to.
 const PROBE: &str = "probe";
 /// Between two test writes on a healthy disk. Reading the marker is served from memory, and does not notice a dead device.
@@ -261,10 +263,7 @@ impl Disk {
         let failed = |error: io::Error| (DiskCondition::Failed, format!("its marker cannot be locked: {error}"));
         let file = File::open(self.path.join(Marker::NAME)).map_err(failed)?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(rustix::io::Errno::WOULDBLOCK) => {
-                let reason = "it is in use by another process, or by this node under another path";
-                return Err((DiskCondition::Foreign, reason.to_owned()));
-            }
+            Err(rustix::io::Errno::WOULDBLOCK) => return Err((DiskCondition::Foreign, IN_USE.to_owned())),
             locked => locked.map_err(|errno| failed(errno.into()))?,
         }
         let mut lock = self.lock.lock();

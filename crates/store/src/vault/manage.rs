@@ -1,6 +1,7 @@
 //! Adds, drains, replaces and removes disks while the vault is in use, and reports on them. The changes block.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -9,18 +10,19 @@ use std::sync::atomic::Ordering;
 use types::limits::CHUNK_LEN;
 
 use super::calls::Call;
-use super::disk::{Disk, VAULT};
-use super::registry::{Registry, Role};
+use super::disk::{Disk, IN_USE, VAULT};
+use super::registry::{DiskId, Entry, Registry, Role};
 use super::status::{DiskStatus, DrainStatus};
 use super::volume::Volume;
-use super::{Vault, VaultError, io_failed, prepare};
-use crate::marker::{Marker, MarkerError};
+use super::{Vault, VaultError, directory, io_failed, prepare};
+use crate::marker::Marker;
 
 /// The most disks of one node.
 pub const DISKS_MAX: usize = 64;
 /// Removed paths that are remembered.
 const REMOVED_MAX: usize = 256;
 const PATH_LEN_MAX: usize = 1024;
+const MARKER_LEN_MAX: u64 = 256;
 
 /// Why the set of disks was not changed.
 #[derive(Debug, thiserror::Error)]
@@ -107,12 +109,14 @@ impl Vault {
         self.volumes.all().iter().filter_map(|volume| volume.disk.as_ref()).for_each(|disk| disk.close());
     }
 
-    /// Removes the markers of the disks of a vault that is about to be deleted, so that another one can use them.
+    /// Empties the disks of a vault that is about to be deleted, so that another one can use them.
     pub fn release_disks(folder: &Path) -> Result<(), VaultError> {
         let Some(registry) = Registry::load(folder)? else { return Ok(()) };
-        for (path, _) in &registry.disks {
-            if let Ok(Ok(())) = registry.marker().check_directory(path) {
-                fs::remove_file(path.join(Marker::NAME)).map_err(|error| io_failed(path, &error))?;
+        for Entry { path, id, .. } in &registry.disks {
+            if let Ok(Ok(())) = registry.marker(*id).check_directory(path) {
+                let removed =
+                    fs::remove_dir_all(path.join(VAULT)).and_then(|()| fs::remove_file(path.join(Marker::NAME)));
+                removed.map_err(|error| io_failed(path, &error))?;
             }
         }
         Ok(())
@@ -139,7 +143,7 @@ impl Vault {
         let path = normalize(path)?;
         let mut registry = self.volumes.registry.lock();
         let volume = self.find(&path)?;
-        self.record(&mut registry, &path, Role::Draining)?;
+        self.record(&mut registry, &path, Role::Draining, None)?;
         volume.drain.lock().get_or_insert_with(DrainStatus::default);
         self.volumes.changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
@@ -153,22 +157,24 @@ impl Vault {
         if !force && !volume.drain.lock().as_ref().is_some_and(|drain| drain.is_done) {
             return Err(DiskError::NotDrained(path));
         }
-        self.record(&mut registry, &path, Role::Removed)?;
+        self.record(&mut registry, &path, Role::Removed, None)?;
         self.swap(Some(&volume), None);
         Ok(())
     }
 
-    /// Takes the empty directory at the path of a lost or drained disk into service in its place.
+    /// Takes the directory at the path of a lost disk into service in its place. It is empty, or another disk of this node.
     pub fn replace_disk(&self, path: &Path) -> Result<(), DiskError> {
         let path = normalize(path)?;
         let mut registry = self.volumes.registry.lock();
         let (old, known) = (self.find(&path)?, registry.clone().unwrap_or_else(Registry::new));
-        let disk = self.volumes.new_disk(&path, &known);
-        run(&disk, |disk, call| match disk.marker.check_directory(&disk.path) {
-            Ok(Ok(())) => Err(DiskError::InService(disk.path.clone())),
-            _ => initialize(disk, call),
+        let (id, data) = (rand::random(), self.volumes.folder().to_owned());
+        let present = old.disk.as_ref().map(|disk| disk.marker.clone());
+        let disk = self.volumes.new_disk(&path, known.marker(id));
+        run(&disk, move |disk, call| match present.map(|marker| marker.check_directory(&disk.path)) {
+            Some(Ok(Ok(()))) => Err(DiskError::InService(disk.path.clone())),
+            _ => initialize(disk, &known, &data, call),
         })?;
-        self.record(&mut registry, &path, Role::Active).inspect_err(|_| disk.close())?;
+        self.record(&mut registry, &path, Role::Active, Some(id)).inspect_err(|_| disk.close())?;
         self.swap(Some(&old), Some(Volume::on_disk(disk, false)));
         Ok(())
     }
@@ -176,7 +182,7 @@ impl Vault {
     fn add(&self, path: &Path, creates: bool) -> Result<(), DiskError> {
         let mut registry = self.volumes.registry.lock();
         if let Ok(volume) = self.find(path) {
-            self.record(&mut registry, path, Role::Active)?;
+            self.record(&mut registry, path, Role::Active, None)?;
             // A new volume, so that a pass that began during the drain cannot declare a later drain done.
             let resumed = volume.disk.clone().filter(|_| volume.is_draining()).map(|disk| Volume::on_disk(disk, false));
             let mut disks = self.volumes.disks.write();
@@ -190,15 +196,18 @@ impl Vault {
         let known = registry.clone().unwrap_or_else(Registry::new);
         // The owner is durable before any marker names it.
         known.save(self.volumes.folder())?;
-        let disk = self.volumes.new_disk(path, registry.insert(known));
+        *registry = Some(known.clone());
+        let (id, data) = (rand::random(), self.volumes.folder().to_owned());
+        let disk = self.volumes.new_disk(path, known.marker(id));
         run(&disk, move |disk, call| {
             if creates {
                 fs::create_dir_all(&disk.path).map_err(|error| unusable(&disk.path, &error))?;
                 disk.path.parent().map_or(Ok(()), prepare::sync).map_err(|error| unusable(&disk.path, &error))?;
             }
-            initialize(disk, call)
+            check_no_foreign_bodies(&disk.path, &data, call)?;
+            initialize(disk, &known, &data, call)
         })?;
-        self.record(&mut registry, path, Role::Active).inspect_err(|_| disk.close())?;
+        self.record(&mut registry, path, Role::Active, Some(id)).inspect_err(|_| disk.close())?;
         self.swap(None, Some(Volume::on_disk(disk, false)));
         Ok(())
     }
@@ -221,13 +230,19 @@ impl Vault {
         self.volumes.disks.read().iter().find(is_it).cloned().ok_or_else(|| DiskError::Unknown(path.to_owned()))
     }
 
-    fn record(&self, registry: &mut Option<Registry>, path: &Path, role: Role) -> Result<(), DiskError> {
+    fn record(
+        &self,
+        registry: &mut Option<Registry>,
+        path: &Path,
+        role: Role,
+        id: Option<DiskId>,
+    ) -> Result<(), DiskError> {
         let mut next = registry.clone().unwrap_or_else(Registry::new);
-        let removed: Vec<_> = (0..next.disks.len()).filter(|index| next.disks[*index].1 == Role::Removed).collect();
+        let removed: Vec<_> = (0..next.disks.len()).filter(|index| next.disks[*index].role == Role::Removed).collect();
         if removed.len() >= REMOVED_MAX {
             next.disks.remove(removed[0]);
         }
-        next.set(path, role);
+        next.set(path, role, id);
         next.save(self.volumes.folder())?;
         *registry = Some(next);
         Ok(())
@@ -258,33 +273,66 @@ fn run(
     result.unwrap_or_else(|error| Err(unusable(&disk.path, &error))).inspect_err(|_| disk.close())
 }
 
-/// Marks a directory as this node's disk, unless it is one, and checks it. The marker is written last.
-fn initialize(disk: &Disk, call: &Call) -> Result<(), DiskError> {
+/// Marks a directory as a disk of this node, and checks it. The marker is written last.
+fn initialize(disk: &Disk, registry: &Registry, data_vault: &Path, call: &Call) -> Result<(), DiskError> {
     let (path, folder) = (&disk.path, disk.path.join(VAULT));
-    let failed = |error: std::io::Error| unusable(path, &error);
+    let failed = |error: io::Error| unusable(path, &error);
     if !fs::metadata(path).map_err(failed)?.is_dir() {
         return Err(unusable(path, &"it is not a directory"));
     }
-    match disk.marker.check_directory(path).map_err(failed)? {
-        Ok(()) => {}
-        Err(MarkerError::Foreign) => {
-            let reason =
-                "its marker is damaged or belongs to another data directory; empty it if its contents are not needed";
-            return Err(unusable(path, &reason));
+    check_not_alias(path, data_vault)?;
+    match File::open(path.join(Marker::NAME)) {
+        Ok(marker) => {
+            let mut found = Vec::new();
+            (&marker).take(MARKER_LEN_MAX).read_to_end(&mut found).map_err(failed)?;
+            if !registry.owns(&found) {
+                let reason = "its marker is damaged or belongs to another data directory; empty it if its contents are \
+                              not needed";
+                return Err(unusable(path, &reason));
+            }
+            if marker.try_lock().is_err() {
+                return Err(unusable(path, &IN_USE));
+            }
         }
-        Err(MarkerError::Missing) => {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
             if !files::is_empty(path, &[VAULT]).map_err(failed)? {
                 return Err(unusable(path, &"it is not empty"));
             }
             DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
             prepare::make(&folder).map_err(failed)?;
-            call.progress();
-            disk.marker.write_directory(path).map_err(failed)?;
         }
+        Err(error) => return Err(failed(error)),
     }
+    call.progress();
+    disk.marker.write_directory(path).map_err(failed)?;
     call.progress();
     disk.check(call);
     disk.fault().map_or(Ok(()), |(_, reason)| Err(unusable(path, &reason)))
+}
+
+/// Through a link or a bind mount, every file would seem to be there twice, and one "duplicate" would be removed.
+fn check_not_alias(path: &Path, data_vault: &Path) -> Result<(), DiskError> {
+    match (directory::identity(&path.join(VAULT)), directory::identity(data_vault)) {
+        (Ok(one), Ok(other)) if one == other => {
+            Err(unusable(path, &"its `vault` is that of the data directory, through a link or a mount"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Without a marker, the bodies may be another node's, and garbage collection would delete them.
+fn check_no_foreign_bodies(path: &Path, data_vault: &Path, call: &Call) -> Result<(), DiskError> {
+    check_not_alias(path, data_vault)?;
+    let folder = path.join(VAULT);
+    if path.join(Marker::NAME).exists() || !folder.exists() {
+        return Ok(());
+    }
+    for prefix in 0..=u8::MAX {
+        if !directory::list(&folder, prefix, false, call)?.is_empty() {
+            return Err(unusable(path, &"it holds bodies and has no marker; empty it if they are not needed"));
+        }
+    }
+    Ok(())
 }
 
 /// The absolute form of a path. Symbolic links are not resolved: that would hang on a hung disk.

@@ -16,6 +16,7 @@ use types::object::{Chunk, Placement, PlacementId};
 
 mod calls;
 mod collect;
+mod direct;
 mod directory;
 mod disk;
 mod listing;
@@ -26,6 +27,7 @@ mod prepare;
 mod read;
 mod registry;
 mod status;
+mod tag;
 mod volume;
 mod volumes;
 mod write;
@@ -126,6 +128,11 @@ impl Vault {
         Self { reserve_len: len, ..self }
     }
 
+    /// Tags chunks with this secret from now on, for [`Vault::get_tagged`]. Only the first call has an effect.
+    pub fn set_tag_secret(&self, secret: &[u8; 32]) {
+        self.volumes.tag_key.get_or_init(|| Arc::new(tag::TagKey::new(secret)));
+    }
+
     /// Places a chunk of a body, durably. Nobody else may place one of the same placement and index.
     pub async fn put_chunk(
         &self,
@@ -172,12 +179,17 @@ impl Vault {
 
     /// The bytes of the chunk of this name, compared with this length and the digest in the name.
     pub async fn get_named(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
-        read::find(&self.volumes, Name::Chunk(name), Some(len.into())).await
+        read::find(&self.volumes, Name::Chunk(name), Some(len.into()), None).await
+    }
+
+    /// The same, but a valid tag stands in for the digest, which is slower to compute. Scrubs and repair check the digest.
+    pub async fn get_tagged(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
+        read::find(&self.volumes, Name::Chunk(name), Some(len.into()), self.volumes.tag_key.get()).await
     }
 
     /// The bytes of a shard, compared with the checksum that is stored with them.
     pub async fn get_shard(&self, name: PieceName) -> Result<Bytes, VaultError> {
-        read::find(&self.volumes, Name::Shard(name), None).await
+        read::find(&self.volumes, Name::Shard(name), None, None).await
     }
 
     /// Removes a body. What is not there any more is no error; a crash may undo a removal, never more.

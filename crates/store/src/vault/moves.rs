@@ -104,6 +104,10 @@ impl Vault {
         let others = staying.iter().chain(leaving).filter(|volume| volume.folder != kept.folder);
         for volume in others.cloned().collect::<Vec<_>>() {
             if volume.is_healthy() {
+                if volume.identity().await? == kept.identity().await? {
+                    let reason = format!("it is the same directory as {}", kept.folder.display());
+                    return Err(VaultError::Io { file: volume.folder.display().to_string(), reason });
+                }
                 volume.remove([name].into()).await?;
             }
         }
@@ -148,7 +152,7 @@ impl Moved {
 async fn first_good(name: Name, volumes: &[Arc<Volume>]) -> Result<Option<(Arc<Volume>, Bytes)>, VaultError> {
     let mut failure = None;
     for volume in volumes {
-        match volume.read(name, None).await {
+        match volume.read(name, None, None).await {
             Ok(bytes) => return Ok(Some((volume.clone(), bytes))),
             // The file is also missing from a mount point whose disk has just gone.
             Err(VaultError::Missing(_)) => failure = failure.or(volume.check_mounted().await.err()),

@@ -9,20 +9,26 @@ use types::limits::RESERVE_LEN;
 
 use super::VaultError;
 use super::name::Name;
+use super::tag::TagKey;
 use super::volume::Volume;
 use super::volumes::Volumes;
 
 /// Searches for a file while other files are being moved. A file is moved once, so a second search nearly always decides.
 const SEARCHES_MAX: usize = 3;
 
-pub(super) async fn find(volumes: &Volumes, name: Name, len: Option<u64>) -> Result<Bytes, VaultError> {
+pub(super) async fn find(
+    volumes: &Volumes,
+    name: Name,
+    len: Option<u64>,
+    key: Option<&Arc<TagKey>>,
+) -> Result<Bytes, VaultError> {
     let mut searches = 0;
     loop {
         let moves = volumes.moves.load(Ordering::SeqCst);
         let found = if volumes.has_disks() {
-            Box::pin(search(volumes, name, len)).await
+            Box::pin(search(volumes, name, len, key)).await
         } else {
-            volumes.data_directory.read(name, len).await
+            volumes.data_directory.read(name, len, key.cloned()).await
         };
         searches += 1;
         if found.is_ok() || searches == SEARCHES_MAX || volumes.moves.load(Ordering::SeqCst) == moves {
@@ -32,7 +38,12 @@ pub(super) async fn find(volumes: &Volumes, name: Name, len: Option<u64>) -> Res
 }
 
 /// Reads the likeliest volume. After a miss it asks all others at once, so a slow disk delays only its own files.
-async fn search(volumes: &Volumes, name: Name, len: Option<u64>) -> Result<Bytes, VaultError> {
+async fn search(
+    volumes: &Volumes,
+    name: Name,
+    len: Option<u64>,
+    key: Option<&Arc<TagKey>>,
+) -> Result<Bytes, VaultError> {
     let mut readable: Vec<_> = volumes.all().into_iter().filter(|volume| volume.is_readable()).collect();
     volumes.rank(&mut readable, name, RESERVE_LEN);
     let mut readable = readable.into_iter();
@@ -44,9 +55,11 @@ async fn search(volumes: &Volumes, name: Name, len: Option<u64>) -> Result<Bytes
     let mut holders = readable.map(holder).collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
     let mut damage = None;
     while let Some(volume) = next {
-        match volume.read(name, len).await {
+        match volume.read(name, len, key.cloned()).await {
             Ok(bytes) => return Ok(bytes),
             Err(VaultError::Missing(_) | VaultError::Offline(_)) => {}
+            // A failing disk may return errors for files that it never had, which must not pass for damaged copies.
+            Err(VaultError::Io { .. }) if !volume.is_healthy() => {}
             Err(error) => {
                 volumes.note_damaged(name, &volume);
                 damage = Some(error);

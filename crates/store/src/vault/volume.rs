@@ -11,6 +11,7 @@ use super::calls::{Call, Kind};
 use super::disk::{Disk, VAULT};
 use super::name::Name;
 use super::status::DrainStatus;
+use super::tag::TagKey;
 use super::{VaultError, blocking, directory, io_failed, prepare};
 
 pub(super) struct Volume {
@@ -54,14 +55,20 @@ impl Volume {
         self.disk.as_ref().map(|disk| disk.usage.lock().free_len)
     }
 
-    pub(super) async fn write(&self, name: Name, bytes: Bytes, reserve_len: u64) -> Result<(), VaultError> {
+    pub(super) async fn write(
+        &self,
+        name: Name,
+        bytes: Bytes,
+        reserve_len: u64,
+        key: Option<Arc<TagKey>>,
+    ) -> Result<(), VaultError> {
         let (len, bytes) = (bytes.len() as u64, Arc::new(bytes));
         let borrowed = Arc::downgrade(&bytes);
         let written = self.run(Kind::Write(len), move |folder, disk, _| {
             check_mounted(folder, disk)?;
             let free = disk.map_or_else(|| crate::disk::free_len(folder), Disk::measure);
             check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
-            let written = directory::write(folder, name, &borrowed);
+            let written = directory::write(folder, name, &borrowed, key.as_deref());
             // The disk may have gone since the first check, and the file then lies under its mount point.
             check_mounted(folder, disk).and(written)
         });
@@ -75,12 +82,20 @@ impl Volume {
         written
     }
 
-    pub(super) async fn read(&self, name: Name, len: Option<u64>) -> Result<Bytes, VaultError> {
+    /// With a `key`, a valid tag stands in for the digest.
+    pub(super) async fn read(
+        &self,
+        name: Name,
+        len: Option<u64>,
+        key: Option<Arc<TagKey>>,
+    ) -> Result<Bytes, VaultError> {
         let expected_len = match name {
             Name::Chunk(_) => len.unwrap_or(CHUNK_LEN as u64),
             Name::Shard(name) => CHUNK_LEN as u64 / u64::from(name.shape.data.max(1)),
         };
-        let read = self.run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, len)).await;
+        let read = self
+            .run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, len, key.as_deref()))
+            .await;
         match (&self.disk, &read) {
             (Some(disk), Ok(bytes)) => disk.usage.lock().read_len += bytes.len() as u64,
             (Some(disk), Err(VaultError::Io { .. } | VaultError::Damaged(_))) => disk.note_damage(),
@@ -135,6 +150,11 @@ impl Volume {
 
     pub(super) async fn check_mounted(&self) -> Result<(), VaultError> {
         self.run(Kind::Lookup, |folder, disk, _| check_mounted(folder, disk)).await
+    }
+
+    pub(super) async fn identity(&self) -> Result<(u64, u64), VaultError> {
+        self.run(Kind::Lookup, |folder, _, _| directory::identity(folder).map_err(|error| io_failed(folder, &error)))
+            .await
     }
 
     async fn run<T: Send + 'static>(

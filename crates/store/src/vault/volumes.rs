@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -14,8 +14,10 @@ use super::calls::{Calls, Threads};
 use super::disk::Disk;
 use super::name::Name;
 use super::registry::{Registry, Role};
+use super::tag::TagKey;
 use super::volume::Volume;
 use crate::external::PieceName;
+use crate::marker::Marker;
 
 /// Damaged files whose disk is remembered.
 const DAMAGED_MAX: usize = 256;
@@ -39,6 +41,7 @@ pub(super) struct Volumes {
     pub(super) moving: tokio::sync::RwLock<()>,
     /// Raised between the copy and the removal of each move. A search that saw it change may have missed the file.
     pub(super) moves: AtomicU64,
+    pub(super) tag_key: OnceLock<Arc<TagKey>>,
     stripes: Vec<tokio::sync::Mutex<()>>,
     /// The good copy is written over the damaged one, instead of to another disk.
     damaged: Mutex<VecDeque<(Name, u64)>>,
@@ -58,6 +61,7 @@ impl Volumes {
             moving: tokio::sync::RwLock::default(),
             changes: AtomicU64::new(0),
             moves: AtomicU64::new(0),
+            tag_key: OnceLock::new(),
             stripes: (0..STRIPE_LOCKS).map(|_| tokio::sync::Mutex::default()).collect(),
             damaged: Mutex::default(),
             threads: Threads::default(),
@@ -69,10 +73,10 @@ impl Volumes {
             registry.save_version(folder)?;
         }
         let mut checks = Vec::new();
-        for (path, role) in registry.disks.iter().filter(|(_, role)| *role != Role::Removed) {
-            let disk = volumes.new_disk(path, &registry);
+        for entry in registry.disks.iter().filter(|entry| entry.role != Role::Removed) {
+            let disk = volumes.new_disk(&entry.path, registry.marker(entry.id));
             checks.push((disk.start_check(), disk.clone()));
-            volumes.disks.write().push(Volume::on_disk(disk, *role == Role::Draining));
+            volumes.disks.write().push(Volume::on_disk(disk, entry.role == Role::Draining));
         }
         for (check, disk) in checks {
             // The disk records the outcome.
@@ -81,9 +85,9 @@ impl Volumes {
         Ok(volumes)
     }
 
-    pub(super) fn new_disk(&self, path: &Path, registry: &Registry) -> Arc<Disk> {
+    pub(super) fn new_disk(&self, path: &Path, marker: Marker) -> Arc<Disk> {
         let calls = Calls::new(self.threads.clone(), self.timeout);
-        Disk::new(path.to_owned(), registry.marker(), calls, self.mode == Mode::Serve)
+        Disk::new(path.to_owned(), marker, calls, self.mode == Mode::Serve)
     }
 
     /// The vault directory in the data directory.
@@ -120,7 +124,7 @@ impl Volumes {
     pub(super) fn outage(&self) -> Option<String> {
         let describe = |volume: &Arc<Volume>| {
             let disk = volume.disk.as_ref()?;
-            let (condition, _) = disk.fault().filter(|(condition, _)| !condition.is_readable())?;
+            let (condition, _) = disk.fault()?;
             Some(format!("the disk {} is out of service ({})", disk.path.display(), condition.name()))
         };
         let outages: Vec<String> = self.disks.read().iter().filter_map(describe).collect();
@@ -175,7 +179,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let volumes = Vault::local(folder.path()).unwrap().volumes;
         let disks = [("/a", 1100), ("/b", 3100), ("/c", 6100), ("/d", 100)].map(|(path, free_len)| {
-            let disk = volumes.new_disk(Path::new(path), &Registry::new());
+            let disk = volumes.new_disk(Path::new(path), Marker::new("test"));
             disk.usage.lock().free_len = free_len << 20;
             Volume::on_disk(disk, false)
         });

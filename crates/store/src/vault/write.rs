@@ -1,15 +1,20 @@
 //! Chooses the volumes for new files, and falls back to others when a write fails.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::name::Name;
 use super::volume::{Volume, check_free};
 use super::volumes::Volumes;
 use super::{ChunkName, SHARD_LEN_MAX, VaultError, io_failed};
 use crate::external::{PieceName, Shape};
+
+/// How long a write of shards waits for a further disk to say what it holds.
+const SURVEY_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) async fn chunk(
     volumes: &Volumes,
@@ -42,7 +47,7 @@ pub(super) async fn shards(
     let mut results: Vec<_> = shards.iter().map(|(name, bytes)| validate(*name, bytes, &stripe)).collect();
     let mut pending: Vec<usize> = (0..shards.len()).filter(|index| results[*index].is_ok()).collect();
     let _stripe = volumes.stripe_lock(&first).lock().await;
-    let mut candidates = survey(volumes, &stripe).await;
+    let mut candidates = survey(volumes, &stripe, may_share).await;
     while !pending.is_empty() {
         let mut writes = Vec::new();
         for index in std::mem::take(&mut pending) {
@@ -70,7 +75,7 @@ pub(super) async fn shards(
 
 /// Fails if no writable volume may take this shard.
 pub(super) async fn check_stripe(volumes: &Volumes, name: PieceName, may_share: bool) -> Result<(), VaultError> {
-    let mut candidates = survey(volumes, &stripe_of(name)).await;
+    let mut candidates = survey(volumes, &stripe_of(name), false).await;
     take_best(volumes, &mut candidates, Name::Shard(name), may_share, 0).map(|_| ()).ok_or_else(|| no_disk(volumes))
 }
 
@@ -102,7 +107,7 @@ async fn write(
     bytes: Bytes,
     reserve_len: u64,
 ) -> Result<(), VaultError> {
-    volume.write(name, bytes, reserve_len).await?;
+    volume.write(name, bytes, reserve_len, volumes.tag_key.get().cloned()).await?;
     // A drain that began meanwhile may have listed the disk already, and would report it empty.
     if volume.disk.is_some() && !volumes.is_active(volume) {
         return Err(VaultError::NoDisk(format!("{} is being drained", volume.folder.display())));
@@ -123,10 +128,21 @@ fn validate(name: PieceName, bytes: &Bytes, stripe: &[Name]) -> Result<(), Vault
     if bytes.is_empty() || bytes.len() > SHARD_LEN_MAX { Err(VaultError::Len(bytes.len())) } else { Ok(()) }
 }
 
-/// The writable volumes, each with the shards of the stripe that it holds.
-async fn survey(volumes: &Volumes, stripe: &[Name]) -> Vec<(Arc<Volume>, Vec<Name>)> {
+/// The writable volumes, each with the shards of the stripe that it holds. If shards may share a volume, any one will do, so
+/// slow ones are left out.
+async fn survey(volumes: &Volumes, stripe: &[Name], may_share: bool) -> Vec<(Arc<Volume>, Vec<Name>)> {
     let ask = |volume: Arc<Volume>| async move { volume.holds(stripe.to_vec()).await.ok().map(|held| (volume, held)) };
-    join_all(volumes.writable().into_iter().map(ask)).await.into_iter().flatten().collect()
+    let (mut asked, mut found): (FuturesUnordered<_>, _) =
+        (volumes.writable().into_iter().map(ask).collect(), Vec::new());
+    loop {
+        let next = if may_share && !found.is_empty() {
+            tokio::time::timeout(SURVEY_WAIT, asked.next()).await.ok().flatten()
+        } else {
+            asked.next().await
+        };
+        let Some(response) = next else { return found };
+        found.extend(response);
+    }
 }
 
 /// Chooses among the volumes with the fewest other shards of the stripe: one that holds this shard already, or else the best.

@@ -16,8 +16,9 @@ use crate::blobs::grant::{ChunkGrant, KeyBytes};
 use crate::blobs::shards::layout::Layout;
 use crate::blobs::topology::Stripe;
 use crate::blobs::writer::content_digest;
-use crate::error::BodyError;
+use crate::error::{BodyError, WriteError};
 use crate::host::keys::{BodyKey, BodyKeyError, ClusterKey};
+use crate::host::memory::{Reservation, Transfer};
 use crate::net::requests::WireChunk;
 
 /// Bytes in order; every chunk was checked against its digest before any of it is given.
@@ -119,6 +120,12 @@ impl Segments {
     #[must_use]
     pub fn are_in_vaults(&self) -> bool {
         self.expected.stripe.is_some()
+    }
+
+    /// Reserves the memory for reading from an object of this length.
+    pub async fn reserve(&self, len: u64) -> Result<Reservation, WriteError> {
+        let code = self.expected.layout.as_ref().map(|layout| layout.code);
+        self.blobs.host.memory.reserve_coded(Transfer::Download(len), code).await
     }
 
     /// The place and the key of a segment.

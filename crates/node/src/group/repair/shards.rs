@@ -50,7 +50,8 @@ impl ShardMender<'_> {
             let disks = self.group.blobs.vault.healthy_disks();
             // A damaged shard is replaced in place, so it does not need a further disk.
             missing.sort_by_key(|shard| !found.damaged_shards.contains(shard));
-            missing.truncate(disks.saturating_sub(own.len()));
+            let damaged = missing.iter().filter(|shard| found.damaged_shards.contains(shard)).count();
+            missing.truncate(disks.saturating_sub(own.len()).max(damaged));
             disks >= layout.width()
         } else {
             layout.assign(chunk.placement).iter().all(|(member, _)| is_listed(member))

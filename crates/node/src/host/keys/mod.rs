@@ -70,6 +70,8 @@ pub struct Keys {
     /// Seals the secrets of access keys, and the keys of encrypted bodies.
     pub cluster: ClusterKey,
     pub(crate) rotation: rotation::RotationState,
+    /// Tags the chunks in this node's vault.
+    pub(crate) tag_secret: Zeroizing<[u8; 32]>,
 }
 
 impl Keys {
@@ -85,7 +87,8 @@ impl Keys {
         let cluster = ClusterKey::new(&*open_key(&cluster_path, CLUSTER_KEY_HEADER, create)?);
         cluster.set_rotated(&RotatedKeys::read(folder)?);
         let node = Arc::new(NodeKey::from_seed(&seed, &node_path)?);
-        Ok(Self { node, cluster, rotation: rotation::RotationState::default() })
+        let tag_secret = Zeroizing::new(blake3::derive_key("entangle/chunk-tag/v1 secret", &*seed));
+        Ok(Self { node, cluster, rotation: rotation::RotationState::default(), tag_secret })
     }
 }
 

@@ -41,6 +41,8 @@ impl fmt::Display for Missing {
 /// What was found.
 pub(super) struct Gathered {
     pub(super) missing: Vec<Missing>,
+    /// The disks of the old members that could not be read.
+    pub(super) outages: Vec<String>,
 }
 
 /// A body that the state refers to, and what it is called.
@@ -59,8 +61,10 @@ pub(super) fn gather(
     report: Report<'_>,
 ) -> Result<Gathered, RescueError> {
     let storage = query::storage(state).map_err(|error| crate::error::StartError::State(error.to_string()))?;
-    let open = |path: PathBuf| {
+    let mut outages = Vec::new();
+    let mut open = |path: PathBuf| {
         let vault = Vault::existing(&path).map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
+        outages.extend(vault.outage());
         let chunks = Chunks::new(vault).map_err(super::io_at(&path))?.with_codes(storage.codes());
         let names = chunks.list().map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
         Ok::<_, RescueError>((chunks, names))
@@ -98,7 +102,7 @@ pub(super) fn gather(
             missing.push(name);
         }
     }
-    Ok(Gathered { missing })
+    Ok(Gathered { missing, outages })
 }
 
 /// Every placement once, with the first that refers to it.

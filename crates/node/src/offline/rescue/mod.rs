@@ -206,7 +206,9 @@ fn fill(
     let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
     drop(recovered);
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
-        return Err(RescueError::Bodies { count: gathered.missing.len(), first: first.to_string() });
+        let outage = |outage: &String| format!("; {outage}, and its present path can be named with --also");
+        let first = format!("{first}{}", gathered.outages.iter().map(outage).collect::<String>());
+        return Err(RescueError::Bodies { count: gathered.missing.len(), first });
     }
     crate::host::epochs::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
     let verified = verify_but_bodies(target, new_keys, !gathered.missing.is_empty(), report)?;
