@@ -24,8 +24,10 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 )]
 #[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
 #[x_kube(validation = Rule::new("has(self.join) == has(oldSelf.join)").message("join cannot be added or removed"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.storage.disks) || (has(self.storage.disks) && self.storage.disks.count >= oldSelf.storage.disks.count)").message("storage.disks cannot be removed or reduced"))]
 #[x_kube(validation = Rule::new("!has(self.join) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to the whole store: set them in the resource that created it"))]
-#[x_kube(validation = Rule::new("!has(self.placement) || (has(self.vaults) && self.placement.data + self.placement.parity <= size(self.vaults))").message("placement needs at least data + parity vaults"))]
+#[x_kube(validation = Rule::new("!has(self.placement) || !has(self.vaults) || self.placement.data + self.placement.parity <= size(self.vaults)").message("placement needs at least data + parity vaults"))]
+#[x_kube(validation = Rule::new("!has(self.placement) || has(self.vaults) || (self.placement.data > 1 && self.placement.data + self.placement.parity <= 16)").message("a code on the members needs at least 2 data shards, and at most 16 shards in all"))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
     /// Voting members in this Kubernetes cluster. A store that has three members never shrinks below three.
@@ -66,7 +68,7 @@ pub struct ClusterSpec {
     /// A Secret with a key `NAME.env` for each vault that does not use workload identity.
     #[schemars(length(max = 253))]
     pub vault_credentials: Option<String>,
-    /// Stores large bodies in `vaults` by default, instead of on the members' volumes.
+    /// The default erasure code of large bodies: across `vaults` if there are any, and otherwise across the members.
     pub placement: Option<Placement>,
     /// ReadWriteMany claims that members, gateways and backups mount at `/mnt/NAME`.
     #[serde(default)]
@@ -145,11 +147,28 @@ pub struct Storage {
     pub class_name: Option<String>,
     /// Whether deleting the resource deletes the volumes and the credentials. Applies to those created from then on.
     pub delete_with_cluster: bool,
+    /// Further volumes of each member, for large objects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disks: Option<Disks>,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Disks {
+    /// Volumes for each member. Raising it restarts the members one at a time; it cannot be lowered.
+    #[schemars(range(min = 1, max = 64))]
+    pub count: u32,
+    /// The size of each new volume, such as `4Ti`.
+    #[schemars(pattern(r"^[1-9][0-9]*[MGTP]i?$"))]
+    pub size: String,
+    /// The storage class. The default is that of the Kubernetes cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class_name: Option<String>,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false }
+        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false, disks: None }
     }
 }
 

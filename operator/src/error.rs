@@ -24,6 +24,8 @@ pub enum Error {
     ForeignKey(String),
     #[error("the Secret {0} exists and was not created by this resource; delete it, or use another secretName")]
     ForeignSecret(String),
+    #[error("the volume claim {0} is being deleted; the member starts once it is gone")]
+    ClaimDeleting(String),
     #[error("the Secret {0} does not exist; create it, or restore it from a copy")]
     NoSecret(String),
     #[error("the Secret {secret} has no text under the key {key}; add it")]

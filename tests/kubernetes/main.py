@@ -54,6 +54,7 @@ SCENARIOS = {
             settings.stalled,
             settings.cluster_version,
             settings.vaults,
+            settings.disks,
             settings.backup,
             platforms.pod_settings,
             platforms.certificate_names,

@@ -21,7 +21,7 @@ ROUNDS_PER_SECOND = 20
 ROUNDS_IN_FLIGHT_MAX = 64
 
 
-def s3_client(credentials, endpoint=None):
+def s3_client(credentials, endpoint=None, ca=None):
     """A client without retries."""
     return boto3.client(
         "s3",
@@ -29,6 +29,7 @@ def s3_client(credentials, endpoint=None):
         aws_access_key_id=credentials["AWS_ACCESS_KEY_ID"],
         aws_secret_access_key=credentials["AWS_SECRET_ACCESS_KEY"],
         region_name=credentials["AWS_REGION"],
+        verify=ca,
         config=Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}, signature_version="s3v4"),
     )
 

@@ -65,6 +65,9 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
         default_resources: json!({ "requests": { "cpu": "500m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } }),
         mounts: vec![Mount::claim("data", member, "/var/lib/entangle")],
     };
+    if let Some(disks) = &spec.storage.disks {
+        super::disks::mount(&mut template, member, disks);
+    }
     template.add_vault_access(spec);
     let mut pod = json!({ "metadata": template.metadata(), "spec": template.server(spec.tls_secret.as_deref()) });
     (pod["spec"]["hostname"], pod["spec"]["subdomain"]) = (json!(member), json!(site.headless_service()));

@@ -1,6 +1,7 @@
 //! The controller of EntangleClusters: observe, plan one step, perform it, report.
 
 mod backup;
+mod disks;
 pub mod drain;
 mod links;
 mod manifests;

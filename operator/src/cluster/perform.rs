@@ -44,7 +44,10 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
             let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
             create_secret(site, &name(serial), json!({ "ENTANGLE_JOIN": token.token })).await
         }
-        Step::CreatePod(serial) => site.namespace.create::<Pod>(manifests::pod(site, &name(serial))).await.map(drop),
+        Step::CreatePod(serial) => {
+            super::disks::create_claims(site, &name(serial), &found.claims).await?;
+            site.namespace.create::<Pod>(manifests::pod(site, &name(serial))).await.map(drop)
+        }
         Step::MarkInitialised => site.mark_initialised().await,
         Step::Add(new) => change(site, None, MemberChange::Add(name(new))).await,
         Step::Replace { old, new } => change(site, Some(old), MemberChange::Replace(name(old), name(new))).await,

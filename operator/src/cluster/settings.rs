@@ -17,7 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// Changes only what differs from the specification.
 pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
     let spec = &site.cluster.spec;
-    if spec.vaults.is_none() && spec.autopilot.is_none() {
+    let sets_storage = spec.vaults.is_some() || spec.placement.is_some();
+    if !sets_storage && spec.autopilot.is_none() {
         return Ok(());
     }
     let client = site.connect_any(None, TIMEOUT).await?;
@@ -27,7 +28,7 @@ pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
         client.api().set_autopilot_mode(&SetMode { mode: mode.as_str().into() }).await?;
         note(site, &format!("Set the autopilot's mode to {mode}")).await;
     }
-    if spec.vaults.is_some() {
+    if sets_storage {
         apply_storage(site, &client).await?;
     }
     Ok(())

@@ -32,7 +32,8 @@ def refusals(_):
         (lambda: change(region="elsewhere"), "region cannot be changed"),
         (lambda: change(expose={"address": "one.example:9700"}), "must contain {member}"),
         (lambda: create(POOLS, "bad", {"cluster": "store", "autoscaling": {"maxReplicas": 3}}), "at least one target"),
-        (lambda: change(placement={"data": 2, "parity": 1}), "at least data + parity vaults"),
+        (lambda: change(vaults=[], placement={"data": 2, "parity": 1}), "at least data + parity vaults"),
+        (lambda: change(placement={"data": 1, "parity": 1}), "at least 2 data shards"),
         (lambda: change(autopilot="fast"), "autopilot must be"),
     ]:
         expect_refusal(attempt, reason)

@@ -1,7 +1,9 @@
 """The settings and the status of a store."""
 
+import contextlib
 import json
 import os
+import subprocess
 import urllib.request
 
 from api import call, is_ready, items
@@ -14,6 +16,7 @@ from steps import (
     conditions,
     create,
     entangle,
+    expect_refusal,
     files_of,
     has_gateways,
     image,
@@ -75,6 +78,32 @@ def vaults():
         assert all(files_of(claim) for claim in claims)
         call("DELETE", f"{POOLS}/direct")
         wait("the deleted pool's token is revoked", lambda: not call("GET", f"{CORE}/secrets/direct-gateway"))
+
+
+def disks():
+    def online():
+        with contextlib.suppress(subprocess.CalledProcessError):
+            return [disk["state"] for disk in entangle(credentials, "disk", "list")["disks"]].count("online")
+
+    def shards(disk):
+        return [path for path in files_of(f"{member}-disk-{disk}") if path.suffix == ".v1"]
+
+    storage = {"deleteWithCluster": True, "disks": {"count": 3, "size": "1Gi"}}
+    with solo(storage=storage, placement={"data": 2, "parity": 1}):
+        credentials = secret("solo-credentials")
+        events = "/apis/events.k8s.io/v1/namespaces/default/events"
+        uid = wait("one member", lambda: settled(1, "solo") and pods("solo")[0]["metadata"]["ownerReferences"][0]["uid"])
+        wait("the code", lambda: any((event.get("note"), event["regarding"].get("uid")) == ("Set the default placement", uid) for event in items(events)))
+        member = pods("solo")[0]["metadata"]["name"]
+        s3 = s3_client(credentials, ca="ca.crt")
+        s3.create_bucket(Bucket="large")
+        s3.put_object(Bucket="large", Key="key", Body=bytes(1 << 20))
+        assert [len(shards(disk)) for disk in (1, 2, 3)] == [1, 1, 1]
+        expect_refusal(lambda: change("solo", storage={"disks": {"count": 2}}), "cannot be removed or reduced")
+        change("solo", storage={"disks": {"count": 4}})
+        wait("a fourth disk", lambda: settled(1, "solo") and online() == 4)
+        shards(1)[0].unlink()
+        assert s3.get_object(Bucket="large", Key="key")["Body"].read() == bytes(1 << 20)
 
 
 def backup():

@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::Read as _;
 use std::net::UdpSocket;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use client::{Client, Credentials, Request, Response};
 use http::Method;
@@ -57,6 +57,30 @@ async fn the_bodies_of_a_single_node_move_to_vaults() {
     release.check_objects(&node).await;
     release.check_writes(&node).await;
     release.check_evidence(&node).await;
+}
+
+#[tokio::test]
+#[ignore = "recodes every body of both releases"]
+async fn the_bodies_of_a_single_node_are_recoded_and_survive_the_loss_of_a_disk() {
+    for version in ["0.1.0", "0.2.0"] {
+        let (release, disks) = (Release::unpack(version, "single"), ["a", "b", "c", "d"]);
+        let flags = disks.map(|disk| ["--disk", disk]).concat();
+        let node = release.place.serve(&[&flags[..], &["--repair-interval", "1s", "--repair-grace", "1s"]].concat());
+        let pair = &release.stored["access_key"];
+        let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
+        release.run(&[&["cluster", "upgrade"], &remote[..]].concat());
+        release.run(&[&["bucket", "placement", "s3://", "--members", "--code", "3+1"], &remote[..]].concat());
+        let files = |directory: &str| crate::support::files(&release.place.path(directory).join("vault"));
+        // A chunk's name ends in its digest.
+        let is_chunk = |file: &PathBuf| file.file_name().is_some_and(|name| name.len() > 120);
+        let chunks = || disks.iter().chain(&["data"]).flat_map(|directory| files(directory)).filter(is_chunk).count();
+        eventually(async || if chunks() == 0 { Ok(()) } else { Err(chunks()) }).await;
+        assert!(files("b").len() > 3, "the disk holds shards");
+        fs::rename(release.place.path("b"), release.place.path("lost")).unwrap();
+        release.check_objects(&node).await;
+        release.check_writes(&node).await;
+        release.check_evidence(&node).await;
+    }
 }
 
 #[tokio::test]
