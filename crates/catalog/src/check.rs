@@ -68,6 +68,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::CompleteUpload(request) => complete(request),
         Op::AbortUpload(abort) => key(&abort.key),
         Op::Autopilot(op) => crate::autopilot::check(op),
+        Op::Notify(op) => crate::notify::check(op),
         Op::PutAccessKey(put) => {
             access_key(&put.access_key)?;
             ensure((1..=SEALED_LEN_MAX).contains(&put.sealed.len()), "the sealed secret is empty or too long")?;
@@ -317,6 +318,7 @@ fn bucket_change(change: &BucketChange) -> Checked {
             ensure((1..=BUCKET_DOCUMENT_LEN_MAX).contains(&document.0.len()), "the document is empty or too long")
         }
         BucketChange::Lifecycle(Some(rules)) => lifecycle::check(rules),
+        BucketChange::Notifications(rules) => crate::notify::check_rules(rules),
         BucketChange::Lock(rule) => {
             let fits = rule.default.is_none_or(|default| (1..=RETENTION_DAYS_MAX).contains(&default.period.days()));
             ensure(fits, "a default retention is between a day and 100 years long")

@@ -281,7 +281,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         Op::DeleteObjects(op) => check::is_bucket_name(&op.bucket),
         Op::CopyObject(op) => check::is_bucket_name(&op.bucket) && check::is_bucket_name(&op.source.bucket),
         Op::CreateUpload(op) => check::is_bucket_name(&op.bucket),
-        Op::Autopilot(_) | Op::Batch(_) => true,
+        Op::Autopilot(_) | Op::Batch(_) | Op::Notify(_) => true,
         Op::UploadPart(op) => check::is_bucket_name(&op.bucket),
         Op::CompleteUpload(op) => check::is_bucket_name(&op.bucket),
         Op::AbortUpload(op) => check::is_bucket_name(&op.bucket),

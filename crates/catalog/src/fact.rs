@@ -5,6 +5,7 @@ use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioni
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
+use types::notify::Notify;
 use types::object::Checksum;
 use types::outcome::{Aborted, Part};
 use types::storage::ConfigureStorage;
@@ -143,7 +144,9 @@ fn kind(op: &Op) -> FactKind {
         Op::Genesis(_) => FactKind::Genesis,
         Op::CreateBucket(_) => FactKind::BucketCreate,
         Op::DeleteBucket(_) => FactKind::BucketDelete,
-        Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) => FactKind::BucketConfigure,
+        Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) | Op::Notify(_) => {
+            FactKind::BucketConfigure
+        }
         Op::ChangeObject(_) => FactKind::ObjectChange,
         Op::PutObject(_) | Op::Batch(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
@@ -193,6 +196,10 @@ fn describe(fact: &mut Fact, command: &Command) {
         Op::Autopilot(_) => {
             types::command::Autopilot::KEY.clone_into(key);
             detail.configuration = configuration(command);
+        }
+        Op::Notify(_) => {
+            Notify::KEY.clone_into(key);
+            detail.configuration = configuration(&without_secrets(command));
         }
         Op::PutObject(op) => describe_put(fact, op),
         Op::DeleteObjects(op) => {
@@ -316,6 +323,11 @@ fn without_secrets(command: &Command) -> Command {
     {
         put.sealed.clear();
         put.previous.iter_mut().for_each(|previous| previous.sealed.clear());
+    }
+    if let Op::Notify(notify) = &mut command.op
+        && let Notify::PutTarget { target, .. } = &mut **notify
+    {
+        target.sealed.clear();
     }
     command
 }

@@ -1,7 +1,9 @@
 //! Versions of the logic: which build may propose what, and from when on.
 
 use types::Op;
-use types::attributes::{Attributes, BucketChange, CannedAcl, ConfigureBucket, ObjectChange, Ownership, StorageClass};
+use types::attributes::{
+    Attributes, BucketChange, CannedAcl, ConfigureBucket, DocumentKind, ObjectChange, Ownership, StorageClass,
+};
 use types::command::{Command, Condition, PutObject};
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
@@ -43,6 +45,8 @@ pub const LOGIC_WITH_VAULT_REPORTS: u32 = 6;
 pub const LOGIC_WITH_MEMBER_CODES: u32 = 6;
 /// The version that knows five more checksum algorithms, and stores the bucket settings that have no effect.
 pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
+/// The version that knows bucket notifications and website configurations.
+pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -98,6 +102,11 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(_) => return LOGIC_WITH_BATCHES,
+        Op::Notify(_)
+        | Op::ConfigureBucket(ConfigureBucket {
+            change: BucketChange::Notifications(_) | BucketChange::Document(DocumentKind::Website, _),
+            ..
+        }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {
             return LOGIC_WITH_KEY_STATE;

@@ -2,7 +2,7 @@
 //! changed nothing.
 
 mod bucket;
-mod cluster;
+pub(crate) mod cluster;
 mod complete;
 mod configure;
 mod copy;
@@ -45,6 +45,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::CompleteUpload(op) => complete::complete(run, op, fact),
         Op::AbortUpload(op) => upload::abort(run, op, fact),
         Op::Autopilot(op) => crate::autopilot::apply(run, op),
+        Op::Notify(op) => crate::notify::apply(run, op),
         Op::PutAccessKey(op) => cluster::put_access_key(run, op),
         Op::DeleteAccessKey(op) => cluster::delete_access_key(run, op),
         Op::ChangeIdentity(op) => identity::change(run, op),

@@ -214,7 +214,7 @@ fn all<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(String, R)>,
 }
 
 /// Visits the catalog rows under a prefix until `visit` breaks or fails.
-fn visit_prefix(
+pub(crate) fn visit_prefix(
     state: &dyn StateRead,
     prefix: &[u8],
     visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, ReadError>,

@@ -227,6 +227,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::ConfigureBucket(op) => (18, key::shared_window(b'b', &op.bucket)),
         Op::ChangeObject(op) => (19, key::window(&op.bucket, &op.key)),
         Op::Autopilot(_) => (46, key::window("", types::command::Autopilot::KEY)),
+        Op::Notify(_) => (61, key::window("", types::notify::Notify::KEY)),
         Op::PutZone(op) => (15, key::shared_window(b'z', &op.zone)),
         Op::ConfigureStorage(_) => (22, key::shared_window(b'V', "")),
         Op::Erase(op) => (21, key::window(&op.bucket, &op.key)),

@@ -60,7 +60,8 @@ pub fn summary(command: &Command) -> Vec<u8> {
             add(&copy.source.bucket, &copy.source.key);
         }
         Op::CreateUpload(upload) => add(&upload.bucket, &upload.key),
-        Op::Autopilot(_) => {}
+        Op::Notify(notify) if notify.is_shared() => return EVERY_ZONE.to_vec(),
+        Op::Autopilot(_) | Op::Notify(_) => {}
         Op::UploadPart(part) => add(&part.bucket, &part.key),
         Op::CompleteUpload(complete) => add(&complete.bucket, &complete.key),
         Op::AbortUpload(abort) => add(&abort.bucket, &abort.key),

@@ -8,6 +8,7 @@ use catalog::{execute, query};
 use types::attributes::*;
 use types::command::*;
 use types::lifecycle::*;
+use types::notify::{self, Notify};
 use types::object::*;
 use types::outcome::{Aborted, Changed, DeleteResult, Part, Written};
 use types::state::Table;
@@ -18,6 +19,7 @@ use crate::common::ops;
 use crate::documented;
 
 const COMMANDS: &str = include_str!("../../../docs/formats/commands.md");
+const NOTIFICATIONS: &str = include_str!("../../../docs/formats/notifications.md");
 const CATALOG: &str = include_str!("../../../docs/formats/catalog.md");
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000_000_123);
@@ -341,6 +343,7 @@ fn computed(name: &str) -> Option<String> {
         "erasing-value" => erased(b'q').1,
         "erasure-key" => erased(b'x').0,
         "erasure-value" => erased(b'x').1,
+        "put-target" | "advance-target" | "put-rules" => encoded(notification(name)),
         "open-bucket" => open_bucket(),
         "transact" => encoded(Op::Transact(transact())),
         "outcome-transacted" => hex(&minicbor::to_vec(transacted()).unwrap()),
@@ -374,6 +377,22 @@ fn computed(name: &str) -> Option<String> {
         "digest-of-state" => hex(&state().digest.sha256()),
         _ => return None,
     })
+}
+
+fn notification(vector: &str) -> Op {
+    let (name, cursor) = ("hook".to_owned(), notify::Cursor { index: 5, timestamp: Timestamp(7) });
+    Op::Notify(Box::new(match vector {
+        "put-target" => {
+            let target = notify::Target { name, address: "http://a".into(), buckets: vec![], sealed: "sealed".into() };
+            Notify::PutTarget { target, start: cursor, replaces: false }
+        }
+        "advance-target" => Notify::Advance(name, notify::Progress { cursor, delivered: 2, ..Default::default() }),
+        _ => {
+            let (id, events, prefix, arn) = ("r".into(), vec!["e".into()], "p/".into(), "a".into());
+            let rule = notify::Rule { id, target: name, events, prefix, arn, ..Default::default() };
+            return configure(BucketChange::Notifications(vec![rule]));
+        }
+    }))
 }
 
 fn check(document: &str, at_least: usize) {
@@ -424,4 +443,9 @@ fn rows_of_another_version_or_with_bytes_left_over_are_refused() {
     assert!(broken(value[..value.len() - 1].to_vec()));
     assert!(broken(Vec::new()));
     assert!(!broken(value.to_vec()));
+}
+
+#[test]
+fn the_notifications_document_and_the_code_agree() {
+    check(NOTIFICATIONS, 3);
 }

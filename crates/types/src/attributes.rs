@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 
 use crate::command::VersionSelector;
 use crate::lifecycle::Lifecycle;
+use crate::notify;
 use crate::object::{Checksum, Salt, cbor_bytes};
 
 /// Whether a field says nothing: then it is left out at the end of a record.
@@ -227,6 +228,9 @@ pub enum BucketChange {
     /// Turns a setting on or off that is only read back. From cluster version 6 on.
     #[n(140)]
     Inert(#[n(0)] InertSetting, #[n(1)] bool),
+    /// Replaces the notification rules. From cluster version 6 on.
+    #[n(150)]
+    Notifications(#[n(0)] Vec<notify::Rule>),
 }
 
 /// A bucket setting that has no effect here. It is stored because tools such as Terraform compare what they read with what they wrote.
@@ -274,7 +278,7 @@ impl BucketChange {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
             Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
-            Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) => false,
+            Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) | Self::Notifications(_) => false,
         }
     }
 }
@@ -301,11 +305,14 @@ pub enum DocumentKind {
     /// `Tagging` of the bucket itself (XML).
     #[n(3)]
     Tagging = 3,
+    /// `WebsiteConfiguration` (XML). From cluster version 6 on.
+    #[n(4)]
+    Website = 4,
 }
 
 impl DocumentKind {
     /// All there are.
-    pub const ALL: [Self; 4] = [Self::Cors, Self::Policy, Self::PublicAccessBlock, Self::Tagging];
+    pub const ALL: [Self; 5] = [Self::Cors, Self::Policy, Self::PublicAccessBlock, Self::Tagging, Self::Website];
 }
 
 /// Object lock of a bucket that has it.

@@ -12,6 +12,7 @@ pub mod ids;
 pub mod journal;
 pub mod lifecycle;
 pub mod limits;
+pub mod notify;
 pub mod object;
 pub mod order;
 pub mod outcome;

@@ -60,6 +60,7 @@ pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket) -> Result<Outcome, St
         }
     }
     super::configure::forget(run, &op.bucket);
+    crate::notify::set_rules(run, &op.bucket, &[])?;
     super::retained::retain_or_drop(run, &op.bucket, bucket.quota)?;
     run.draft.delete(Table::Catalog, key::bucket(&op.bucket));
     Ok(Outcome::Done)

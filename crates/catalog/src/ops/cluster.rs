@@ -16,7 +16,7 @@ use crate::query;
 use crate::rows::{AccessKeyRow, EpochRow, GenesisRow, NodeRow, Row, TokenRow, ZoneRow, key};
 
 /// Counts rows whose key starts with `prefix`, up to `enough`. Only `*` commands may: the count spans slots.
-pub(super) fn count(draft: &Draft<'_>, prefix: &[u8], enough: usize) -> Result<usize, ReadError> {
+pub(crate) fn count(draft: &Draft<'_>, prefix: &[u8], enough: usize) -> Result<usize, ReadError> {
     let mut count = 0;
     draft.scan_prefix(Table::Catalog, prefix, &mut |_, _| {
         count += 1;

@@ -40,6 +40,7 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
                 None => run.draft.delete(Table::Catalog, place),
             }
         }
+        BucketChange::Notifications(rules) => crate::notify::set_rules(run, &op.bucket, rules)?,
         BucketChange::Encrypted(encrypted) => row.encrypted = *encrypted,
         BucketChange::Lock(rule) => turn_lock_on(&mut row, *rule)?,
         BucketChange::Quota(quota) => row.quota = *quota,

@@ -61,7 +61,7 @@ fn documents_are_kept_apart_replaced_removed_and_go_with_their_bucket() {
     assert_eq!(document(&world, DocumentKind::Policy).unwrap(), "Policy");
     assert_eq!(world.run(delete_bucket(BUCKET)), Outcome::Done);
     assert_eq!(world.run(create_bucket(BUCKET)), Outcome::Done);
-    assert_eq!(DocumentKind::ALL.map(|kind| document(&world, kind)), [const { None }; 4]);
+    assert_eq!(DocumentKind::ALL.map(|kind| document(&world, kind)), [const { None }; 5]);
     for change in [put_document("other", DocumentKind::Cors, "x"), say("no/bucket", BucketChange::Encrypted(true))] {
         assert_eq!(world.refused(change), Refusal::NoSuchBucket);
     }

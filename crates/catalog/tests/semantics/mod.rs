@@ -15,6 +15,7 @@ mod lifecycle;
 mod listing;
 mod locks;
 mod multipart;
+mod notifications;
 mod objects;
 mod retained;
 mod retries;

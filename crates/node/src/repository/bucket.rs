@@ -219,6 +219,8 @@ fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<B
         ("public access block", document(DocumentKind::PublicAccessBlock)?.is_some()),
         ("ownership controls", row.ownership != Ownership::Unsaid),
         ("CORS rules", document(DocumentKind::Cors)?.is_some()),
+        ("website configuration", document(DocumentKind::Website)?.is_some()),
+        ("notification rules", !catalog::notify::rules(rows, bucket)?.current().is_empty()),
         ("lifecycle rules", query::lifecycle(rows, bucket)?.is_some()),
         ("default retention", row.lock.is_some_and(|lock| lock.default.is_some())),
         ("quota", row.quota != Quota::default()),

@@ -24,6 +24,7 @@ pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, Uplo
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
 use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
+use crate::notify::Notify;
 use crate::storage::ConfigureStorage;
 use crate::transaction::{Operation, Transact};
 use crate::{OrderKey, Slot, SlotSet, Timestamp};
@@ -209,6 +210,9 @@ pub enum Op {
     /// Puts that share a proposal. From cluster version 5 on.
     #[n(23)]
     Batch(#[n(0)] Batch),
+    /// Changes a notification target (`*`), or records its progress. From cluster version 6 on.
+    #[n(61)]
+    Notify(#[n(0)] Box<Notify>),
 }
 
 /// Why bytes are not a command.
@@ -239,7 +243,7 @@ impl Op {
             Self::UploadPart(part) => Some((&part.bucket, &part.key)),
             Self::CompleteUpload(complete) => Some((&complete.bucket, &complete.key)),
             Self::AbortUpload(abort) => Some((&abort.bucket, &abort.key)),
-            Self::Autopilot(_) => None,
+            Self::Autopilot(_) | Self::Notify(_) => None,
             Self::ChangeObject(change) => Some((&change.bucket, &change.key)),
             Self::Erase(erase) => Some((&erase.bucket, &erase.key)),
             Self::Batch(batch) => batch.commands().first()?.op.first_key(),
@@ -342,6 +346,7 @@ impl Command {
             Op::CompleteUpload(complete) => one(&complete.bucket, &complete.key),
             Op::AbortUpload(abort) => one(&abort.bucket, &abort.key),
             Op::Autopilot(_) => SlotSet::of(vec![Autopilot::slot()]),
+            Op::Notify(notify) => notify.slots(),
             Op::ChangeObject(change) => one(&change.bucket, &change.key),
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
             Op::Batch(batch) => SlotSet::of(batch.puts().map(|put| Slot::of(&put.bucket, &put.key)).collect()),
