@@ -28,10 +28,7 @@ passed "storage class, metadata, tags, move"
 
 if [[ -z "${OTHER_SERVER:-}" ]]; then
     equal "$(mc find "$bucket" --metadata 'Colour=blue')" "$bucket/moved" "find by metadata"
-    # mc exits with 0 after this error.
-    said=$(timeout 60 mc watch "$bucket" 2>&1)
-    [[ $said == *"not implemented"* || $said == *"not supported"* ]] || fail "watch: $said"
-    passed "find by metadata; watch is refused with the reason"
+    passed "find by metadata"
 fi
 
 for number in $(seq 20); do body "tree/$((number % 3))/$number" 100; done
@@ -39,6 +36,30 @@ mc mirror --quiet tree "$bucket/tree" >/dev/null
 mc mirror --quiet "$bucket/tree" tree-again >/dev/null
 same_folders tree tree-again
 passed "mirror"
+
+# Changes go on until the copy has them, because nothing tells when mc has begun to listen.
+mc mirror --watch --overwrite --remove "$bucket/tree" tree-again >watched.log 2>&1 </dev/null &
+mirror=$!
+trap 'kill $mirror 2>/dev/null || true' EXIT
+for round in $(seq 100); do
+    echo "$round" >tree/ready
+    mc cp --quiet tree/ready "$bucket/tree/ready" >/dev/null
+    sleep 0.3
+    if cmp --silent tree/ready tree-again/ready && ((round > 3)); then break; fi
+done
+body "tree/new/a b+ü%41" 200000
+body tree/1/1 300
+mc cp --quiet "tree/new/a b+ü%41" "$bucket/tree/new/a b+ü%41" >/dev/null
+mc cp --quiet tree/1/1 "$bucket/tree/1/1" >/dev/null
+mc rm "$bucket/tree/2/2" >/dev/null
+rm tree/2/2
+for _ in $(seq 300); do
+    if diff -r tree tree-again >/dev/null; then break; fi
+    sleep 0.2
+done
+same_folders tree tree-again
+kill $mirror
+passed "mirror --watch follows new, changed and deleted objects"
 
 url=$S3_ENDPOINT/mc-client
 # Some versions of curl fail when an HTTP/2 server answers before it has read the body.

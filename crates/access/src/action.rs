@@ -82,6 +82,7 @@ actions! {
         ListBucket
         ListBucketMultipartUploads
         ListBucketVersions
+        ListenBucketNotification
     }
     Object {
         DeleteObject
@@ -185,6 +186,7 @@ impl Actions {
         Self::of([
             AssumeRole,
             DeleteBucketWebsite,
+            ListenBucketNotification,
             PutAccelerateConfiguration,
             PutBucketLogging,
             PutBucketNotification,

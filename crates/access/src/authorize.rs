@@ -54,9 +54,15 @@ pub(crate) fn authorize(
         (_, Some(Some((Effect::Deny, index)))) => return Decision::DeniedBy(PolicySource::Session, index),
         _ => {}
     }
-    // The list of buckets has only those that pass `may_use`. The attributes of an object need the right to read the object.
-    let needs_no_allowance =
-        matches!(action, Action::ListAllMyBuckets | Action::GetObjectAttributes | Action::GetObjectVersionAttributes);
+    // The list of buckets has only those that pass `may_use`. The attributes of an object need the right to read the object, and
+    // a listener needs the rights to list and read.
+    let needs_no_allowance = matches!(
+        action,
+        Action::ListAllMyBuckets
+            | Action::GetObjectAttributes
+            | Action::GetObjectVersionAttributes
+            | Action::ListenBucketNotification
+    );
     let allowance = match (&principal.identity, own) {
         (None, _) if action == Action::ListAllMyBuckets => None,
         _ if needs_no_allowance => Some(Decision::NotDenied),

@@ -13,6 +13,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version, header};
 use hyper::body::Incoming;
 use node::Node;
+use percent_encoding::percent_decode_str;
 use s3::{S3Api, SimpleRequest, form, scheme};
 use s3s::service::S3Service;
 use s3s::{Body, S3Result, s3_error};
@@ -21,11 +22,13 @@ use s3wire::elements::ExtraElements;
 use s3wire::forwarded::Forwarded;
 use s3wire::host::Domains;
 use s3wire::limits::UNRESERVED_LEN_MAX;
+use s3wire::names::is_bucket_name;
 use s3wire::request::{Address, Query, RequestIds, Resource, normalize};
 use s3wire::response::of_error;
 use s3wire::signature;
 use s3wire::summary::HeadSummary;
 use serving::{Metrics, Peer, TrustedProxies};
+use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 
 use crate::access_log::AccessLog;
@@ -63,6 +66,8 @@ pub(crate) struct Pipeline {
     pub(crate) body_idle: Duration,
     /// Time after which a copy or a completion sends its status before its outcome.
     pub(crate) keep_alive_after: Duration,
+    /// Becomes true when the ports drain.
+    pub(crate) stopped: Receiver<bool>,
 }
 
 /// The next step for a request after its head has been read.
@@ -213,6 +218,12 @@ impl Pipeline {
         let condition_values = head_condition_values(&head.headers, &context.removed_headers, signer);
         context.condition_values = ConditionValues { source, secure, ..condition_values };
         self.refuse_unprotected(&address, context)?;
+        if head.method == Method::GET
+            && matches!(address.resource, Resource::Service | Resource::Bucket)
+            && query.get("events").is_some()
+        {
+            return Box::pin(self.listen(head, address, &query, context)).await.map(Plan::Respond);
+        }
         if address.resource == Resource::NativeObject {
             rewrite_object_request(head, context)?;
         }
@@ -235,6 +246,22 @@ impl Pipeline {
             plan = Plan::CallLong;
         }
         Ok(plan)
+    }
+
+    /// MinIO's listening call, which s3s does not route.
+    async fn listen(
+        &self,
+        head: &Parts,
+        address: Address,
+        query: &Query,
+        context: &RequestContext,
+    ) -> S3Result<Response<Body>> {
+        let in_path = || percent_decode_str(head.uri.path().trim_matches('/')).decode_utf8_lossy().into_owned();
+        let bucket = (address.resource == Resource::Bucket).then(|| address.host_bucket.unwrap_or_else(in_path));
+        if bucket.as_deref().is_some_and(|bucket| !is_bucket_name(bucket)) {
+            return Err(s3_error!(InvalidBucketName));
+        }
+        self.s3.listen(context, bucket.as_deref(), query, self.stopped.clone()).await
     }
 
     /// The signature of an STS request covers its body, so the body is read first, within the limits for anonymous clients.

@@ -168,7 +168,7 @@ impl Ports {
             ledger_public: config.ledger_public,
             links: config.links.clone(),
             tokens: config.tokens.clone(),
-            stopped,
+            stopped: stopped.clone(),
         });
         let documents_len_max = config.documents_len_max.min(node.memory().plan().documents_len);
         PipelineService(Arc::new(Pipeline {
@@ -189,6 +189,7 @@ impl Ports {
             is_secure: config.tls.is_some(),
             body_idle: config.body_idle_timeout,
             keep_alive_after: config.keep_alive_after,
+            stopped,
         }))
     }
 

@@ -29,6 +29,7 @@ pub mod limits;
 mod list;
 mod list_entries;
 mod listed_metadata;
+mod listen;
 mod locks;
 mod multipart;
 mod object_headers;

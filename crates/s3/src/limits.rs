@@ -18,3 +18,7 @@ pub const WARNING_HEADERS_MAX: usize = 4;
 pub const CORS_LEN_MAX: usize = 64 * 1024;
 /// Tags of a bucket (AWS).
 pub const BUCKET_TAGS_MAX: usize = 50;
+/// Event names in one listening call.
+pub const LISTEN_EVENTS_MAX: usize = 32;
+/// Time without an event after which a listener gets a heartbeat.
+pub const LISTEN_HEARTBEAT: Duration = Duration::from_secs(5);

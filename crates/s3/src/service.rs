@@ -115,10 +115,7 @@ fn refuse_unknown_reads(uri: &Uri) -> S3Result<()> {
     let mut names = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(name, _)| name));
     match names.find(|name| UNKNOWN.contains(name)) {
         None => Ok(()),
-        Some("events") => Err(s3_error!(
-            NotImplemented,
-            "Bucket notifications are not implemented; follow changes with `entangle watch`."
-        )),
+        Some("events") => Err(s3_error!(InvalidArgument, "Listen for events on a bucket, with the parameter prefix.")),
         Some(name) => Err(s3_error!(NotImplemented, "The subresource ?{name} is not implemented.")),
     }
 }

@@ -48,7 +48,8 @@ assert first.tags == tags, first.tags
 if "OTHER_SERVER" not in os.environ:
     archive = [SnowballObject("inner", data=io.BytesIO(b"x"), length=1)]
     assert error_code(lambda: client.upload_snowball_objects(BUCKET, archive)) == "NotImplemented"
-    assert error_code(lambda: next(client.listen_bucket_notification(BUCKET))) == "NotImplemented"
+    reads = ("s3:ObjectAccessed:*",)
+    assert error_code(lambda: next(client.listen_bucket_notification(BUCKET, events=reads))) == "NotImplemented"
 
 keys = [entry.object_name for entry in client.list_objects(BUCKET, recursive=True)]
 assert keys == ["a b+ü", "joined", "stream"], keys

@@ -28,6 +28,7 @@ mod hosts;
 mod identities;
 mod key_lifecycle;
 mod lifecycle;
+mod listen;
 mod listing;
 mod locks;
 mod matrix;

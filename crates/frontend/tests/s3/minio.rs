@@ -6,14 +6,12 @@ use crate::principals::{add_key, iam};
 use crate::server::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn archives_and_event_streams_are_refused() {
+async fn archives_and_unknown_subresources_are_refused() {
     let (server, client) = Server::with_bucket().await;
     let archive = client.put("/bkt/batch.tar").header("x-amz-meta-snowball-auto-extract", "true").body("tar");
     archive.send().await.expect_error(501, "NotImplemented");
     client.get("/bkt/batch.tar").send().await.expect_error(404, "NoSuchKey");
-    for target in
-        ["/bkt?events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*", "/?events=x", "/bkt?abac", "/bkt/k?annotation"]
-    {
+    for target in ["/bkt?abac", "/bkt/k?annotation"] {
         client.get(target).send().await.expect_error(501, "NotImplemented");
     }
     server.stop().await;

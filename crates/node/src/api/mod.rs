@@ -269,7 +269,8 @@ impl Node {
         self.group().blobs.has_probe(vault, token).await
     }
 
-    /// Watches the objects of a bucket whose keys begin with a prefix. Whether there is such a bucket is the caller's question.
+    /// Watches the objects of a bucket whose keys begin with a prefix. An empty name stands for all buckets. The caller checks
+    /// that the bucket exists.
     pub async fn watch(&self, bucket: &str, prefix: &str, from: WatchFrom) -> Result<Watch, WatchError> {
         self.group().watchers.watch(bucket, prefix, from).await
     }

@@ -33,6 +33,8 @@ pub struct Change {
     pub order: OrderKey,
     /// What it did.
     pub kind: ChangeKind,
+    /// The operation that made it.
+    pub operation: FactKind,
     /// The bucket.
     pub bucket: String,
     /// The key.
@@ -46,6 +48,8 @@ pub struct Change {
     pub was_marker: bool,
     /// For an attribute: which one.
     pub attribute: Option<&'static str>,
+    /// For a change of tags: none are left.
+    pub removes_tags: bool,
     /// The ETag of what was written, without quotes.
     pub etag: Option<String>,
     /// Its length in bytes.
@@ -71,19 +75,19 @@ impl Change {
         };
         let selector = |null: bool, order| if null { VersionSelector::Null } else { VersionSelector::Id(order) };
         let is_removal = kind == ChangeKind::Remove;
+        let changed = detail.configuration.filter(|_| kind == ChangeKind::Attributes).and_then(|bytes| changed(&bytes));
         Ok(Some(Self {
             index,
             order: entry.order,
             kind,
+            operation: entry.kind,
             bucket,
             key,
             version: effect.zip(named).map(|(effect, order)| selector(effect.null, order)),
             left: effect.filter(|_| is_removal).map(|effect| effect.left.map(|left| selector(left.null, left.order))),
             was_marker: effect.is_some_and(|effect| effect.was_marker),
-            attribute: detail
-                .configuration
-                .filter(|_| kind == ChangeKind::Attributes)
-                .and_then(|bytes| attribute(&bytes)),
+            attribute: changed.as_ref().map(attribute),
+            removes_tags: matches!(&changed, Some(ObjectChange::Tags(tags)) if tags.is_empty()),
             etag: detail.etag,
             len: detail.len,
             principal: detail.principal,
@@ -144,12 +148,16 @@ fn kind_of(
 }
 
 /// Which attribute a command changes. Of a very long one only a hash is kept, which tells nothing.
-fn attribute(command: &[u8]) -> Option<&'static str> {
+fn changed(command: &[u8]) -> Option<ObjectChange> {
     let Op::ChangeObject(change) = Command::from_bytes(command).ok()?.op else { return None };
-    Some(match change.change {
+    Some(change.change)
+}
+
+fn attribute(change: &ObjectChange) -> &'static str {
+    match change {
         ObjectChange::Tags(_) => "tags",
         ObjectChange::Retention { .. } => "retention",
         ObjectChange::LegalHold(_) => "legal-hold",
         ObjectChange::Acl(_) => "acl",
-    })
+    }
 }

@@ -9,7 +9,7 @@ use super::change::Change;
 use super::look::Filter;
 use super::tail::Listener;
 
-/// Listeners by bucket, and there by prefix.
+/// Listeners by bucket, and there by prefix. The empty bucket stands for all.
 #[derive(Default)]
 pub(super) struct Interests(HashMap<String, BTreeMap<String, Vec<Arc<Listener>>>>);
 
@@ -35,10 +35,11 @@ impl Interests {
 
     /// Tells a change to everyone who wants it.
     pub(super) fn tell(&self, change: &Change) {
-        let Some(prefixes) = self.0.get(&change.bucket) else { return };
-        each_prefix(prefixes, &change.key, |listeners| {
-            listeners.iter().for_each(|listener| listener.hear(change.index));
-        });
+        for prefixes in [change.bucket.as_str(), ""].into_iter().filter_map(|bucket| self.0.get(bucket)) {
+            each_prefix(prefixes, &change.key, |listeners| {
+                listeners.iter().for_each(|listener| listener.hear(change.index));
+            });
+        }
     }
 
     pub(super) fn each(&self, visit: impl FnMut(&Arc<Listener>)) {

@@ -18,6 +18,7 @@ const ENTRIES_AT_A_TIME: u64 = 256;
 /// Which changes somebody wants to hear of.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Filter {
+    /// Empty for all buckets.
     pub(crate) bucket: String,
     /// What the keys begin with.
     pub(crate) prefix: String,
@@ -25,7 +26,7 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(crate) fn takes(&self, bucket: &str, key: &str) -> bool {
-        bucket == self.bucket && key.starts_with(&self.prefix)
+        (self.bucket.is_empty() || bucket == self.bucket) && key.starts_with(&self.prefix)
     }
 }
 

@@ -1,0 +1,121 @@
+//! MinIO's listening call.
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::net::TcpStream;
+
+use crate::client::Client;
+use crate::principals::{add_key, allow, iam};
+use crate::server::{ACCESS_KEY, Server};
+
+const CHANGES: &str = "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:ObjectAccessed:*";
+
+struct Listener(Lines<BufReader<TcpStream>>);
+
+impl Listener {
+    async fn open(server: &Server, client: &Client, target: &str) -> Self {
+        let mut stream = TcpStream::connect(server.address).await.unwrap();
+        stream.write_all(&client.get(target).into_wire()).await.unwrap();
+        let mut lines = BufReader::new(stream).lines();
+        assert_eq!(lines.next_line().await.unwrap().unwrap(), "HTTP/1.1 200 OK");
+        Self(lines)
+    }
+
+    /// The next message; `None` after the last chunk.
+    async fn message(&mut self) -> Option<Value> {
+        loop {
+            let line = self.0.next_line().await.unwrap().filter(|line| line != "0")?;
+            if line.starts_with('{') {
+                return Some(serde_json::from_str(&line).unwrap());
+            }
+        }
+    }
+
+    /// The name, bucket and key of each event, up to the one whose key ends with `last`.
+    async fn until(&mut self, last: &str) -> Vec<String> {
+        let mut events: Vec<String> = Vec::new();
+        while !events.last().is_some_and(|event| event.ends_with(last)) {
+            let record = &self.message().await.unwrap()["Records"][0];
+            let fields = [&record["eventName"], &record["s3"]["bucket"]["name"], &record["s3"]["object"]["key"]];
+            events.push(fields.map(|field| field.as_str().unwrap()).join(" "));
+        }
+        events
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_gets_the_selected_changes_in_order() {
+    let (server, client) = Server::with_bucket().await;
+    let mut listener = Listener::open(&server, &client, &format!("/bkt?{CHANGES}&prefix=in/&suffix=.txt")).await;
+    let put = client.put("/bkt/in/a ü.txt").body("hello").send().await.expect_status(200);
+    let record = &listener.message().await.unwrap()["Records"][0];
+    let (etag, sequencer) = (put.header("etag").trim_matches('"'), put.header("x-entangle-order").to_uppercase());
+    assert_eq!(record["s3"]["object"], json!({ "key": "in/a ü.txt", "size": 5, "eTag": etag, "sequencer": sequencer }));
+    assert_eq!(record["userIdentity"]["principalId"], ACCESS_KEY);
+    for other in ["/bkt/out/a.txt", "/bkt/in/a.bin"] {
+        client.put(other).send().await.expect_status(200);
+    }
+    client.put("/bkt/in/b.txt").header("x-amz-copy-source", "/bkt/in/a.bin").send().await.expect_status(200);
+    client.delete("/bkt/in/b.txt?tagging").send().await.expect_status(204);
+    client.put("/bkt/in/b.txt").header("if-none-match", "*").send().await.expect_status(412);
+    client.delete("/bkt/in/b.txt").send().await.expect_status(204);
+    client.put("/bkt/in/last.txt").send().await.expect_status(200);
+    assert_eq!(
+        listener.until("last.txt").await,
+        [
+            "s3:ObjectCreated:Copy bkt in/b.txt",
+            "s3:ObjectCreated:DeleteTagging bkt in/b.txt",
+            "s3:ObjectRemoved:Delete bkt in/b.txt",
+            "s3:ObjectCreated:Put bkt in/last.txt"
+        ]
+    );
+    let mut idle = Listener::open(&server, &client, &format!("/bkt?{CHANGES}&ping=1")).await;
+    assert_eq!(idle.message().await, Some(json!({ "Records": null })));
+    server.stop().await;
+    assert_eq!(listener.message().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_sees_only_what_it_may_read_and_only_while_it_may() {
+    let (server, admin) = Server::with_bucket().await;
+    admin.put("/other").send().await.expect_status(200);
+    let rights = iam(&[("Allow", "s3:*", "bkt*"), ("Deny", "s3:GetObject", "bkt/secret*")]);
+    let mut policy: Value = serde_json::from_str(&rights).unwrap();
+    let condition = json!({ "StringEquals": { "s3:ExistingObjectTag/secret": "yes" } });
+    let by_tag = json!({ "Effect": "Deny", "Action": "s3:GetObject", "Resource": "*", "Condition": condition });
+    policy["Statement"].as_array_mut().unwrap().push(by_tag);
+    let reader = add_key(&admin, "reader", json!({ "policy": policy.to_string() })).await;
+    let mut of_bucket = Listener::open(&server, &reader, &format!("/bkt?{CHANGES}")).await;
+    let mut of_all = Listener::open(&server, &reader, &format!("/?{CHANGES}")).await;
+    admin.put("/bkt/tagged").header("x-amz-tagging", "secret=yes").send().await.expect_status(200);
+    for path in ["/bkt/secret", "/other/k", "/bkt/open"] {
+        admin.put(path).send().await.expect_status(200);
+    }
+    for listener in [&mut of_bucket, &mut of_all] {
+        assert_eq!(listener.until("open").await, ["s3:ObjectCreated:Put bkt open"]);
+    }
+    admin.delete("/_entangle/v1/keys/reader").send().await;
+    admin.put("/bkt/later").send().await.expect_status(200);
+    assert_eq!((of_bucket.message().await, of_all.message().await), (None, None));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_cannot_be_served_is_refused() {
+    let (server, admin) = Server::with_bucket().await;
+    let target = format!("/bkt?{CHANGES}");
+    admin.get(&target).anonymous().send().await.expect_error(403, "AccessDenied");
+    let denied = iam(&[("Allow", "s3:*", "bkt*"), ("Deny", "s3:ListenBucketNotification", "bkt")]);
+    let denied = add_key(&admin, "denied", json!({ "policy": denied })).await;
+    let of_prefix = add_key(&admin, "prefix", allow("read:s3://bkt/in/")).await;
+    for client in [&denied, &of_prefix] {
+        client.get(&target).send().await.expect_error(403, "AccessDenied");
+    }
+    Listener::open(&server, &of_prefix, &format!("{target}&prefix=in/")).await;
+    admin.get(&format!("/none?{CHANGES}")).send().await.expect_error(404, "NoSuchBucket");
+    admin.get("/bkt?events=s3:ObjectAccessed:*").send().await.expect_error(501, "NotImplemented");
+    for query in ["events=s3:Typo", "events", "events=s3:ObjectCreated:*&ping=0"] {
+        admin.get(&format!("/bkt?{query}")).send().await.expect_error(400, "InvalidArgument");
+    }
+    server.stop().await;
+}

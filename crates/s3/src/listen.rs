@@ -1,0 +1,200 @@
+//! MinIO's listening call, `GET /BUCKET?events=…`: a response that stays open and has a line of JSON for each event.
+
+use std::time::Duration;
+
+use access::{Action, Authorizer, ObjectTags, Permission, RequestContext, denied, reads_object_tags};
+use bytes::Bytes;
+use events::{Dialect, Event, Kind, Source, Support};
+use futures::stream::{self, StreamExt as _};
+use http::{HeaderName, HeaderValue, Response, header};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use node::Node;
+use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
+use s3s::{Body, S3Error, S3Result, StdError, s3_error};
+use s3wire::request::Query;
+use s3wire::{error, reads};
+use tokio::sync::watch::Receiver;
+use tokio::time::Instant;
+
+use crate::limits::{LISTEN_EVENTS_MAX, LISTEN_HEARTBEAT};
+use crate::state::S3Api;
+
+impl S3Api {
+    /// Streams the events of a bucket, or of all buckets, until `stopped` becomes true. The caller gets only the events of objects that
+    /// it may list and read.
+    pub async fn listen(
+        &self,
+        context: &RequestContext,
+        bucket: Option<&str>,
+        query: &Query,
+        stopped: Receiver<bool>,
+    ) -> S3Result<Response<Body>> {
+        context.set_operation(if bucket.is_some() { "ListenBucketNotification" } else { "ListenNotification" });
+        // Anonymous clients could otherwise use up the node's watchers.
+        if context.caller.is_anonymous() {
+            return Err(denied());
+        }
+        let selection = Selection::of(query)?;
+        let prefix = query.get("prefix").unwrap_or_default();
+        let mut base = context.native_permission();
+        base.condition_values.prefix = Some(prefix.to_owned());
+        if let Some(bucket) = bucket {
+            context.set_target(bucket, None);
+            let permission = to_listen(&base, bucket);
+            // Catches up first, so that a permission that was just revoked opens no stream.
+            reads::catch_up(&self.node, bucket, "").await?;
+            self.authorizer.authorize(&permission).await?;
+            reads::expect_bucket(&self.node, bucket).await?;
+            context.set_permission(permission);
+        }
+        let watch = self.node.watch(bucket.unwrap_or_default(), prefix, WatchFrom::Now).await;
+        let listener = Listener {
+            watch: watch.map_err(|error| refused(&error))?,
+            node: self.node.clone(),
+            source: Source::of(&self.node),
+            authorizer: self.authorizer.clone(),
+            bucket: bucket.map(str::to_owned),
+            base,
+            selection,
+        };
+        let pieces = stream::unfold((listener, stopped), async |(mut listener, mut stopped)| {
+            let text = tokio::select! {
+                _ = stopped.wait_for(|stopped| *stopped) => None,
+                text = listener.next() => text,
+            };
+            Some((text?, (listener, stopped)))
+        });
+        let frames = pieces.map(|text| Ok::<_, StdError>(Frame::data(Bytes::from(text))));
+        let mut response = Response::new(Body::http_body_unsync(StreamBody::new(frames)));
+        for (name, value) in [
+            (header::CONTENT_TYPE, "text/event-stream"),
+            (header::CACHE_CONTROL, "no-store"),
+            // Otherwise proxies such as nginx buffer the events.
+            (HeaderName::from_static("x-accel-buffering"), "no"),
+        ] {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        Ok(response)
+    }
+}
+
+/// What the query asks for, besides the prefix.
+struct Selection {
+    patterns: Vec<String>,
+    suffix: String,
+    /// The time between two empty messages. Clients that do not ask for them cannot parse them, and get a space instead.
+    ping: Option<Duration>,
+}
+
+impl Selection {
+    fn of(query: &Query) -> S3Result<Self> {
+        let mut patterns = Vec::new();
+        for (_, pattern) in query.pairs().filter(|(name, _)| *name == "events") {
+            match events::support(pattern) {
+                Support::Occurs if patterns.len() < LISTEN_EVENTS_MAX => patterns.push(pattern.to_owned()),
+                Support::Occurs => return Err(s3_error!(InvalidArgument, "Name at most {LISTEN_EVENTS_MAX} events.")),
+                // `mc watch` asks for reads by default.
+                Support::Never => {}
+                Support::Unknown => return Err(s3_error!(InvalidArgument, "{pattern:?} is not the name of an event.")),
+            }
+        }
+        if patterns.is_empty() {
+            return Err(s3_error!(
+                NotImplemented,
+                "Only changes of objects have events, such as s3:ObjectCreated:*. The access log (--s3-access-log) records reads."
+            ));
+        }
+        let invalid = || s3_error!(InvalidArgument, "ping takes a number of seconds, at least 1.");
+        let seconds = query.get("ping").map(|text| text.parse().ok().filter(|secs| *secs > 0).ok_or_else(invalid));
+        let ping = seconds.transpose()?.map(|secs| Duration::from_secs(secs).min(LISTEN_HEARTBEAT));
+        Ok(Self { patterns, suffix: query.get("suffix").unwrap_or_default().to_owned(), ping })
+    }
+
+    fn kind(&self, change: &Change) -> Option<Kind> {
+        let is_selected =
+            |kind: &Kind| self.patterns.iter().any(|pattern| kind.is_selected_by(pattern, Dialect::Minio));
+        Kind::of(change).filter(|kind| change.key.ends_with(&self.suffix) && is_selected(kind))
+    }
+}
+
+struct Listener {
+    watch: Watch,
+    node: Node,
+    source: Source,
+    authorizer: Authorizer,
+    bucket: Option<String>,
+    /// The caller and the values for conditions, without an action.
+    base: Permission,
+    selection: Selection,
+}
+
+impl Listener {
+    /// The next events, or a heartbeat. `None` ends the stream; clients then connect again.
+    async fn next(&mut self) -> Option<String> {
+        let due = Instant::now() + self.selection.ping.unwrap_or(LISTEN_HEARTBEAT);
+        loop {
+            let changes = self.watch.next(due.saturating_duration_since(Instant::now())).await;
+            let changes = changes.inspect_err(|error| tracing::info!(%error, "a listener was disconnected")).ok()?;
+            // A revocation is executed here before any change that follows it, so the caller sees none of those changes.
+            let may_go_on = match &self.bucket {
+                Some(bucket) => self.authorizer.still_grants(&to_listen(&self.base, bucket)),
+                None => self.authorizer.identities.principal(&self.base.caller).is_ok(),
+            };
+            if !may_go_on {
+                return None;
+            }
+            let line = |change: &Change| {
+                let kind = self.selection.kind(change).filter(|_| self.may_see(change).unwrap_or(false))?;
+                Some(Event { change, kind, rule: "Config" }.line(&self.source))
+            };
+            let lines: String = changes.iter().filter_map(|change| line(change)).collect();
+            if !lines.is_empty() {
+                return Some(lines);
+            }
+            if Instant::now() >= due {
+                return Some(if self.selection.ping.is_some() { "{\"Records\":null}\n" } else { " " }.to_owned());
+            }
+        }
+    }
+
+    fn may_see(&self, change: &Change) -> S3Result<bool> {
+        let (bucket, key) = (change.bucket.as_str(), change.key.as_str());
+        let (principal, rules) =
+            (self.authorizer.identities.principal(&self.base.caller)?, self.authorizer.rules(bucket)?);
+        let grants = |permission: &Permission| self.authorizer.grants(permission, &principal, rules.as_deref());
+        if self.bucket.is_none() && !grants(&to_listen(&self.base, bucket)) {
+            return Ok(false);
+        }
+        let mut read = self.base.to(Action::GetObject, bucket, key);
+        read.condition_values.prefix = None;
+        if reads_object_tags(&principal, rules.as_deref()) {
+            // The key may have been written again, and the tags of that object say nothing about this one.
+            let is_same =
+                |order| order == change.order || (change.kind == ChangeKind::Attributes && order < change.order);
+            let found = self.node.object(bucket, key, change.version).map_err(|error| error::read(&error))?;
+            let found = found.filter(|object| !object.row.marker && is_same(object.row.order));
+            read.object_tags = found.map_or(ObjectTags::Lost, ObjectTags::Of);
+        }
+        Ok(grants(&read))
+    }
+}
+
+fn to_listen(base: &Permission, bucket: &str) -> Permission {
+    let mut permission = base.to_bucket(Action::ListBucket, bucket);
+    permission.actions.push(Action::ListenBucketNotification);
+    permission
+}
+
+fn refused(reason: &WatchError) -> S3Error {
+    let sentence = error::sentence(&reason.to_string());
+    match reason {
+        WatchError::TooMany => s3_error!(SlowDown, "{sentence}"),
+        WatchError::NoLedger => s3_error!(NotImplemented, "{sentence}"),
+        WatchError::Node(reason) => error::write(reason),
+        WatchError::Position(_) | WatchError::OtherHistory | WatchError::Read(_) => {
+            tracing::error!(%reason, "cannot listen for events");
+            s3_error!(InternalError)
+        }
+    }
+}
