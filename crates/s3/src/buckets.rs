@@ -39,7 +39,7 @@ impl S3Api {
         }
         let configuration = input.create_bucket_configuration.unwrap_or_default();
         if configuration.bucket.is_some() || configuration.location.is_some() {
-            return Err(s3_error!(NotImplemented, "Directory buckets are not implemented"));
+            return Err(s3_error!(NotImplemented, "Directory buckets are not implemented; create an ordinary bucket."));
         }
         let region = configuration.location_constraint.map(|region| region.as_str().to_owned());
         let location = format!("/{}", input.bucket);
@@ -194,7 +194,7 @@ impl S3Api {
         let input = request.input;
         let mfa_delete = input.versioning_configuration.mfa_delete;
         if mfa_delete.as_ref().is_some_and(|mfa| mfa.as_str() != "Disabled") {
-            return Err(s3_error!(NotImplemented, "MFA delete is not implemented"));
+            return Err(s3_error!(NotImplemented, "MFA delete is not implemented; protect versions with Object Lock."));
         }
         let versioning = match input.versioning_configuration.status.as_ref().map(BucketVersioningStatus::as_str) {
             Some(BucketVersioningStatus::ENABLED) => Versioning::Enabled,

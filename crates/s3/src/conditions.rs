@@ -8,6 +8,8 @@ use s3wire::request::dates;
 use types::Refusal;
 use types::command::{Condition, EtagMatch};
 
+use crate::unimplemented;
+
 /// Converts an ETag condition for the state machine. The weak prefix `W/` is ignored, because S3 has no weak ETags.
 pub(crate) fn etag_match(condition: &ETagCondition) -> EtagMatch {
     match condition {
@@ -64,10 +66,7 @@ pub(crate) fn refuse_ignored(operation: &str, headers: &HeaderMap) -> S3Result<(
             continue;
         }
         if !of_source && !supported.contains(&name) {
-            return Err(s3_error!(
-                NotImplemented,
-                "A header you provided implies functionality that is not implemented: {name}"
-            ));
+            return Err(unimplemented::header(name));
         }
         let mut values = headers.get_all(name).iter();
         if values.next().is_none_or(|value| value.as_bytes().trim_ascii().is_empty()) || values.next().is_some() {

@@ -1,6 +1,7 @@
 //! Documents of a bucket's configuration, and settings that cannot be changed here: reads return the AWS default, and only writes of
 //! that default are accepted.
 
+use access::RequestContext;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
@@ -28,6 +29,7 @@ use types::attributes::{BucketChange, ConfigureBucket, DocumentKind, InertSettin
 
 use crate::call::Call;
 use crate::state::S3Api;
+use crate::unimplemented;
 
 fn no_such_configuration() -> S3Error {
     custom("NoSuchConfiguration", StatusCode::NOT_FOUND, "The specified configuration does not exist.")
@@ -70,12 +72,13 @@ macro_rules! defaults {
     ($($method:ident($name:ident: $input:ident) -> $output:ident if $is_default:expr;)*) => {
         impl S3Api {
             $(pub(crate) async fn $method(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                let operation = RequestContext::of(&request)?.operation();
                 let $name = request.input;
                 reads::read_bucket(&self.node, &$name.bucket).await?;
                 if $is_default {
                     Ok(S3Response::new($output::default()))
                 } else {
-                    Err(s3_error!(NotImplemented, "Only the default of this setting is implemented"))
+                    Err(unimplemented::feature(operation))
                 }
             })*
         }
@@ -109,7 +112,10 @@ impl S3Api {
         let (bucket, status) = (request.input.bucket, request.input.accelerate_configuration.status);
         if status.as_ref().is_some_and(|status| status.as_str() != BucketAccelerateStatus::SUSPENDED) {
             reads::read_bucket(&self.node, &bucket).await?;
-            return Err(s3_error!(NotImplemented, "Transfer acceleration is not implemented"));
+            return Err(s3_error!(
+                NotImplemented,
+                "Transfer acceleration is not implemented; connect to the nearest member or gateway."
+            ));
         }
         self.set_inert(&mut call, bucket, InertSetting::AccelerationSuspended, status.is_some()).await?;
         Ok(S3Response::new(PutBucketAccelerateConfigurationOutput::default()))

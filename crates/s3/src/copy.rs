@@ -328,7 +328,7 @@ pub(crate) fn source(source: &CopySource, condition: Condition) -> S3Result<Sour
             condition,
         }),
         CopySource::AccessPoint { .. } | CopySource::Outpost { .. } => {
-            Err(s3_error!(NotImplemented, "Access points are not implemented"))
+            Err(s3_error!(NotImplemented, "Access points are not implemented; name the source as BUCKET/KEY."))
         }
     }
 }

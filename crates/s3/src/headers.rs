@@ -12,6 +12,7 @@ use types::limits::{SYSTEM_METADATA_LEN_MAX, USER_METADATA_LEN_MAX};
 use types::object::Metadata;
 
 use crate::storage_class;
+use crate::unimplemented;
 
 /// Refuses headers that request an unimplemented feature, instead of ignoring them.
 pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
@@ -43,11 +44,7 @@ pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
                 .any(|prefix| rest.starts_with(prefix)),
         };
         if !is_supported {
-            return Err(s3_error!(
-                NotImplemented,
-                "A header you provided implies functionality that is not implemented: {name}"
-            )
-            .field("Header", name));
+            return Err(unimplemented::header(name).field("Header", name));
         }
     }
     Ok(())

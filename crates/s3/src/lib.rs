@@ -43,6 +43,7 @@ mod state;
 mod storage_class;
 mod tags;
 mod transaction;
+mod unimplemented;
 mod uploads;
 mod versions;
 mod write;

@@ -156,7 +156,10 @@ fn name(rule: &LifecycleRule, attempt: u32) -> String {
 
 fn rule(dto: RuleDto) -> S3Result<LifecycleRule> {
     if dto.transitions.is_some() || dto.noncurrent_version_transitions.is_some() {
-        return Err(s3_error!(NotImplemented, "Transitions to other storage classes are not implemented"));
+        return Err(s3_error!(
+            NotImplemented,
+            "Transitions to other storage classes are not implemented; move a bucket to other storage with `entangle bucket placement`."
+        ));
     }
     let id = dto.id.unwrap_or_default();
     if id.chars().count() > LIFECYCLE_ID_CHARS_MAX {

@@ -1,5 +1,4 @@
-//! Connects the operations to s3s, behind the access check. s3s returns `NotImplemented` for an operation that `operations!` does not
-//! list.
+//! Connects the operations to s3s, behind the access check. An operation that `operations!` does not list gets `NotImplemented`.
 
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use s3wire::names::BucketNames;
 
 use crate::quota::Growth;
 use crate::state::S3Api;
+use crate::unimplemented;
 
 impl S3Api {
     /// A builder for the s3s service that runs these operations, with the access check that every request passes first.
@@ -37,12 +37,14 @@ impl S3Access for AccessCheck {
         let (operation, path) = (request.s3_op().name(), request.s3_path());
         refuse_subresources(operation, request.uri())?;
         // So that metrics and the access log name the operation of a refused request too.
-        if let Some(name) = OPERATIONS.iter().find(|name| **name == operation) {
+        let implemented = OPERATIONS.iter().find(|name| **name == operation);
+        if let Some(name) = implemented {
             context.set_operation(name);
         }
         let (bucket, key) = (path.get_bucket_name(), path.get_object_key());
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-        self.0.check_access(&RoutedHead { operation, method, bucket, key, uri, headers }, &context).await
+        self.0.check_access(&RoutedHead { operation, method, bucket, key, uri, headers }, &context).await?;
+        implemented.map(drop).ok_or_else(|| unimplemented::feature(operation))
     }
 }
 
@@ -116,7 +118,7 @@ fn refuse_unknown_reads(uri: &Uri) -> S3Result<()> {
     match names.find(|name| UNKNOWN.contains(name)) {
         None => Ok(()),
         Some("events") => Err(s3_error!(InvalidArgument, "Listen for events on a bucket, with the parameter prefix.")),
-        Some(name) => Err(s3_error!(NotImplemented, "The subresource ?{name} is not implemented.")),
+        Some(name) => Err(unimplemented::feature(&format!("The subresource ?{name}"))),
     }
 }
 

@@ -20,7 +20,10 @@ const CLASSES: [StorageClass; 6] = [
 pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<StorageClass> {
     let Some(requested) = find(headers, "x-amz-storage-class") else { return Ok(StorageClass::Standard) };
     if requested == "GLACIER" || requested == "DEEP_ARCHIVE" {
-        return Err(s3_error!(NotImplemented, "Storage classes whose objects must be restored are not implemented"));
+        return Err(s3_error!(
+            NotImplemented,
+            "Storage classes whose objects must be restored are not implemented; use STANDARD, and `entangle bucket placement` for cheaper storage."
+        ));
     }
     CLASSES.into_iter().find(|class| requested == name(*class)).ok_or_else(|| {
         custom("InvalidStorageClass", StatusCode::BAD_REQUEST, "The storage class you specified is not valid")

@@ -14,7 +14,7 @@ use types::{Op, Outcome, Refusal};
 use crate::call::Call;
 use crate::retries::token;
 use crate::state::S3Api;
-use crate::{conditions, headers};
+use crate::{conditions, headers, unimplemented};
 
 /// A write that was not applied, because the rules that authorized it changed before it executed. It must be authorized again.
 pub(crate) struct RulesChanged(pub(crate) Box<Op>);
@@ -28,7 +28,7 @@ impl S3Api {
     /// An operation is large, and each future in the call chain would hold two copies of it.
     pub(crate) async fn write_boxed(&self, call: &Call, mut op: Box<Op>) -> S3Result<(Outcome, HeaderMap)> {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
-            return Err(s3_error!(NotImplemented, "This operation sets no ACL: x-amz-acl"));
+            return Err(unimplemented::header("x-amz-acl"));
         }
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call).await?;

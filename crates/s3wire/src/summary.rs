@@ -75,9 +75,10 @@ fn payload_hash(headers: &HeaderMap, signer: Option<&Signer>) -> S3Result<Payloa
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
             Ok(PayloadHash::Chunked(Chunking { signed: signed_chunks(), trailer: true }))
         }
-        _ if value.starts_with("STREAMING-AWS4-ECDSA") => {
-            Err(s3_error!(NotImplemented, "AWS4-ECDSA-P256-SHA256 signatures are not implemented"))
-        }
+        _ if value.starts_with("STREAMING-AWS4-ECDSA") => Err(s3_error!(
+            NotImplemented,
+            "AWS4-ECDSA-P256-SHA256 signatures are not implemented; sign with AWS4-HMAC-SHA256."
+        )),
         _ => sha256_of(value).map(PayloadHash::Sha256).ok_or_else(wrong),
     }
 }

@@ -43,3 +43,21 @@ async fn a_listing_shows_the_metadata_that_its_caller_may_read() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_feature_names_its_replacement() {
+    let (server, client) = Server::with_bucket().await;
+    let logging = "<BucketLoggingStatus><LoggingEnabled><TargetBucket>bkt</TargetBucket><TargetPrefix>a</TargetPrefix>\
+        </LoggingEnabled></BucketLoggingStatus>";
+    for (request, advice) in [
+        (client.put("/bkt?replication").body("<ReplicationConfiguration/>"), "mc mirror --watch"),
+        (client.put("/bkt?logging").body(logging), "--s3-access-log"),
+        (client.post("/bkt/k?select&select-type=2").body("<SelectObjectContentRequest/>"), "DuckDB"),
+        (client.get("/bkt/k?annotation"), "object tags"),
+        (client.put("/bkt/k").header("x-amz-write-offset-bytes", "0"), "UploadPartCopy"),
+    ] {
+        let message = request.send().await.expect_error(501, "NotImplemented").element("Message");
+        assert!(message.contains(advice), "{message}");
+    }
+    server.stop().await;
+}
