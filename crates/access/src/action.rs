@@ -73,6 +73,7 @@ actions! {
         PutBucketRequestPayment
         PutBucketTagging
         PutBucketVersioning
+        PutBucketWebsite
         PutEncryptionConfiguration
         PutLifecycleConfiguration
         PutReplicationConfiguration
@@ -191,6 +192,7 @@ impl Actions {
             PutBucketLogging,
             PutBucketNotification,
             PutBucketRequestPayment,
+            PutBucketWebsite,
             PutReplicationConfiguration,
             TagResource,
         ])

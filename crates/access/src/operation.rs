@@ -80,6 +80,7 @@ impl Operation {
             "PutBucketRequestPayment" => (PutBucketRequestPayment, None),
             "PutBucketPolicy" => (PutBucketPolicy, None),
             "PutBucketVersioning" => (PutBucketVersioning, None),
+            "PutBucketWebsite" => (PutBucketWebsite, None),
             "PutObjectAcl" => (PutObjectAcl, Some(PutObjectVersionAcl)),
             "PutObjectLegalHold" => (PutObjectLegalHold, None),
             "PutObjectLockConfiguration" => (PutBucketObjectLockConfiguration, None),

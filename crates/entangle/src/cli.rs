@@ -185,6 +185,18 @@ pub(crate) struct ServeArgs {
     /// Whether the admin port serves the web console [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     admin_console: Option<String>,
+    /// Address of the port that serves the websites of buckets
+    #[arg(long, value_name = "ADDRESS")]
+    website: Option<String>,
+    /// Domain whose subdomains name the buckets of websites; may be repeated
+    #[arg(long, value_name = "DOMAIN")]
+    website_domain: Vec<String>,
+    /// Certificate chain for HTTPS on the website port (PEM)
+    #[arg(long, value_name = "FILE")]
+    website_tls_cert: Option<String>,
+    /// Private key of that certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    website_tls_key: Option<String>,
     /// Region that the node reports; clients may sign for any region [default: us-east-1]
     #[arg(long)]
     region: Option<String>,
@@ -337,6 +349,7 @@ impl ServeArgs {
         let (domains, witnesses) = (list(&self.s3_domain), list(&self.witness));
         let (proxies, origins) = (list(&self.s3_trusted_proxy), list(&self.s3_cors_origin));
         let (qkd_peers, buckets, disks) = (list(&self.qkd_peer), list(&self.bucket), list(&self.disk));
+        let website_domains = list(&self.website_domain);
         let given = [
             ("data", &self.data),
             ("keys", &self.keys),
@@ -375,6 +388,10 @@ impl ServeArgs {
             ("admin.tls_cert", &self.admin_tls_cert),
             ("admin.tls_key", &self.admin_tls_key),
             ("admin.console", &self.admin_console),
+            ("website.listen", &self.website),
+            ("website.domains", &website_domains),
+            ("website.tls_cert", &self.website_tls_cert),
+            ("website.tls_key", &self.website_tls_key),
             ("engine", &self.engine),
             ("raft.leader", &self.raft_leader),
             ("leases.hold", &self.leases_hold),

@@ -27,6 +27,12 @@ pub struct PortsConfig {
     pub tls: Option<TlsConfig>,
     /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
     pub domains: Vec<String>,
+    /// Where the websites of buckets are served; `None`: nowhere.
+    pub website: Option<SocketAddr>,
+    /// Serve the website port over HTTPS.
+    pub website_tls: Option<TlsConfig>,
+    /// Domains whose subdomains name the buckets of websites, besides `localhost`.
+    pub website_domains: Vec<String>,
     /// The reverse proxies that may name the client and its scheme on the S3 port.
     pub trusted_proxies: TrustedProxies,
     /// The origins of the CORS rule for everything that has no rules of its own. Each has at most one `*`.
@@ -72,6 +78,9 @@ impl PortsConfig {
             console: true,
             tls: None,
             domains: Vec::new(),
+            website: None,
+            website_tls: None,
+            website_domains: Vec::new(),
             trusted_proxies: TrustedProxies::default(),
             cors_origins: Vec::new(),
             region: "us-east-1".to_owned(),

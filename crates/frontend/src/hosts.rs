@@ -13,7 +13,7 @@ use s3wire::reads;
 use s3wire::request::{Address, Query, Resource, host};
 
 /// The parameters that select an operation on a bucket.
-const BUCKET_PARAMETERS: [&str; 16] = [
+const BUCKET_PARAMETERS: [&str; 17] = [
     "acl",
     "cors",
     "delete",
@@ -30,6 +30,7 @@ const BUCKET_PARAMETERS: [&str; 16] = [
     "uploads",
     "versioning",
     "versions",
+    "website",
 ];
 
 /// Parameters of ListObjects. ListBuckets ignores them, so a client might send them by habit.

@@ -1,4 +1,5 @@
-//! The ports of a node: S3 and the native API on one, health, metrics, status and the console on another. Also the port of a witness.
+//! The ports of a node: S3 and the native API on one, health, metrics, status and the console on another. Also the ports for
+//! websites and of a witness.
 //!
 //! This crate assembles `serving`, `access`, `s3` and `admin`. `pipeline` takes each request on the S3 port through these stages:
 //!
@@ -22,6 +23,7 @@ pub mod limits;
 mod pipeline;
 mod ports;
 mod response;
+mod website;
 mod witness_port;
 
 pub use admin::{LinksReport, TokenIssuer};

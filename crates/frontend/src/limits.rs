@@ -30,3 +30,5 @@ pub const BATCH_TASK_LEN_MAX: usize = 128 * 1024;
 pub const BATCH_BACKLOG_LEN_MAX: usize = 1024 * 1024;
 /// Time that a long response waits for its gateway to collect it.
 pub const PARKED_TIMEOUT: Duration = Duration::from_secs(10);
+/// The S3 port serves this many times as many connections at once as the website port.
+pub const WEBSITE_CONNECTIONS_DIVISOR: usize = 4;

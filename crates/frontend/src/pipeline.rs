@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use access::auth::{Authenticator, Identities, SignedIn, requires_v4};
 use access::sts::{self, Sts};
-use access::{ConditionValues, RequestContext, head_condition_values};
+use access::{Authorizer, ConditionValues, RequestContext, head_condition_values};
 use admin::rewrite_object_request;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version, header};
@@ -46,6 +46,7 @@ pub(crate) struct PipelineService(pub(crate) Arc<Pipeline>);
 /// The stages that a request passes through.
 pub(crate) struct Pipeline {
     pub(crate) authenticator: Authenticator,
+    pub(crate) authorizer: Authorizer,
     pub(crate) documents: Documents,
     pub(crate) domains: Domains,
     pub(crate) node: Node,
@@ -153,6 +154,23 @@ impl PipelineService {
 }
 
 impl Pipeline {
+    /// Runs a GET or HEAD of an object on behalf of the website port, which counts and logs its own request.
+    pub(crate) async fn read(
+        &self,
+        mut head: Parts,
+        mut context: RequestContext,
+    ) -> (Response<Body>, Arc<RequestContext>) {
+        let target = Target::of(&head);
+        let plan = self.prepare(&mut head, &mut context).await;
+        let context = Arc::new(context);
+        let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
+            Plan::Respond(response) => response,
+            Plan::CallSimple(request) => self.s3.serve_simple(request, head, &context).await,
+            Plan::Call | Plan::CallLong | Plan::CallForm(_) => Box::pin(self.call(head, &context)).await,
+        };
+        (response::complete(response, &target.method, target.uri.path(), &context), context)
+    }
+
     /// Replaces the address and the scheme of a trusted proxy with those of its client. A gateway has done so by its own list.
     fn see_through_proxy(&self, head: &mut Parts) {
         if head.extensions.get::<Forwarded>().is_some() {

@@ -1,4 +1,4 @@
-//! A node's S3 and admin ports: bound at start, served until shutdown, then drained.
+//! A node's S3, admin and website ports: bound at start, served until shutdown, then drained.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -10,6 +10,7 @@ use access::auth::Authenticator;
 use access::sts::Sts;
 use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
 use futures::FutureExt as _;
+use futures::future::OptionFuture;
 use node::Node;
 use s3::{S3Api, S3Config};
 use s3s::Body;
@@ -26,7 +27,9 @@ use crate::config::PortsConfig;
 use crate::cors::CorsHandler;
 use crate::documents::Documents;
 use crate::forwarded::ForwardedRequests;
+use crate::limits::WEBSITE_CONNECTIONS_DIVISOR;
 use crate::pipeline::{Pipeline, PipelineService};
+use crate::website::WebsiteService;
 
 /// The bound ports of a node. Clients can connect, and are served once [`Ports::run`] is called.
 pub struct Ports {
@@ -35,11 +38,52 @@ pub struct Ports {
     s3: TcpListener,
     s3_address: SocketAddr,
     admin: Option<(TcpListener, SocketAddr)>,
+    website: Option<WebsitePort>,
     tls: Option<Tls>,
     admin_tls: Option<Tls>,
     domains: Domains,
     forwarded: ForwardedRequests,
     access_log: Option<(AccessLog, std::thread::JoinHandle<()>)>,
+}
+
+/// The bound website port.
+struct WebsitePort {
+    listener: TcpListener,
+    address: SocketAddr,
+    tls: Option<Tls>,
+    domains: Domains,
+}
+
+impl WebsitePort {
+    async fn bind(config: &PortsConfig) -> Result<Option<Self>, BindError> {
+        let Some(address) = config.website else { return Ok(None) };
+        // Browsers resolve the subdomains of `localhost` themselves, so a first site needs no DNS.
+        let domains = [&config.website_domains[..], &["localhost".to_owned()]].concat();
+        let domains = Domains::new(&domains).map_err(|error| BindError::Domain(error.into()))?;
+        let tls = config.website_tls.as_ref().map(Tls::load).transpose()?;
+        let (listener, address) = listen(address).await?;
+        Ok(Some(Self { listener, address, tls, domains }))
+    }
+
+    /// Serves with the timeouts of the S3 port, and with a part of its limit on connections.
+    fn serve(
+        self,
+        s3: &Port,
+        pipeline: PipelineService,
+        stopped: watch::Receiver<bool>,
+    ) -> impl Future<Output = ()> + use<> {
+        let service = WebsiteService { pipeline, domains: Arc::new(self.domains), is_secure: self.tls.is_some() };
+        let port = Port {
+            name: "website",
+            listener: self.listener,
+            connections_max: s3.connections_max.div_ceil(WEBSITE_CONNECTIONS_DIVISOR),
+            tls: self.tls,
+            drain: s3.drain,
+            idle: s3.idle,
+            metrics: s3.metrics.clone(),
+        };
+        port.serve(service, stopped)
+    }
 }
 
 impl std::fmt::Debug for Ports {
@@ -59,6 +103,7 @@ impl Ports {
             Some(address) => Some(listen(address).await?),
             None => None,
         };
+        let website = WebsitePort::bind(&config).await?;
         if tls.is_none() && !s3_address.ip().is_loopback() {
             tracing::warn!(
                 address = %s3_address,
@@ -70,7 +115,7 @@ impl Ports {
             AccessLog::open(path).map_err(|source| BindError::AccessLog { path: path.clone(), source })
         };
         let access_log = config.access_log.as_ref().map(open).transpose()?;
-        Ok(Self { config, node, s3, s3_address, admin, tls, admin_tls, domains, forwarded, access_log })
+        Ok(Self { config, node, s3, s3_address, admin, website, tls, admin_tls, domains, forwarded, access_log })
     }
 
     /// Serves the requests of stateless gateways while this node's ports are served.
@@ -91,11 +136,18 @@ impl Ports {
         self.admin.as_ref().map(|(_, address)| *address)
     }
 
+    /// Where the website port listens, if there is one.
+    #[must_use]
+    pub fn website_address(&self) -> Option<SocketAddr> {
+        self.website.as_ref().map(|website| website.address)
+    }
+
     /// Serves until `shutdown` resolves. Then stops accepting connections, and gives requests in flight the drain timeout to finish.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
         let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
         let mesh = self.config.links.clone().map(|links| Box::new(move || links.certificate_expires_s()) as _);
-        let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), mesh };
+        let website = self.website.as_ref().and_then(|website| website.tls.clone());
+        let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), website, mesh };
         let metrics = node_metrics(self.node.clone(), self.config.links.clone()).with_access_log(dropped);
         let metrics = Arc::new(metrics.with_certificates(certificates));
         // Weak, because the metrics hold the node.
@@ -115,7 +167,7 @@ impl Ports {
             idle: self.config.idle_timeout,
             metrics: Some(Arc::clone(&metrics)),
         };
-
+        let website = OptionFuture::from(self.website.map(|port| port.serve(&s3, service.clone(), stopped.clone())));
         let admin = self.admin.map(|(listener, _)| {
             let port = Port {
                 name: "admin",
@@ -142,7 +194,7 @@ impl Ports {
             stop.send_replace(true);
             forwarded.drain(drain).await;
         };
-        tokio::join!(s3.serve(service, stopped), serve_admin, wait);
+        tokio::join!(s3.serve(service, stopped), serve_admin, website, wait);
         if let Some((log, writer)) = self.access_log {
             // `close` reports its own failure.
             let _ = tokio::task::spawn_blocking(move || log.close(writer)).await;
@@ -181,6 +233,7 @@ impl Ports {
             s3: s3.clone(),
             service: builder.build(),
             identities: authorizer.identities.clone(),
+            authorizer: authorizer.clone(),
             cors: CorsHandler::new(node.clone(), authorizer, self.domains.clone(), &config.cors_origins),
             trusted_proxies: config.trusted_proxies.clone(),
             ids: RequestIds::new(RandomState::new().hash_one(self.s3_address)),

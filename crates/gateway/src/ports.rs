@@ -61,7 +61,8 @@ impl Gateway {
             batches: Arc::clone(&batches.counters),
             vaults,
         };
-        let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), mesh: None };
+        let certificates =
+            Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), website: None, mesh: None };
         let metrics = Arc::new(Metrics::new(vec![Box::new(collector)]).with_certificates(certificates));
         let port = |name, listener, connections_max| Port {
             name,

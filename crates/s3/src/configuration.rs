@@ -5,15 +5,15 @@ use access::RequestContext;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
-    BucketAccelerateStatus, DeleteBucketReplicationInput, DeleteBucketReplicationOutput, DeleteBucketWebsiteInput,
-    DeleteBucketWebsiteOutput, GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput,
+    BucketAccelerateStatus, DeleteBucketReplicationInput, DeleteBucketReplicationOutput,
+    GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput,
     GetBucketAnalyticsConfigurationInput, GetBucketAnalyticsConfigurationOutput,
     GetBucketIntelligentTieringConfigurationInput, GetBucketIntelligentTieringConfigurationOutput,
     GetBucketInventoryConfigurationInput, GetBucketInventoryConfigurationOutput, GetBucketLoggingInput,
     GetBucketLoggingOutput, GetBucketMetricsConfigurationInput, GetBucketMetricsConfigurationOutput,
     GetBucketNotificationConfigurationInput, GetBucketNotificationConfigurationOutput, GetBucketReplicationInput,
-    GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput, GetBucketWebsiteInput,
-    GetBucketWebsiteOutput, ListBucketAnalyticsConfigurationsInput, ListBucketAnalyticsConfigurationsOutput,
+    GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput,
+    ListBucketAnalyticsConfigurationsInput, ListBucketAnalyticsConfigurationsOutput,
     ListBucketIntelligentTieringConfigurationsInput, ListBucketIntelligentTieringConfigurationsOutput,
     ListBucketInventoryConfigurationsInput, ListBucketInventoryConfigurationsOutput,
     ListBucketMetricsConfigurationsInput, ListBucketMetricsConfigurationsOutput, NotificationConfiguration, Payer,
@@ -60,7 +60,6 @@ unset! {
     get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput = Ok(Default::default());
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput = Err(s3_error!(ReplicationConfigurationNotFoundError));
     get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput = Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
-    get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput = Err(s3_error!(NoSuchWebsiteConfiguration));
     list_bucket_analytics_configurations(ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput = Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
     list_bucket_intelligent_tiering_configurations(ListBucketIntelligentTieringConfigurationsInput) -> ListBucketIntelligentTieringConfigurationsOutput = Ok(ListBucketIntelligentTieringConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
     list_bucket_inventory_configurations(ListBucketInventoryConfigurationsInput) -> ListBucketInventoryConfigurationsOutput = Ok(ListBucketInventoryConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
@@ -87,7 +86,6 @@ macro_rules! defaults {
 
 defaults! {
     delete_bucket_replication(input: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput if true;
-    delete_bucket_website(input: DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput if true;
     put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput if input.bucket_logging_status.logging_enabled.is_none();
     put_bucket_notification_configuration(input: PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput if input.notification_configuration == NotificationConfiguration::default();
     put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput if input.request_payment_configuration.payer.as_str() == Payer::BUCKET_OWNER;

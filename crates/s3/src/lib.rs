@@ -46,6 +46,7 @@ mod transaction;
 mod unimplemented;
 mod uploads;
 mod versions;
+pub mod website;
 mod write;
 
 pub use convert::scheme;

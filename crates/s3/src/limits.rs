@@ -22,3 +22,9 @@ pub const BUCKET_TAGS_MAX: usize = 50;
 pub const LISTEN_EVENTS_MAX: usize = 32;
 /// Time without an event after which a listener gets a heartbeat.
 pub const LISTEN_HEARTBEAT: Duration = Duration::from_secs(5);
+/// Bytes of a website configuration (AWS).
+pub const WEBSITE_LEN_MAX: usize = 128 * 1024;
+/// Routing rules of a website (AWS).
+pub const ROUTING_RULES_MAX: usize = 50;
+/// Bytes of the cache of decoded website configurations.
+pub const WEBSITE_CACHE_LEN_MAX: usize = 4 * 1024 * 1024;

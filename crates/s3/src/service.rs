@@ -211,6 +211,7 @@ operations! {
     put_bucket_request_payment(PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput as "PutBucketRequestPayment";
     put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput as "PutBucketTagging";
     put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput as "PutBucketVersioning";
+    put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput as "PutBucketWebsite";
     put_object(PutObjectInput) -> PutObjectOutput as "PutObject";
     put_object_acl(PutObjectAclInput) -> PutObjectAclOutput as "PutObjectAcl";
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput as "PutObjectLegalHold";

@@ -12,7 +12,8 @@ use s3wire::error;
 use tokio::sync::Semaphore;
 use types::lifecycle::{Lifecycle, LifecycleRule};
 
-use crate::limits::{LIFECYCLE_CACHE_LEN_MAX, SENT_HELD_LEN, UNTRUSTED_UPLOADS_MAX};
+use crate::limits::{LIFECYCLE_CACHE_LEN_MAX, SENT_HELD_LEN, UNTRUSTED_UPLOADS_MAX, WEBSITE_CACHE_LEN_MAX};
+use crate::website::CachedSite;
 
 /// The settings of the S3 API.
 #[derive(Clone, Debug)]
@@ -33,6 +34,7 @@ pub struct S3Api {
     pub(crate) region: Arc<str>,
     pub(crate) body_idle: Duration,
     pub(crate) lifecycle_cache: Arc<BucketCache<CachedLifecycle>>,
+    pub(crate) website_cache: Arc<BucketCache<CachedSite>>,
     pub(crate) owner: Arc<str>,
     /// The budget for response bodies that were read and not yet sent: a permit for each byte.
     pub(crate) sending: Arc<Semaphore>,
@@ -57,6 +59,7 @@ impl S3Api {
             region: config.region.as_str().into(),
             body_idle: config.body_idle_timeout,
             lifecycle_cache,
+            website_cache: Arc::new(BucketCache::new(WEBSITE_CACHE_LEN_MAX.min(plan.rules_len))),
             owner: owner.into(),
             sending: Arc::new(Semaphore::new(config.sending_len_max)),
             untrusted_sending: Arc::new(Semaphore::new(

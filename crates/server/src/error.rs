@@ -44,12 +44,14 @@ pub enum ServerError {
         in_cluster: bool,
     },
     /// The HTTP ports could not be opened.
-    #[error("{}", explain_bind(source, *s3))]
+    #[error("{}", explain_bind(source, *s3, *website))]
     Ports {
         /// The cause.
         source: BindError,
-        /// The configured S3 address; any other address is the admin port.
+        /// The configured S3 address.
         s3: SocketAddr,
+        /// The configured website address. Any other address is that of the admin port.
+        website: Option<SocketAddr>,
     },
     /// The node must not serve.
     #[error("{0}; {advice}", advice = .0.advice(true))]
@@ -144,8 +146,12 @@ fn advice(error: &StartError, data: &std::path::Path, in_cluster: bool) -> Strin
     }
 }
 
-fn explain_bind(error: &BindError, s3: SocketAddr) -> String {
-    let flag = |address: &SocketAddr| if *address == s3 { "--s3" } else { "--admin" };
+fn explain_bind(error: &BindError, s3: SocketAddr, website: Option<SocketAddr>) -> String {
+    let flag = |address: &SocketAddr| match *address {
+        address if Some(address) == website => "--website",
+        address if address == s3 => "--s3",
+        _ => "--admin",
+    };
     match error {
         BindError::InUse { address } => format!(
             "{address} is in use by another process; stop that one, or choose another address with {}",

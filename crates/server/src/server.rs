@@ -18,6 +18,7 @@ pub struct Server {
     node: Node,
     s3: SocketAddr,
     admin: Option<SocketAddr>,
+    website: Option<SocketAddr>,
     stop: oneshot::Sender<()>,
     serving: JoinHandle<()>,
     /// `None` for a single node.
@@ -74,9 +75,9 @@ impl Server {
             config.ports.tokens = Some(cluster::issuer(config.node.keys.clone()));
             config.ports.links = Some(LinksReport::from_fn(links.report()));
         }
-        let (s3, keys) = (config.ports.s3, config.node.keys);
+        let (s3, website, keys) = (config.ports.s3, config.ports.website, config.node.keys);
         let bound = Ports::bind(config.ports, node.clone()).await;
-        let ports = bound.map_err(|source| ServerError::Ports { source, s3 })?;
+        let ports = bound.map_err(|source| ServerError::Ports { source, s3, website })?;
         let mut tasks = JoinSet::new();
         if let Some(links) = links {
             links.serve_gateways(node.clone(), ports.forwarded());
@@ -99,13 +100,13 @@ impl Server {
     /// Serves a node that the caller has started and linked, on ports that the caller has bound.
     #[must_use]
     pub fn run(node: Node, ports: Ports) -> Self {
-        let (s3, admin) = (ports.s3_address(), ports.admin_address());
+        let (s3, admin, website) = (ports.s3_address(), ports.admin_address(), ports.website_address());
         let (stop, stopped) = oneshot::channel();
         let serving = tokio::spawn(ports.run(async move {
             // A dropped sender also means stop.
             let _ = stopped.await;
         }));
-        Self { node, s3, admin, stop, serving, links: None, tasks: JoinSet::new() }
+        Self { node, s3, admin, website, stop, serving, links: None, tasks: JoinSet::new() }
     }
 
     /// The node, for membership changes and direct reads and writes.
@@ -124,6 +125,12 @@ impl Server {
     #[must_use]
     pub fn admin(&self) -> Option<SocketAddr> {
         self.admin
+    }
+
+    /// The address of the websites of buckets.
+    #[must_use]
+    pub fn website(&self) -> Option<SocketAddr> {
+        self.website
     }
 
     /// The bound and the advertised mesh address of a cluster node.

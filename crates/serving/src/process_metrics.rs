@@ -59,6 +59,8 @@ pub struct Certificates {
     pub s3: Option<Tls>,
     /// The certificate of the admin port.
     pub admin: Option<Tls>,
+    /// The certificate of the website port.
+    pub website: Option<Tls>,
     /// Returns when the node's mesh certificate expires, in Unix seconds.
     pub mesh: Option<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
 }
@@ -76,6 +78,7 @@ impl Collector for Certificates {
         for (name, expires_s) in [
             ("s3", self.s3.as_ref().and_then(Tls::expires_s)),
             ("admin", self.admin.as_ref().and_then(Tls::expires_s)),
+            ("website", self.website.as_ref().and_then(Tls::expires_s)),
             ("mesh", self.mesh.as_ref().and_then(|expires_s| expires_s())),
         ] {
             if let Some(expires_s) = expires_s {

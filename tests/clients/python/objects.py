@@ -290,7 +290,7 @@ def check_what_is_missing_says_so(s3, bucket):
     if not IS_ENTANGLE:
         return
     with refused("NotImplemented", 501):
-        s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+        s3.put_bucket_request_payment(Bucket=bucket, RequestPaymentConfiguration={"Payer": "Requester"})
     with refused("NoSuchCORSConfiguration", 404):
         s3.get_bucket_cors(Bucket=bucket)
     with refused("NoSuchBucketPolicy", 404):

@@ -7,7 +7,7 @@ import { publicActions, publicBadge } from "../exposure.js";
 import { bytes, counted, placement } from "../format.js";
 import { go, href, reload } from "../router.js";
 import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
-import { badge, button, loaded, toast } from "../ui.js";
+import { badge, button, loaded, name, toast } from "../ui.js";
 import { editPlacement } from "./storage.js";
 
 const GIB = 1024 ** 3;
@@ -39,6 +39,11 @@ const DOCUMENTS = {
     title: "CORS rules",
     example: () =>
       "<CORSConfiguration>\n  <CORSRule>\n    <AllowedOrigin>https://example.org</AllowedOrigin>\n    <AllowedMethod>GET</AllowedMethod>\n  </CORSRule>\n</CORSConfiguration>",
+  },
+  website: {
+    title: "Website configuration",
+    example: () =>
+      "<WebsiteConfiguration>\n  <IndexDocument><Suffix>index.html</Suffix></IndexDocument>\n  <ErrorDocument><Key>404.html</Key></ErrorDocument>\n</WebsiteConfiguration>",
   },
 };
 
@@ -169,6 +174,12 @@ export function settingsTab({ session, signal }, bucket, usage) {
         rules("lifecycle", "Rule"),
       ),
       row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", rules("cors", "CORSRule")),
+      row("Website", "Serves the public objects to browsers, on the website port of the members.", async () => {
+        const root = await unless(read("website"), 404);
+        const index = root && textOf(root, "Suffix");
+        const note = root && (index ? `Index document ${index}` : `Redirects to ${textOf(root, "HostName")}`);
+        return [h("div", "inline", toggle(!!root), note && name(note)), edit("website")];
+      }),
       row("Delete this bucket", "Only an empty bucket can be deleted.", async () => [
         "",
         button("Delete bucket", () => deleteBucket(bucket), { style: "caution" }),
@@ -215,7 +226,7 @@ async function editDocument(bucket, kind) {
     if (value("text")) await saved(sendDocument("PUT", target, value("text")));
     else if (stored)
       confirm(
-        { title: `Remove the ${title.replace(/^[BL]/, (first) => first.toLowerCase())}?`, action: "Remove" },
+        { title: `Remove the ${title.replace(/^[BLW]/, (first) => first.toLowerCase())}?`, action: "Remove" },
         "The change applies at once.",
         () => saved(request("DELETE", target)),
       );

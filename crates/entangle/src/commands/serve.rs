@@ -131,6 +131,7 @@ fn announce(console: Console, settings: &Settings, server: &Server, root_key: &R
             "s3": server.s3().to_string(),
             "admin": server.admin().map(|admin| admin.to_string()),
             "console": server.admin().and_then(|admin| console_url(settings, admin)),
+            "website": server.website().map(|website| website.to_string()),
             "mesh": server.mesh().map(|(listen, _)| listen.to_string()),
             "replica": server.node().replica().0,
             "member": server.is_member(),
@@ -146,7 +147,13 @@ fn announce(console: Console, settings: &Settings, server: &Server, root_key: &R
         return;
     }
     if server.is_member() {
-        console.line(&greeting(console, settings, (server.admin(), server.mesh()), root_key, &endpoint));
+        console.line(&greeting(
+            console,
+            settings,
+            (server.admin(), server.website(), server.mesh()),
+            root_key,
+            &endpoint,
+        ));
     } else if requests_membership {
         console.line(&format!(
             "This node has joined its cluster. It serves {endpoint} once it has caught up as a member."
@@ -175,10 +182,13 @@ fn waits(console: Console, settings: &Settings, server: &Server, endpoint: &str)
     )
 }
 
+/// The addresses of the admin port, the website port and the mesh.
+type OtherPorts = (Option<SocketAddr>, Option<SocketAddr>, Option<(SocketAddr, Option<String>)>);
+
 fn greeting(
     console: Console,
     settings: &Settings,
-    (admin, mesh): (Option<SocketAddr>, Option<(SocketAddr, Option<String>)>),
+    (admin, website, mesh): OtherPorts,
     root_key: &RootKey,
     endpoint: &str,
 ) -> String {
@@ -187,6 +197,11 @@ fn greeting(
     if let Some(admin) = admin {
         rows.extend(console_url(settings, admin).map(|url| ("console", style.bold(&url))));
         rows.push(("admin", url(settings.admin_tls.is_some(), "localhost", admin)));
+    }
+    if let Some(website) = website {
+        let scheme = if settings.website_tls.is_some() { "https" } else { "http" };
+        let domain = settings.website_domains.first().map_or("localhost", String::as_str);
+        rows.push(("websites", format!("{scheme}://BUCKET.{domain}:{}", website.port())));
     }
     if let Some((listen, reached)) = mesh {
         let reached = reached.filter(|reached| *reached != listen.to_string());
@@ -288,7 +303,7 @@ mod tests {
     fn the_secret_is_shown_on_a_terminal_only() {
         let made = RootKey::Made(Credentials::new("an-access-key", "hush-hush"), PathBuf::from("/k/credentials"));
         for terminal in [false, true] {
-            let text = greeting(console(terminal), &settings(), (None, None), &made, "http://127.0.0.1:9000");
+            let text = greeting(console(terminal), &settings(), (None, None, None), &made, "http://127.0.0.1:9000");
             assert_eq!(text.contains("hush-hush"), terminal, "{text}");
             assert!(text.contains("/k/credentials") && text.contains("an-access-key"), "{text}");
             assert!(
@@ -297,7 +312,7 @@ mod tests {
             );
         }
         let given = RootKey::Given(Credentials::new("an-access-key", "hush-hush"));
-        let text = greeting(console(true), &settings(), (None, None), &given, "http://127.0.0.1:9000");
+        let text = greeting(console(true), &settings(), (None, None, None), &given, "http://127.0.0.1:9000");
         assert!(!text.contains("hush-hush"), "{text}");
     }
 

@@ -63,6 +63,9 @@ fn ports_config(settings: &Settings) -> PortsConfig {
     config.tls = settings.tls.as_ref().map(TlsFiles::config);
     config.admin_tls = settings.admin_tls.as_ref().map(TlsFiles::config);
     config.console = settings.console;
+    config.website = settings.website;
+    config.website_domains.clone_from(&settings.website_domains);
+    config.website_tls = settings.website_tls.as_ref().map(TlsFiles::config);
     config.domains.clone_from(&settings.domains);
     config.region.clone_from(&settings.region);
     config.trusted_proxies.clone_from(&settings.trusted_proxies);

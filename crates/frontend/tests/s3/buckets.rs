@@ -72,8 +72,6 @@ async fn configuration_that_is_not_set() {
         client.get(&format!("/bkt?{name}")).send().await.expect_status(200);
     }
     assert_eq!(client.get("/bkt?acl").send().await.elements("Permission"), ["FULL_CONTROL"]);
-    let website = "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix></IndexDocument></WebsiteConfiguration>";
-    client.put("/bkt?website").body(website).send().await.expect_error(501, "NotImplemented");
     client.head("/bkt").send().await.expect_status(200);
     server.stop().await;
 }

@@ -56,3 +56,4 @@ mod tolerance;
 mod transactions;
 mod versions;
 mod watch;
+mod website;

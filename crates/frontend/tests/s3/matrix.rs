@@ -170,6 +170,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("GetBucketReplication", "GET /bkt?replication", "", OwnBucket, "GetReplicationConfiguration"),
     ("DeleteBucketReplication", "DELETE /bkt?replication", "", OwnBucket, "PutReplicationConfiguration"),
     ("GetBucketWebsite", "GET /bkt?website", "", OwnBucket, "GetBucketWebsite"),
+    ("PutBucketWebsite", "PUT /bkt?website", "<WebsiteConfiguration/>", OwnBucket, "PutBucketWebsite"),
     ("DeleteBucketWebsite", "DELETE /bkt?website", "", OwnBucket, "DeleteBucketWebsite"),
     ("GetBucketAnalyticsConfiguration", "GET /bkt?analytics&id=a", "", OwnBucket, "GetAnalyticsConfiguration"),
     ("ListBucketAnalyticsConfigurations", "GET /bkt?analytics", "", OwnBucket, "GetAnalyticsConfiguration"),

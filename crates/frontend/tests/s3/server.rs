@@ -20,6 +20,7 @@ pub(crate) struct Server {
     pub(crate) node: Node,
     pub(crate) address: SocketAddr,
     pub(crate) admin: SocketAddr,
+    pub(crate) website: Option<SocketAddr>,
     pub(crate) forwarded: frontend::ForwardedRequests,
     stop: oneshot::Sender<()>,
     served: JoinHandle<()>,
@@ -88,7 +89,7 @@ impl Server {
         let (tls, trusted_proxies) = (config.tls.clone(), config.trusted_proxies.clone());
         let ports = Ports::bind(config, node.clone()).await.unwrap();
         let (mut address, admin) = (ports.s3_address(), ports.admin_address().unwrap());
-        let forwarded = ports.forwarded();
+        let (forwarded, website) = (ports.forwarded(), ports.website_address());
         let (stop, stopped) = oneshot::channel::<()>();
         let served = tokio::spawn(ports.run(async {
             let _ = stopped.await;
@@ -98,7 +99,7 @@ impl Server {
                 ::gateway::GatewayConfig { tls, trusted_proxies, allows_administration: true, ..gateway::config() };
             address = gateway::start(config, &[Link::new(1, &forwarded)]).await.0;
         }
-        Self { node, address, admin, forwarded, stop, served, tls: None, _folder: None }
+        Self { node, address, admin, website, forwarded, stop, served, tls: None, _folder: None }
     }
 
     /// A client with the server's key.

@@ -19,7 +19,7 @@ const ROOT_ALIASES: [(&str, &str); 6] = [
 ];
 
 /// Every element in which s3s skips unknown children, and the children that the operations use.
-const CHILDREN: [(&str, &[&str]); 21] = [
+const CHILDREN: [(&str, &[&str]); 23] = [
     ("AccelerateConfiguration", &["Status"]),
     ("AccessControlList", &["Grant"]),
     ("AccessControlPolicy", &["AccessControlList", "Owner"]),
@@ -42,11 +42,13 @@ const CHILDREN: [(&str, &[&str]); 21] = [
     ),
     ("RequestPaymentConfiguration", &["Payer"]),
     ("Retention", &["Mode", "RetainUntilDate"]),
+    ("RoutingRules", &["RoutingRule"]),
     ("ServerSideEncryptionConfiguration", &["Rule"]),
     ("TagSet", &["Tag"]),
     ("Tagging", &["TagSet"]),
     ("Tags", &["Tag"]),
     ("VersioningConfiguration", &["MfaDelete", "Status"]),
+    ("WebsiteConfiguration", &["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]),
 ];
 
 /// s3s refuses the elements of the checksum algorithms that it does not know. They become this element, with `ALGORITHM:` before the value.
