@@ -186,6 +186,15 @@ groups:
           summary: "{{ $labels.instance }} cannot use the vault {{ $labels.vault }}"
           runbook_url: docs/troubleshooting.md#entanglevaultfailing
 
+      - alert: EntangleNotificationsBehind
+        expr: max by (job, target) (entangle_notification_lag_seconds and on (job, instance) entangle_ready == 1) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Events wait for the notification target {{ $labels.target }}"
+          runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
+
       - alert: EntangleScrubBehind
         expr: entangle_scrub_behind == 1
         for: 1h

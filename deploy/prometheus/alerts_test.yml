@@ -313,6 +313,23 @@ tests:
               summary: bad cannot use the vault aws
               runbook_url: docs/troubleshooting.md#entanglevaultfailing
 
+  - name: EntangleNotificationsBehind
+    interval: 1m
+    input_series:
+      - { series: 'entangle_ready{job="e",instance="a"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="cut-off"}', values: 0+0x90 }
+      - { series: 'entangle_notification_lag_seconds{job="e",instance="a",target="bad"}', values: 0+60x90 }
+      - { series: 'entangle_notification_lag_seconds{job="e",instance="a",target="good"}', values: 1+0x90 }
+      - { series: 'entangle_notification_lag_seconds{job="e",instance="cut-off",target="good"}', values: 0+60x90 }
+    alert_rule_test:
+      - alertname: EntangleNotificationsBehind
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, target: bad }
+            exp_annotations:
+              summary: Events wait for the notification target bad
+              runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
+
   - name: EntangleScrubBehind
     interval: 1m
     input_series:

@@ -330,6 +330,7 @@ for (const [colorScheme, width] of [
       "autopilot",
       "members",
       "storage",
+      "events",
       "nowhere",
       ...buckets.map((rest) => `buckets${rest}`),
       "access",

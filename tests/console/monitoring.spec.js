@@ -55,6 +55,7 @@ test.describe("a Prometheus that scrapes three members and a gateway", () => {
     await cluster.run("scrub");
     mkdirSync(cluster.path("disk"));
     await cluster.native("POST", "disks", { add: { path: cluster.path("disk") } });
+    await cluster.native("POST", "targets", { add: { name: "hook", settings: { url: `http://${gateway.admin}/` } } });
     const targets = [...cluster.nodes, gateway].map(({ admin }) => admin);
     const global = { scrape_interval: "1s", evaluation_interval: "1s" };
     const config = {

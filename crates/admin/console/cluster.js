@@ -7,6 +7,7 @@ const POLL_MS = 2000;
 const ACTIVITY_POLL_MS = 3000;
 /** Clocks that differ by more may keep a member from writing. */
 const CLOCK_OFFSET_MS_MAX = 500;
+const TARGET_LAG_MS_MAX = 60_000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
@@ -184,6 +185,11 @@ export function problemsOf(status) {
       `The vault ${vault.name} is failing`,
       `Check its service and credentials. The error is: ${vault.trouble}`,
     );
+  }
+  for (const { name, trouble, lag_ms } of status.targets ?? []) {
+    if (trouble) add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`);
+    else if (lag_ms > TARGET_LAG_MS_MAX)
+      add("warn", `The notification target ${name} is behind`, "Check whether it keeps up, under Events.");
   }
   for (const witness of status.witnesses) {
     if (witness.contradicted)

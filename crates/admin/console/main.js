@@ -12,6 +12,7 @@ import { overviewPage } from "./pages/overview.js";
 import { proofsPage } from "./pages/proofs.js";
 import { brand, signInPage } from "./pages/sign-in.js";
 import { storagePage } from "./pages/storage.js";
+import { targetsPage } from "./pages/targets.js";
 import { current, href } from "./router.js";
 import { badge, button, empty, failure, heading, name } from "./ui.js";
 import { clearUploads, uploadPanel } from "./uploads.js";
@@ -29,6 +30,7 @@ const PAGES = [
   { path: "autopilot", title: "Autopilot", symbol: "autopilot", needs: "admin", draw: autopilotPage },
   { path: "members", title: "Members", symbol: "members", needs: "monitor", draw: membersPage },
   { path: "storage", title: "Storage", symbol: "vault", needs: "monitor", draw: storagePage },
+  { path: "events", title: "Events", symbol: "bell", needs: "monitor", draw: targetsPage },
   { path: "access", title: "Access", symbol: "key", draw: accessPage },
 ];
 

@@ -95,6 +95,16 @@ interface MeshNode {
   links: MeshLink[] | null;
 }
 
+interface Target {
+  name: string;
+  arn: string;
+  address: string;
+  buckets: string[];
+  delivered: number;
+  lag_ms: number;
+  trouble: string | null;
+}
+
 interface Status {
   version: string;
   ready: boolean;
@@ -116,6 +126,7 @@ interface Status {
     contradicted: boolean;
   }[];
   health: Health;
+  targets?: Target[];
   mesh?: {
     certificate_days_left: number;
     topology: { nodes: MeshNode[] };

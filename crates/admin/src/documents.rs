@@ -71,6 +71,7 @@ pub(crate) fn status(node: node::NodeStatus) -> status::Status {
         health: Some(self::health(health)),
         counters: self::counters(counters),
         member_health: None,
+        targets: None,
         mesh: None,
     }
 }

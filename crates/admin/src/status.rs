@@ -39,7 +39,8 @@ impl fmt::Debug for LinksReport {
 
 /// The status of a node, with its links if it belongs to a cluster.
 pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Status {
-    Status { mesh: links.map(LinksReport::read), ..documents::status(node.status()) }
+    let targets = events::targets::list(node).ok().filter(|targets| !targets.is_empty());
+    Status { mesh: links.map(LinksReport::read), targets, ..documents::status(node.status()) }
 }
 
 /// Like [`of`], and also asks every member for its health.

@@ -26,6 +26,7 @@ pub mod mesh;
 pub mod objects;
 pub mod status;
 pub mod storage;
+pub mod targets;
 pub mod transaction;
 
 use std::fmt;

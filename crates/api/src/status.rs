@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::autopilot::AutopilotStatus;
 use crate::mesh::Mesh;
 use crate::storage::Health;
+use crate::targets::Target;
 
 /// The response of `GET status`: the state of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,6 +59,9 @@ pub struct Status {
     pub witnesses: Vec<Witness>,
     /// Clients that watch for changes.
     pub watchers: u64,
+    /// The targets of bucket notifications; absent if there are none. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets: Option<Vec<Target>>,
     /// Reachable members, redundancy and vaults. Since 0.2.0.
     pub health: Option<Health>,
     /// Counters since the start.

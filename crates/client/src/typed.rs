@@ -15,6 +15,7 @@ use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
 use api::storage::{Scrub, ScrubScope, Storage, StorageChange};
+use api::targets::{TargetChange, Targets};
 use api::transaction::{Committed, Transaction};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
@@ -212,6 +213,16 @@ impl Api<'_> {
     /// Adds, drains, replaces or removes a disk of the node.
     pub async fn change_disk(self, request: &DiskChange) -> Result<Parsed<Disks>, Error> {
         self.send(Method::POST, "disks", request).await
+    }
+
+    /// The targets of bucket notifications.
+    pub async fn targets(self) -> Result<Parsed<Targets>, Error> {
+        self.get("targets").await
+    }
+
+    /// Adds, tests or removes a target, or skips its events. Returns all targets.
+    pub async fn change_target(self, request: &TargetChange) -> Result<Parsed<Targets>, Error> {
+        self.send(Method::POST, "targets", request).await
     }
 
     /// Starts a scrub; without a scope, of everything.

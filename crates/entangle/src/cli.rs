@@ -14,6 +14,7 @@ mod mesh;
 #[cfg(test)]
 mod reference;
 mod storage;
+mod targets;
 mod witness;
 
 use std::path::PathBuf;
@@ -38,6 +39,7 @@ pub(crate) use identity::{
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
 pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
+pub(crate) use targets::{TargetAddArgs, TargetCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
 use crate::settings::Layer;
@@ -99,6 +101,9 @@ pub(crate) enum Command {
         interrupted, prints the position from which to resume."
     )]
     Watch(WatchArgs),
+    /// Manage the targets of bucket notifications: webhooks and NATS JetStream
+    #[command(subcommand)]
+    Target(TargetCommand),
     /// Fetch and verify receipts
     #[command(subcommand)]
     Receipt(ReceiptCommand),

@@ -11,15 +11,13 @@ use s3s::dto::{
     GetBucketIntelligentTieringConfigurationInput, GetBucketIntelligentTieringConfigurationOutput,
     GetBucketInventoryConfigurationInput, GetBucketInventoryConfigurationOutput, GetBucketLoggingInput,
     GetBucketLoggingOutput, GetBucketMetricsConfigurationInput, GetBucketMetricsConfigurationOutput,
-    GetBucketNotificationConfigurationInput, GetBucketNotificationConfigurationOutput, GetBucketReplicationInput,
-    GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput,
+    GetBucketReplicationInput, GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput,
     ListBucketAnalyticsConfigurationsInput, ListBucketAnalyticsConfigurationsOutput,
     ListBucketIntelligentTieringConfigurationsInput, ListBucketIntelligentTieringConfigurationsOutput,
     ListBucketInventoryConfigurationsInput, ListBucketInventoryConfigurationsOutput,
-    ListBucketMetricsConfigurationsInput, ListBucketMetricsConfigurationsOutput, NotificationConfiguration, Payer,
+    ListBucketMetricsConfigurationsInput, ListBucketMetricsConfigurationsOutput, Payer,
     PutBucketAccelerateConfigurationInput, PutBucketAccelerateConfigurationOutput, PutBucketLoggingInput,
-    PutBucketLoggingOutput, PutBucketNotificationConfigurationInput, PutBucketNotificationConfigurationOutput,
-    PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
+    PutBucketLoggingOutput, PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
@@ -57,7 +55,6 @@ unset! {
     get_bucket_inventory_configuration(GetBucketInventoryConfigurationInput) -> GetBucketInventoryConfigurationOutput = Err(no_such_configuration());
     get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput = Ok(Default::default());
     get_bucket_metrics_configuration(GetBucketMetricsConfigurationInput) -> GetBucketMetricsConfigurationOutput = Err(no_such_configuration());
-    get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput = Ok(Default::default());
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput = Err(s3_error!(ReplicationConfigurationNotFoundError));
     get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput = Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
     list_bucket_analytics_configurations(ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput = Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
@@ -87,7 +84,6 @@ macro_rules! defaults {
 defaults! {
     delete_bucket_replication(input: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput if true;
     put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput if input.bucket_logging_status.logging_enabled.is_none();
-    put_bucket_notification_configuration(input: PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput if input.notification_configuration == NotificationConfiguration::default();
     put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput if input.request_payment_configuration.payer.as_str() == Payer::BUCKET_OWNER;
 }
 

@@ -32,6 +32,7 @@ mod listed_metadata;
 mod listen;
 mod locks;
 mod multipart;
+mod notifications;
 mod object_headers;
 mod permissions;
 mod put;

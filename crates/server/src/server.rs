@@ -23,7 +23,7 @@ pub struct Server {
     serving: JoinHandle<()>,
     /// `None` for a single node.
     links: Option<Links>,
-    /// Stores the root key, updates the policy file and asks witnesses.
+    /// Stores the root key, updates the policy file, delivers events and asks witnesses.
     tasks: JoinSet<()>,
 }
 
@@ -93,6 +93,7 @@ impl Server {
         }
         policy::write(&keys, &node.policy())?;
         tasks.spawn(policy::follow(keys, node.clone()));
+        tasks.spawn(events::dispatch(node.clone()));
         witness::ask(node, &mut tasks);
         Ok((Self { tasks, ..Self::run(node.clone(), ports) }, root_key))
     }

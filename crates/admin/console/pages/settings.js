@@ -40,6 +40,11 @@ const DOCUMENTS = {
     example: () =>
       "<CORSConfiguration>\n  <CORSRule>\n    <AllowedOrigin>https://example.org</AllowedOrigin>\n    <AllowedMethod>GET</AllowedMethod>\n  </CORSRule>\n</CORSConfiguration>",
   },
+  notification: {
+    title: "Notification rules",
+    example: () =>
+      "<NotificationConfiguration>\n  <QueueConfiguration>\n    <Queue>arn:aws:sqs:::TARGET</Queue>\n    <Event>s3:ObjectCreated:*</Event>\n  </QueueConfiguration>\n</NotificationConfiguration>",
+  },
   website: {
     title: "Website configuration",
     example: () =>
@@ -174,6 +179,10 @@ export function settingsTab({ session, signal }, bucket, usage) {
         rules("lifecycle", "Rule"),
       ),
       row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", rules("cors", "CORSRule")),
+      row(DOCUMENTS.notification.title, "Send events to the targets that an administrator has defined.", async () => {
+        const { length } = (await read("notification")).children;
+        return [length ? counted(length, "rule") : h("span", "muted", "None"), edit("notification")];
+      }),
       row("Website", "Serves the public objects to browsers, on the website port of the members.", async () => {
         const root = await unless(read("website"), 404);
         const index = root && textOf(root, "Suffix");
@@ -210,7 +219,12 @@ async function saved(change) {
  */
 async function editDocument(bucket, kind) {
   const [{ title, example }, target] = [DOCUMENTS[kind], address(bucket, "", { [kind]: "" })];
-  const stored = (await (await unless(request("GET", target), 404))?.text()) ?? "";
+  const found = (await (await unless(request("GET", target), 404))?.text()) ?? "";
+  // S3 represents a bucket without notification rules by an empty document.
+  const isNotification = kind === "notification";
+  const stored = isNotification && !found.includes("<Event>") ? "" : found;
+  const remove = () =>
+    isNotification ? sendDocument("PUT", target, "<NotificationConfiguration/>") : request("DELETE", target);
   const text =
     kind === "policy"
       ? stored
@@ -226,9 +240,9 @@ async function editDocument(bucket, kind) {
     if (value("text")) await saved(sendDocument("PUT", target, value("text")));
     else if (stored)
       confirm(
-        { title: `Remove the ${title.replace(/^[BLW]/, (first) => first.toLowerCase())}?`, action: "Remove" },
+        { title: `Remove the ${title.replace(/^[BLNW]/, (first) => first.toLowerCase())}?`, action: "Remove" },
         "The change applies at once.",
-        () => saved(request("DELETE", target)),
+        () => saved(remove()),
       );
   });
 }

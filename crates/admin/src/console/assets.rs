@@ -54,6 +54,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/settings.js",
     "pages/sign-in.js",
     "pages/storage.js",
+    "pages/targets.js",
 ];
 
 /// One tag for all files: they change together, with the binary.

@@ -3,6 +3,7 @@
 mod autopilot;
 mod health;
 mod links;
+mod targets;
 mod time;
 mod usage;
 
@@ -68,6 +69,7 @@ impl Collector for NodeCollector {
         let status = self.0.status();
         autopilot::encode(&status.autopilot, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
+        targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
             let metric = ConstCounter::new(value);

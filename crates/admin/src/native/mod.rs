@@ -16,6 +16,7 @@ mod receipt;
 mod rights;
 mod roles;
 mod storage;
+mod targets;
 mod transaction;
 mod usage;
 mod watch;
@@ -100,6 +101,7 @@ enum Route<'a> {
     Scrub,
     Storage,
     Disks,
+    Targets,
     Zones,
     Autopilot(&'a str),
     Watch,
@@ -129,6 +131,7 @@ impl<'a> Route<'a> {
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
             "disks" => Self::Disks,
+            "targets" => Self::Targets,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
             "autopilot" => Self::Autopilot(""),
@@ -175,6 +178,7 @@ impl<'a> Route<'a> {
             Self::Backup => "NativeBackup",
             Self::Scrub => "NativeScrub",
             Self::Storage | Self::Disks => "NativeStorage",
+            Self::Targets => "NativeTargets",
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
@@ -201,7 +205,7 @@ impl<'a> Route<'a> {
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Backup | Self::AccessCheck => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
-            Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) => Right::MonitorToRead,
+            Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
         }
     }
@@ -290,6 +294,8 @@ impl NativeRoutes {
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
             (Method::GET, Route::Disks) => self.list_disks(),
             (Method::POST, Route::Disks) => Box::pin(self.change_disk(&context, forwarded.is_some())).await,
+            (Method::GET, Route::Targets) => self.list_targets(),
+            (Method::POST, Route::Targets) => Box::pin(self.change_target(&context)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

@@ -149,7 +149,7 @@ fn heartbeat(watch: &Watch) -> String {
     text
 }
 
-fn refused(reason: &WatchError) -> S3Error {
+pub(super) fn refused(reason: &WatchError) -> S3Error {
     match reason {
         WatchError::TooMany => S3Error::with_message(s3s::S3ErrorCode::SlowDown, error::sentence(&reason.to_string())),
         WatchError::Position(_) => s3_error!(InvalidArgument, "{}", error::sentence(&reason.to_string())),

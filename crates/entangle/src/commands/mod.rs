@@ -34,6 +34,7 @@ mod salvage;
 mod serve;
 mod status;
 mod storage;
+mod targets;
 mod upgrade;
 mod watch;
 mod witness;
@@ -73,6 +74,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Autopilot(command) => Box::pin(autopilot::run(&command, console, environment)).await,
         Command::Kme(args) => Box::pin(kme::run(&args, console, environment)).await,
         Command::Watch(args) => Box::pin(watch::run(&args, console, environment)).await,
+        Command::Target(command) => Box::pin(targets::run(&command, console, environment)).await,
         Command::Witness(args) => Box::pin(witness::run(&args, console, environment)).await,
         Command::Receipt(ReceiptCommand::Get(args)) => receipt::run_get(&args, environment).await,
         Command::Receipt(ReceiptCommand::Verify(args)) => receipt::run_verify(&args, console, environment),

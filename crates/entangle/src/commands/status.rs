@@ -62,6 +62,7 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
         + &super::disks::describe(disks.unwrap_or_default(), style)
         + &super::member_health::describe(status, style)
         + &super::storage::describe_health(status.health.as_ref(), style)
+        + &super::targets::describe(status.targets.as_deref().unwrap_or_default(), style)
         + &super::autopilot::node_summary(status, style)
         + &witnesses(&status.witnesses, ledger.witnessed_size, style)
         + &links(status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers), &status.peers, style)

@@ -37,6 +37,7 @@ mod multipart;
 mod native;
 mod native_objects;
 mod no_quorum;
+mod notifications;
 mod objects;
 mod parsers;
 mod policies;

@@ -213,6 +213,8 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeStorage", "GET $N/disks", "", Monitor, ""),
     ("NativeStorage", "POST $N/disks", "{}", Admin, ""),
     ("NativeStorage", "POST $N/storage", "{}", Admin, ""),
+    ("NativeTargets", "GET $N/targets", "", Monitor, ""),
+    ("NativeTargets", "POST $N/targets", "{}", Admin, ""),
     ("NativeAutopilot", "GET $N/autopilot", "", Admin, ""),
     ("NativeAutopilot", "POST $N/autopilot", "{}", Admin, ""),
     ("NativeTokens", "POST $N/tokens", "{}", Admin, ""),

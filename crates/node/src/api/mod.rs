@@ -9,6 +9,7 @@ mod identity;
 mod ledger;
 pub mod links;
 mod membership;
+mod notify;
 pub(crate) mod operate;
 mod peers;
 mod requests;

@@ -23,6 +23,7 @@ use ledger::position::{PositionError, Tokens};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use types::limits::{WATCH_LOOKS_MAX, WATCHERS_MAX};
+use types::notify::Cursor;
 
 use crate::error::WriteError;
 use crate::group::identity::Identity;
@@ -49,6 +50,8 @@ pub enum WatchFrom {
     Beginning,
     /// Behind what a watch at any node of the group has told up to [`Watch::position`] or [`Watch::position_behind`].
     Position(String),
+    /// After a position that [`Watch::cursor`] returned at any node of the group.
+    Cursor(Cursor),
 }
 
 /// Why there is no watch, or none any more.
@@ -157,6 +160,7 @@ impl Watchers {
             WatchFrom::Now => self.sealed().await?,
             WatchFrom::Beginning => Position::default(),
             WatchFrom::Position(token) => tokens.position(&token)?,
+            WatchFrom::Cursor(Cursor { index, timestamp }) => Position { index, timestamp },
         };
         if !self.tail.begin(&self.ledger.log, self.ledger.subscribe()) {
             return Err(self.host.stop_error().into());
@@ -212,7 +216,13 @@ impl Watch {
         self.tokens.token(self.next)
     }
 
-    /// The same, by whoever has all changes up to this one.
+    /// [`Watch::position`] in the form that the replicated state stores.
+    #[must_use]
+    pub fn cursor(&self) -> Cursor {
+        Cursor { index: self.next.index, timestamp: self.next.timestamp }
+    }
+
+    /// The position for a client that has all changes up to this one.
     #[must_use]
     pub fn position_behind(&self, change: &Change) -> String {
         self.tokens.token(change.end())

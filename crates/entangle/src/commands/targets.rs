@@ -1,0 +1,99 @@
+//! `entangle target`, and the table of targets in `entangle status`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use api::Secret;
+use api::targets::{EventFormat, NewTarget, Target, TargetChange, TargetName, TargetRemoval, TargetSettings};
+
+use crate::cli::{TargetAddArgs, TargetCommand};
+use crate::console::{Align, Console, Report, Style, count, escaped, table};
+use crate::exit::Failure;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+pub(super) async fn run(
+    command: &TargetCommand,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let (target, change, done) = match command {
+        TargetCommand::List(args) => {
+            let targets = Remote::open(&args.remote, environment)?.request(|api| api.targets()).await?;
+            let text = match describe(&targets.targets, console.style) {
+                text if text.is_empty() => "There are no targets. Define one with `entangle target add`.".to_owned(),
+                text => text,
+            };
+            return Ok(Report::done(targets.into_json(), text));
+        }
+        TargetCommand::Add(args) => {
+            let name = escaped(&args.target.name);
+            let done = format!(
+                "Buckets can now send events to arn:aws:sqs:::{name}. Check it with `entangle target test {name}`."
+            );
+            (&args.target, TargetChange::Add(Box::new(new_target(args)?)), done)
+        }
+        TargetCommand::Test(args) => {
+            let change = TargetChange::Test(TargetName { name: args.name.clone() });
+            (args, change, "The target confirmed the test event.".to_owned())
+        }
+        TargetCommand::Skip(args) => {
+            let question = format!("Drop all events that wait for {}?", escaped(&args.target.name));
+            let is_confirmed = args.yes || (console.can_ask() && console.confirm(&question));
+            if !is_confirmed {
+                return Err(Failure::usage("no events were dropped; confirm with --yes").into());
+            }
+            let change = TargetChange::Skip(TargetName { name: args.target.name.clone() });
+            (&args.target, change, "The waiting events were dropped.".to_owned())
+        }
+        TargetCommand::Remove(args) => {
+            let change = TargetChange::Remove(TargetRemoval { name: args.target.name.clone(), force: args.force });
+            (&args.target, change, "The target was removed.".to_owned())
+        }
+    };
+    let targets = Remote::open(&target.remote, environment)?.request(|api| api.change_target(&change)).await?;
+    Ok(Report::done(targets.into_json(), done))
+}
+
+/// One row for each target, and below them what is wrong. Empty without targets.
+pub(super) fn describe(targets: &[Target], style: Style) -> String {
+    if targets.is_empty() {
+        return String::new();
+    }
+    let (mut rows, mut notes) = (Vec::new(), String::new());
+    for target in targets {
+        if let Some(trouble) = &target.trouble {
+            notes.push_str(&format!(
+                "  {} {}: {}\n",
+                style.bad("cannot send to"),
+                escaped(&target.name),
+                escaped(trouble)
+            ));
+        }
+        let buckets = if target.buckets.is_empty() { "all".to_owned() } else { escaped(&target.buckets.join(",")) };
+        let lag = format!("{} s", count(target.lag_ms / 1000));
+        rows.push([escaped(&target.arn), escaped(&target.address), buckets, count(target.delivered), lag]);
+    }
+    format!("\n{}{notes}", table(style, Align::Right, ["target", "address", "buckets", "delivered", "lag"], rows))
+}
+
+fn new_target(args: &TargetAddArgs) -> anyhow::Result<NewTarget> {
+    let secret = |path: &Option<PathBuf>| anyhow::Ok(path.as_deref().map(read).transpose()?.map(Secret));
+    let settings = TargetSettings {
+        url: Secret(args.url.clone()),
+        subject: args.subject.clone(),
+        format: (args.format == "minio").then_some(EventFormat::Minio),
+        token: secret(&args.token_file)?,
+        user: args.user.clone(),
+        password: secret(&args.password_file)?,
+        credentials: secret(&args.nats_credentials)?,
+        signing_secret: secret(&args.signing_secret_file)?,
+        ca: args.target_ca.as_deref().map(read).transpose()?,
+    };
+    Ok(NewTarget { name: args.target.name.clone(), settings, buckets: args.bucket.clone(), replace: args.replace })
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    let text = files::read_text(path).with_context(|| format!("{} cannot be read", path.display()))?;
+    Ok(text.trim().to_owned())
+}

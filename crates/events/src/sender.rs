@@ -1,0 +1,198 @@
+//! Delivers the events of one target, at least once and in order for each key.
+//!
+//! An event is sent only after the target has confirmed the previous one of its key. That also holds while two members send, because
+//! each starts from a recorded cursor: the target may see an event again, but never one before its predecessor.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::notify::{self, RulesRow};
+use node::watch::{Change, WatchError, WatchFrom};
+use node::{BucketCache, Kept, Node};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use types::Timestamp;
+use types::notify::{NOTE_LEN_MAX, Notify, Progress, Rule, Target};
+use types::state::ReadError;
+
+use crate::name::{Dialect, Kind};
+use crate::record::{Event, Source};
+use crate::sink::{Message, Sink};
+use crate::targets::{self, TargetError};
+
+/// How often progress is recorded. After a failover, the events of about this long are sent again.
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
+/// Ledger entries without an event after which the cursor is recorded anyway, so that a successor does not read them again.
+const UNRECORDED_ENTRIES_MAX: u64 = 100_000;
+/// The pause after the second failure in a row. It doubles up to the maximum.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// A sender whose position in the ledger is older than this counts as behind, even between two events.
+const BEHIND_NS: u64 = 1_000_000_000;
+
+/// What the senders of a node share.
+pub(crate) struct Shared {
+    pub(crate) node: Node,
+    pub(crate) rules: BucketCache<CachedRules>,
+    /// When rules were last replaced. Those rules are kept until the recorded cursors have passed that time.
+    pub(crate) last_replacement: watch::Receiver<Timestamp>,
+}
+
+pub(crate) struct CachedRules(RulesRow);
+
+impl Kept for CachedRules {
+    fn held_len(&self) -> usize {
+        let rules = self.0.0.iter().flat_map(|(_, rules)| rules);
+        size_of::<Self>() + rules.map(|rule| 2 * size_of::<Rule>() + rule.text_len()).sum::<usize>()
+    }
+}
+
+/// Why no events can be sent at all.
+#[derive(Debug, thiserror::Error)]
+enum SetupError {
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Watch(#[from] WatchError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+struct Sender {
+    shared: Arc<Shared>,
+    target: Target,
+    source: Source,
+    /// `delivered` counts the events that are not recorded yet.
+    progress: Mutex<Progress>,
+}
+
+/// An event that the target has not confirmed.
+struct Pending {
+    change: Arc<Change>,
+    message: Message,
+}
+
+/// Delivers until the recorded cursor is ahead of this sender's, or the target is gone. The dispatcher then starts a new sender.
+pub(crate) async fn run(shared: Arc<Shared>, target: Target) {
+    let Ok(Some(recorded)) = shared.node.target_progress(&target.name) else { return };
+    let progress = Mutex::new(Progress { delivered: 0, ..recorded });
+    let sender = Sender { source: Source::of(&shared.node), shared, target, progress };
+    let deliver = async {
+        loop {
+            let Err(error) = sender.deliver().await;
+            sender.set_trouble(Some(error.to_string()));
+            sleep(RETRY_DELAY_MAX).await;
+        }
+    };
+    tokio::select! {
+        () = Box::pin(deliver) => {}
+        () = Box::pin(sender.record()) => {}
+    }
+}
+
+impl Sender {
+    async fn deliver(&self) -> Result<Infallible, SetupError> {
+        let node = &self.shared.node;
+        let (mut sink, dialect) = targets::open(node, &self.target)?;
+        let cursor = self.progress.lock().cursor;
+        let mut watch = node.watch("", "", WatchFrom::Cursor(cursor)).await?;
+        loop {
+            let changes = watch.next(RECORD_INTERVAL).await?;
+            let has_changes = !changes.is_empty();
+            let mut pending = Vec::new();
+            for change in changes {
+                pending.extend(self.select(&change, dialect)?.map(|message| Pending { change, message }));
+            }
+            self.send_all(&mut sink, pending).await;
+            self.set_trouble(None);
+            let (cursor, mut progress) = (watch.cursor(), self.progress.lock());
+            let is_behind = has_changes && cursor.timestamp.plus_ns(BEHIND_NS) < node.now();
+            (progress.cursor, progress.waiting_since) = (cursor, is_behind.then_some(cursor.timestamp));
+        }
+    }
+
+    /// The message for a change, if a rule selects it for this target. Overlapping rules give one message.
+    fn select(&self, change: &Change, dialect: Dialect) -> Result<Option<Message>, ReadError> {
+        let Change { bucket, key, order, .. } = change;
+        let Some(kind) = Kind::of(change).filter(|_| self.target.accepts(bucket)) else { return Ok(None) };
+        let Shared { node, rules, .. } = &*self.shared;
+        let rules = node.of_bucket(rules, bucket, |rows| Ok(Some(CachedRules(notify::rules(rows, bucket)?))))?;
+        let selects = |rule: &&Rule| {
+            rule.target == self.target.name
+                && key.starts_with(&rule.prefix)
+                && key.ends_with(&rule.suffix)
+                && rule.events.iter().any(|pattern| kind.is_selected_by(pattern, dialect))
+        };
+        Ok(rules.as_ref().and_then(|rules| rules.0.at(*order).iter().find(selects)).map(|rule| Message {
+            // Two targets may publish the same event to one stream, which would drop the second under the same ID.
+            id: format!("{}-{}", order.to_hex(), self.target.name),
+            body: Event { change, kind, rule: &rule.id }.message(&self.source, dialect).into(),
+        }))
+    }
+
+    /// Returns once the target has confirmed every event. Each round sends the oldest event of every key.
+    async fn send_all(&self, sink: &mut Sink, mut pending: Vec<Pending>) {
+        let mut delay = Duration::ZERO;
+        while let Some(oldest) = pending.first() {
+            self.progress.lock().waiting_since = Some(oldest.change.order.timestamp);
+            let mut keys = HashSet::new();
+            let is_first = |at: &usize| keys.insert((&pending[*at].change.bucket, &pending[*at].change.key));
+            let round: Vec<usize> = (0..pending.len()).filter(is_first).collect();
+            let messages: Vec<Message> = round.iter().map(|at| pending[*at].message.clone()).collect();
+            let mut confirmed = vec![false; round.len()];
+            let result = sink.send(&messages, &mut confirmed).await;
+            for (at, _) in round.iter().zip(confirmed).rev().filter(|(_, is_confirmed)| *is_confirmed) {
+                pending.remove(*at);
+                self.progress.lock().delivered += 1;
+            }
+            let Err(error) = result else {
+                delay = Duration::ZERO;
+                self.set_trouble(None);
+                continue;
+            };
+            // A first failure is retried at once and not reported: the target may just have closed an idle connection.
+            if !delay.is_zero() {
+                self.set_trouble(Some(error.to_string()));
+                sleep(delay).await;
+            }
+            delay = (2 * delay).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+        }
+    }
+
+    fn set_trouble(&self, trouble: Option<String>) {
+        let trouble = trouble.map(|text| text[..text.floor_char_boundary(NOTE_LEN_MAX)].to_owned());
+        let (name, mut progress) = (&self.target.name, self.progress.lock());
+        match (&progress.trouble, &trouble) {
+            (None, Some(reason)) => tracing::warn!(name, reason, "a notification target fails; its events wait"),
+            (Some(_), None) => tracing::info!(name, "a notification target works again"),
+            _ => {}
+        }
+        progress.trouble = trouble;
+    }
+
+    /// Records the progress whenever it has news. A record is itself a ledger entry, so a cursor that has merely moved is no news.
+    async fn record(&self) {
+        let Shared { node, last_replacement, .. } = &*self.shared;
+        loop {
+            sleep(RECORD_INTERVAL).await;
+            let Ok(Some(recorded)) = node.target_progress(&self.target.name) else { return };
+            let own = self.progress.lock().clone();
+            let Some(unrecorded) = own.cursor.index.checked_sub(recorded.cursor.index) else { return };
+            let has_news = own.delivered > 0
+                || (&own.trouble, own.waiting_since) != (&recorded.trouble, recorded.waiting_since)
+                || unrecorded >= UNRECORDED_ENTRIES_MAX
+                || (recorded.cursor.timestamp..own.cursor.timestamp).contains(&*last_replacement.borrow());
+            if !has_news {
+                continue;
+            }
+            let delivered = own.delivered;
+            match node.notify("", Notify::Advance(self.target.name.clone(), own)).await {
+                Ok(_) => self.progress.lock().delivered -= delivered,
+                Err(error) => tracing::debug!(%error, "the progress of a notification target was not recorded"),
+            }
+        }
+    }
+}

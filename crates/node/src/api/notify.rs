@@ -1,0 +1,44 @@
+//! The replicated state of bucket notifications. The crate `events` delivers them.
+
+use catalog::notify::{self, TargetRow};
+use types::notify::{Notify, Progress};
+use types::state::ReadError;
+use types::{Op, Outcome, Timestamp};
+
+use super::Node;
+use crate::error::WriteError;
+
+impl Node {
+    /// The notification targets and their progress, as far as this node knows.
+    pub fn targets(&self) -> Result<Vec<(TargetRow, Progress)>, ReadError> {
+        self.group().state.read(|rows| {
+            let with_progress = |row: TargetRow| {
+                let progress = notify::progress(rows, &row.target.name)?;
+                Ok((row, progress.unwrap_or_default()))
+            };
+            notify::targets(rows)?.into_iter().map(with_progress).collect()
+        })
+    }
+
+    /// The progress of one target; `None` if it does not exist.
+    pub fn target_progress(&self, name: &str) -> Result<Option<Progress>, ReadError> {
+        self.group().state.read(|rows| notify::progress(rows, name))
+    }
+
+    /// Changes a target or its progress; durable when it returns.
+    pub async fn notify(&self, principal: &str, change: Notify) -> Result<Outcome, WriteError> {
+        self.group().writes.execute(principal, Op::Notify(Box::new(change))).await
+    }
+
+    /// Whether this node is ready and is the first member that is not suspected. Two members may both believe so for a while.
+    #[must_use]
+    pub fn is_sender_of_events(&self) -> bool {
+        self.group().members.is_first_alive() && self.ready().is_ok()
+    }
+
+    /// The cluster time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.group().host.cluster_clock.now()
+    }
+}
