@@ -70,12 +70,12 @@ pub fn support(pattern: &str) -> Support {
 }
 
 impl Kind {
-    /// The event for a change; `None` if the ledger does not tell which attribute was changed.
+    /// The event for a change.
     #[must_use]
-    pub fn of(change: &Change) -> Option<Self> {
+    pub fn of(change: &Change) -> Self {
         // Only lifecycle rules delete without a principal: even an anonymous client has one.
         let is_expiry = change.principal.is_empty();
-        Some(match change.kind {
+        match change.kind {
             ChangeKind::Create | ChangeKind::Overwrite => match change.operation {
                 FactKind::Copy => COPY,
                 FactKind::Complete => COMPLETE,
@@ -85,14 +85,15 @@ impl Kind {
             ChangeKind::Delete | ChangeKind::Remove => DELETE,
             ChangeKind::DeleteMarker if is_expiry => EXPIRE_MARKER,
             ChangeKind::DeleteMarker => MARKER,
-            ChangeKind::Attributes => match change.attribute? {
+            // The ledger keeps only a hash of a long command, and only tags can be that long.
+            ChangeKind::Attributes => match change.attribute.unwrap_or("tags") {
                 "tags" if change.removes_tags => UNTAG,
                 "tags" => TAG,
                 "retention" => RETENTION,
                 "legal-hold" => LEGAL_HOLD,
                 _ => ACL,
             },
-        })
+        }
     }
 
     /// The name without `s3:`. An event that the dialect lacks has its name in the other one.

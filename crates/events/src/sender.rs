@@ -84,6 +84,8 @@ pub(crate) async fn run(shared: Arc<Shared>, target: Target) {
         loop {
             let Err(error) = sender.deliver().await;
             sender.set_trouble(Some(error.to_string()));
+            // It is unknown whether events wait. Assuming so raises the alert.
+            sender.progress.lock().waiting_since.get_or_insert(sender.shared.node.now());
             sleep(RETRY_DELAY_MAX).await;
         }
     };
@@ -98,7 +100,7 @@ impl Sender {
         let node = &self.shared.node;
         let (mut sink, dialect) = targets::open(node, &self.target)?;
         let cursor = self.progress.lock().cursor;
-        let mut watch = node.watch("", "", WatchFrom::Cursor(cursor)).await?;
+        let mut watch = node.watch_for_target(WatchFrom::Cursor(cursor)).await?;
         loop {
             let changes = watch.next(RECORD_INTERVAL).await?;
             let has_changes = !changes.is_empty();
@@ -117,7 +119,10 @@ impl Sender {
     /// The message for a change, if a rule selects it for this target. Overlapping rules give one message.
     fn select(&self, change: &Change, dialect: Dialect) -> Result<Option<Message>, ReadError> {
         let Change { bucket, key, order, .. } = change;
-        let Some(kind) = Kind::of(change).filter(|_| self.target.accepts(bucket)) else { return Ok(None) };
+        if !self.target.accepts(bucket) {
+            return Ok(None);
+        }
+        let kind = Kind::of(change);
         let Shared { node, rules, .. } = &*self.shared;
         let rules = node.of_bucket(rules, bucket, |rows| Ok(Some(CachedRules(notify::rules(rows, bucket)?))))?;
         let selects = |rule: &&Rule| {

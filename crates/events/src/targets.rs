@@ -1,11 +1,14 @@
 //! Adds, tests and removes targets, and reports their status.
 
+use std::time::{Duration, Instant};
+
 use api::targets::{EventFormat, NewTarget, Target as TargetStatus, TargetSettings};
 use catalog::notify::{self, TargetRow};
 use node::watch::{WatchError, WatchFrom};
 use node::{Node, Secret, WriteError};
 use serde_json::json;
-use types::notify::{Cursor, Notify, Progress, Target};
+use tokio::time::sleep;
+use types::notify::{Cursor, Notify, Progress, Rule, Target};
 use types::state::ReadError;
 use types::{Outcome, Refusal};
 
@@ -13,6 +16,9 @@ use crate::name::Dialect;
 use crate::record::iso_time;
 use crate::sink::{Message, Sink};
 pub use crate::sink::{SendError, SettingsError};
+
+/// How long a removal waits for the last events of a target. Its progress is recorded once a second.
+const REMOVE_WAIT: Duration = Duration::from_secs(3);
 
 /// Why a target was not changed or tested.
 #[derive(Debug, thiserror::Error)]
@@ -93,22 +99,31 @@ pub async fn skip(node: &Node, principal: &str, name: &str) -> Result<(), Target
 
 /// Removes a target. Without `force`, no rule may name it and no event may wait for it.
 pub async fn remove(node: &Node, principal: &str, name: &str, force: bool) -> Result<(), TargetError> {
-    let (_, progress) = find(node, name)?;
-    if !force {
-        let mut user = None;
-        notify::each_rules(&node.read(), |bucket, row| {
-            if row.current().iter().any(|rule| rule.target == name) {
-                user.get_or_insert(bucket);
-            }
-        })?;
-        if let Some(bucket) = user {
-            return Err(TargetError::InUse(format!("the bucket {bucket} has a rule for this target")));
-        }
-        if progress.waiting_since.is_some() {
+    node.read_caught_up(None).await?;
+    find(node, name)?;
+    let deadline = Instant::now() + REMOVE_WAIT;
+    while !force && has_unread_writes(node, name)? {
+        if Instant::now() > deadline {
             return Err(TargetError::InUse("events wait for this target".to_owned()));
         }
+        sleep(REMOVE_WAIT / 50).await;
     }
     change(node, principal, Notify::DeleteTarget(name.to_owned())).await
+}
+
+/// Whether the target's recorded cursor is before the end of a rule that named it. Fails if a rule still does.
+fn has_unread_writes(node: &Node, name: &str) -> Result<bool, TargetError> {
+    let (cursor, mut user, mut is_behind) = (find(node, name)?.1.cursor, None, false);
+    let names = |rules: &[Rule]| rules.iter().any(|rule| rule.target == name);
+    notify::each_rules(&node.read(), |bucket, row| {
+        is_behind |= row.0.windows(2).any(|pair| names(&pair[0].1) && cursor.timestamp <= pair[1].0.timestamp);
+        if names(row.current()) {
+            user.get_or_insert(bucket);
+        }
+    })?;
+    user.map_or(Ok(is_behind), |bucket| {
+        Err(TargetError::InUse(format!("the bucket {bucket} has a rule for this target")))
+    })
 }
 
 /// Decrypts the settings of a target. The sink connects when it is first used.
@@ -133,7 +148,7 @@ fn find(node: &Node, name: &str) -> Result<(Target, Progress), TargetError> {
 
 /// The position after everything that this node has executed.
 async fn ledger_end(node: &Node) -> Result<Cursor, WatchError> {
-    Ok(node.watch("", "", WatchFrom::Now).await?.cursor())
+    Ok(node.watch_for_target(WatchFrom::Now).await?.cursor())
 }
 
 async fn change(node: &Node, principal: &str, change: Notify) -> Result<(), TargetError> {

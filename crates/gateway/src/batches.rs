@@ -18,6 +18,12 @@ const BUSY_REQUESTS: usize = 64;
 /// Time that a gateway counts as busy after it last had that many. Bursts of responses empty it for moments.
 const BUSY_PERIOD: Duration = Duration::from_millis(100);
 
+/// Whether a request asks for a stream of changes: the native watch, or MinIO's listening call.
+pub(crate) fn is_watch(head: &Parts) -> bool {
+    let listens = |query: &str| query.split('&').any(|pair| pair.starts_with("events="));
+    head.uri.path() == "/_entangle/v1/watch" || head.uri.query().is_some_and(listens)
+}
+
 /// Whether a request is worth a place in a batch: its body is short, and its response is likely to be short and prompt.
 /// `body` is the size of the body on the wire.
 pub(crate) fn is_small(head: &Parts, body: &SizeHint) -> bool {
@@ -33,7 +39,7 @@ pub(crate) fn is_small(head: &Parts, body: &SizeHint) -> bool {
         None => head.uri.path_and_query().is_some_and(|target| target.as_str().starts_with('/')),
     };
     let is_prompt = match head.method {
-        Method::GET => !text("range").is_some_and(is_long_range),
+        Method::GET => !is_watch(head) && !text("range").is_some_and(is_long_range),
         Method::PUT => !head.headers.contains_key("x-amz-copy-source"),
         Method::POST => !head.uri.query().is_some_and(|query| query.contains("uploadId=")),
         Method::HEAD | Method::DELETE => true,

@@ -68,7 +68,9 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
     }
     // A watch never ends by itself. It takes no slot, and a draining gateway ends it so that its client resumes elsewhere.
     let content_type = response.headers().get(header::CONTENT_TYPE);
-    let is_watch = head.uri.path() == "/_entangle/v1/watch"
+    let is_watch = batches::is_watch(&head)
+        // A stored object may have this content type too, but it has a length.
+        && !response.headers().contains_key(header::CONTENT_LENGTH)
         && content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/event-stream"));
     let cut_off = is_watch.then(|| {
         slot = None;

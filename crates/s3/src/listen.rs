@@ -114,7 +114,7 @@ impl Selection {
     fn kind(&self, change: &Change) -> Option<Kind> {
         let is_selected =
             |kind: &Kind| self.patterns.iter().any(|pattern| kind.is_selected_by(pattern, Dialect::Minio));
-        Kind::of(change).filter(|kind| change.key.ends_with(&self.suffix) && is_selected(kind))
+        Some(Kind::of(change)).filter(|kind| change.key.ends_with(&self.suffix) && is_selected(kind))
     }
 }
 

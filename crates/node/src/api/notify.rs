@@ -7,6 +7,7 @@ use types::{Op, Outcome, Timestamp};
 
 use super::Node;
 use crate::error::WriteError;
+use crate::group::watch::{Watch, WatchError, WatchFrom};
 
 impl Node {
     /// The notification targets and their progress, as far as this node knows.
@@ -28,6 +29,11 @@ impl Node {
     /// Changes a target or its progress; durable when it returns.
     pub async fn notify(&self, principal: &str, change: Notify) -> Result<Outcome, WriteError> {
         self.group().writes.execute(principal, Op::Notify(Box::new(change))).await
+    }
+
+    /// Watches all objects for a target. It does not count towards the limit of clients' watches.
+    pub async fn watch_for_target(&self, from: WatchFrom) -> Result<Watch, WatchError> {
+        self.group().watchers.watch_for_target(from).await
     }
 
     /// Whether this node is ready and is the first member that is not suspected. Two members may both believe so for a while.

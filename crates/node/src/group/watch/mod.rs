@@ -40,6 +40,8 @@ pub use change::{Change, ChangeKind};
 const LOOK_MAX: u64 = 1 << 18;
 /// How long the ledger may take to have what is executed.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// One for each notification target, and as many for the requests that change targets.
+const TARGET_WATCHERS_MAX: usize = 2 * types::notify::TARGETS_MAX;
 
 /// Where a watch begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -109,6 +111,8 @@ pub(crate) struct Watchers {
     tail: Arc<Tail>,
     /// One permit per open watch.
     permits: Arc<Semaphore>,
+    /// Those of the watches for notification targets, which clients cannot use up.
+    target_permits: Arc<Semaphore>,
     /// One permit per scan of the log files.
     looks: Semaphore,
 }
@@ -129,6 +133,7 @@ impl Watchers {
             ledger,
             tail: Arc::default(),
             permits: Arc::new(Semaphore::new(WATCHERS_MAX)),
+            target_permits: Arc::new(Semaphore::new(TARGET_WATCHERS_MAX)),
             looks: Semaphore::new(WATCH_LOOKS_MAX),
         }
     }
@@ -150,11 +155,25 @@ impl Watchers {
         prefix: &str,
         from: WatchFrom,
     ) -> Result<Watch, WatchError> {
+        self.open(&self.permits, (bucket, prefix), from).await
+    }
+
+    /// Watches all objects, for a notification target.
+    pub(crate) async fn watch_for_target(self: &Arc<Self>, from: WatchFrom) -> Result<Watch, WatchError> {
+        self.open(&self.target_permits, ("", ""), from).await
+    }
+
+    async fn open(
+        self: &Arc<Self>,
+        permits: &Arc<Semaphore>,
+        (bucket, prefix): (&str, &str),
+        from: WatchFrom,
+    ) -> Result<Watch, WatchError> {
         self.host.running()?;
         if !self.host.config.ledger {
             return Err(WatchError::NoLedger);
         }
-        let permit = self.permits.clone().try_acquire_owned().map_err(|_| WatchError::TooMany)?;
+        let permit = permits.clone().try_acquire_owned().map_err(|_| WatchError::TooMany)?;
         let tokens = Tokens::new(&self.origin);
         let next = match from {
             WatchFrom::Now => self.sealed().await?,
