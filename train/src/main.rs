@@ -27,7 +27,7 @@ enum Command {
         driver: bool,
     },
     /// Count the switches under steady loads, and measure the cost of loads that are designed to cause switches
-    Stability,
+    Stability(stress::Loads),
     /// Measure five contended keys on the real driver
     Contended,
     /// Compare the latency model with the real driver
@@ -42,7 +42,7 @@ fn main() {
         Command::Validate { seeds, driver } => {
             evaluate::validate(seeds, if driver { cluster::run } else { fluid::run })
         }
-        Command::Stability => stress::stability(),
+        Command::Stability(loads) => stress::stability(&loads),
         Command::Contended => stress::contended(),
         Command::Calibrate => calibrate::latencies(),
         Command::Time => time::decisions(),

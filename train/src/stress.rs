@@ -14,29 +14,46 @@ use crate::training::Family;
 const POLICIES: [AutopilotMode; 2] = [AutopilotMode::Optimizer, AutopilotMode::Learned];
 /// Other seeds than those of `validate`.
 const FIRST_SEED: u64 = 1000;
-const STEADY_LOADS: u64 = 100;
 const SETTLING_ROUNDS: usize = 120;
 const ROUNDS: usize = 600;
-/// Both sizes of group, each with three ratios of writes to reads.
-const FLAPPING_SEEDS: u64 = 6;
 /// Reads a second of a flapping load.
 const RATE: f64 = 20.0;
 
-pub fn stability() {
-    println!("| Policy | Steady loads with a switch after {SETTLING_ROUNDS} s, of {STEADY_LOADS} | Such switches |");
-    println!("| --- | ---: | ---: |");
+/// The loads of [`stability`].
+#[derive(clap::Args)]
+pub struct Loads {
+    /// The seed of the first load
+    #[arg(long, default_value_t = FIRST_SEED)]
+    first_seed: u64,
+    /// Steady loads
+    #[arg(long, default_value_t = 100)]
+    steady: u64,
+    /// Flapping loads of each kind. Six cover both sizes of group, each with three ratios of writes to reads
+    #[arg(long, default_value_t = 6)]
+    flapping: u64,
+}
+
+pub fn stability(&Loads { first_seed, steady, flapping: flapping_seeds }: &Loads) {
+    println!(
+        "| Policy | Steady loads with a switch after {SETTLING_ROUNDS} s, of {steady} | Such switches | The last, s |"
+    );
+    println!("| --- | ---: | ---: | ---: |");
     for mode in POLICIES {
-        let switches = by_seed(STEADY_LOADS, |seed| late_switches(mode, FIRST_SEED + seed));
-        let loads = switches.iter().filter(|switches| **switches > 0.0).count();
-        println!("| {} | {loads} | {} |", mode.name(), switches.iter().sum::<f64>());
+        let switches = by_seed(steady, |seed| late_switches(mode, first_seed + seed));
+        let loads = switches.iter().filter(|seconds| !seconds.is_empty()).count();
+        let last = switches.iter().flatten().max().map(usize::to_string).unwrap_or_default();
+        println!("| {} | {loads} | {} | {last} |", mode.name(), switches.iter().flatten().count());
+    }
+    if flapping_seeds == 0 {
+        return;
     }
     println!("\n| Flapping load | Optimizer, % above off | Learned, % above off | Learned, on the real driver |");
     println!("| --- | ---: | ---: | ---: |");
     for (name, period) in
-        [("Adversary", None), ("Every second", Some(1)), ("Every 2 s", Some(2)), ("Every 4 s", Some(4))]
+        [("Every 2 s", Some(2)), ("Every 4 s", Some(4)), ("Every second", Some(1)), ("Adversary", None)]
     {
-        let runs = by_seed(FLAPPING_SEEDS, |seed| {
-            let [(optimizer, _), (learned, trace)] = POLICIES.map(|mode| flapping(mode, period, FIRST_SEED + seed));
+        let runs = by_seed(flapping_seeds, |seed| {
+            let [(optimizer, _), (learned, trace)] = POLICIES.map(|mode| flapping(mode, period, first_seed + seed));
             let on_driver = |mode| cluster::run(&trace, Control::Pilot(mode)).mean_ms;
             [optimizer, learned, percent(on_driver(AutopilotMode::Learned), on_driver(AutopilotMode::Off))]
         });
@@ -73,14 +90,19 @@ pub fn contended() {
     }
 }
 
-fn late_switches(mode: AutopilotMode, seed: u64) -> f64 {
+/// The seconds at which a steady load causes a switch, after its time to settle.
+fn late_switches(mode: AutopilotMode, seed: u64) -> Vec<usize> {
     let family = if seed % 4 < 3 { Family::Steady } else { Family::EvenMix };
     let trace = family.trace(seed, ROUNDS);
-    let (mut flight, (settling, settled)) = (Flight::new(mode, trace.members), trace.rounds.split_at(SETTLING_ROUNDS));
-    settling.iter().for_each(|round| flight.play(round, trace.faults));
-    let early = flight.decisions;
-    settled.iter().for_each(|round| flight.play(round, trace.faults));
-    flight.decisions - early
+    let (mut flight, mut seconds) = (Flight::new(mode, trace.members), Vec::new());
+    for (second, round) in (1..).zip(&trace.rounds) {
+        let before = flight.decisions;
+        flight.play(round, trace.faults);
+        if second > SETTLING_ROUNDS && flight.decisions > before {
+            seconds.push(second);
+        }
+    }
+    seconds
 }
 
 /// The remotest member reads, and then the member that its lease would delay most writes one to three times as often.
@@ -120,7 +142,7 @@ mod tests {
     #[test]
     fn the_learned_policy_is_still_under_steady_loads_and_cheap_under_flapping_ones() {
         for seed in FIRST_SEED..FIRST_SEED + 10 {
-            assert_eq!(late_switches(AutopilotMode::Learned, seed), 0.0, "seed {seed}");
+            assert_eq!(late_switches(AutopilotMode::Learned, seed), [0; 0], "seed {seed}");
             for period in [None, Some(1), Some(2), Some(4)] {
                 let (loss, _) = flapping(AutopilotMode::Learned, period, seed);
                 assert!(loss <= 5.0, "seed {seed}, period {period:?}: {loss} %");

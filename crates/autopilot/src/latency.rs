@@ -233,22 +233,23 @@ impl Network {
     /// round, and writes wait for the previous holders throughout.
     #[must_use]
     pub fn round_cost(&self, load: &Load, position: Position) -> f64 {
-        self.corrected_round_cost(load, position, Correction::NONE)
+        self.corrected_round_cost(load, position, Correction::NONE).total()
     }
 
     pub(crate) fn corrected_cost(&self, load: &Load, choice: Choice, correction: Correction) -> Cost {
         Demand::new(self, load, correction).under(&self.leased(choice.holders)).cost(choice.home)
     }
 
-    pub(crate) fn corrected_round_cost(&self, load: &Load, position: Position, correction: Correction) -> f64 {
+    pub(crate) fn corrected_round_cost(&self, load: &Load, position: Position, correction: Correction) -> Cost {
         let Position { choice, previous, .. } = position;
         let cost = |choice| self.corrected_cost(load, choice, correction);
         let settled = cost(choice);
         if choice == previous {
-            return settled.total();
+            return settled;
         }
         let writes = cost(Choice { holders: choice.holders | previous.holders, ..choice }).writes;
-        SWITCH_LAG * cost(previous).total() + (1.0 - SWITCH_LAG) * (settled.reads + writes)
+        let (before, blend) = (cost(previous), |old: f64, new: f64| SWITCH_LAG * old + (1.0 - SWITCH_LAG) * new);
+        Cost { reads: blend(before.reads, settled.reads), writes: blend(before.writes, writes) }
     }
 
     pub(crate) fn leased(&self, holders: u32) -> Leased {

@@ -165,6 +165,21 @@ fn measured_latencies_decide_whether_conflicts_are_worth_a_home() {
 }
 
 #[test]
+fn a_settled_load_gets_a_home_when_its_keys_become_contended() {
+    let mut cluster = cluster();
+    for (rounds, keys, latency_ms, plan) in [(150, 1_000_000, 103, vec![]), (30, 5, 195, vec!["app/ [] @1"])] {
+        cluster.run(rounds, |cluster| {
+            for member in 1..=3 {
+                cluster.request(member, Access::Write, "app/", keys, 100);
+                time(cluster, member, Access::Write, 100, if cluster.plan().is_empty() { latency_ms } else { 153 });
+            }
+        });
+        assert_eq!(cluster.plan(), plan, "{:?}", learning(&cluster, "app/"));
+    }
+    assert_eq!(cluster.ledger.len(), 1);
+}
+
+#[test]
 fn even_writes_of_distinct_keys_cause_no_decision_however_noisy_the_measurements() {
     let (mut cluster, mut noise) = (Cluster::new(line(5), AutopilotMode::Learned), noise());
     for _ in 0..600 {
@@ -180,21 +195,63 @@ fn even_writes_of_distinct_keys_cause_no_decision_however_noisy_the_measurements
     assert_eq!(cluster.ledger, []);
 }
 
+/// Tokyo reads, and `added_ms` is added to its latency without and with a lease. Returns the rounds with a lease, and
+/// the rounds in which the range was barred.
+fn delayed_reads(cluster: &mut Cluster, rounds: usize, added_ms: (u64, u64)) -> (usize, usize) {
+    let (mut leased, mut barred) = (0, 0);
+    for _ in 0..rounds {
+        cluster.read(3, "app/", 50);
+        time(cluster, 3, Access::Read, 50, if cluster.plan().is_empty() { 146 + added_ms.0 } else { added_ms.1 });
+        cluster.round();
+        leased += cluster.plan().len();
+        barred += cluster.pilot.statistics().barred_ranges;
+    }
+    assert_eq!(cluster.pilot.statistics().fallback, None);
+    (leased, barred)
+}
+
 #[test]
 fn a_lease_ends_if_it_measures_worse_than_none_but_not_because_the_machines_are_slow() {
-    for (added_ms, stays) in [((200, 200), true), ((0, 300), false)] {
-        let (mut cluster, mut leased, mut barred) = (cluster(), 0, 0);
-        for _ in 0..200 {
-            cluster.read(3, "app/", 50);
-            time(&cluster, 3, Access::Read, 50, if cluster.plan().is_empty() { 146 + added_ms.0 } else { added_ms.1 });
-            cluster.round();
-            leased += cluster.plan().len();
-            barred += cluster.pilot.statistics().barred_ranges;
-        }
-        // Only a few rounds without the lease can show that the delay is the machines' own.
-        assert!(if stays { leased > 180 && barred < 15 } else { leased < 25 && barred > 170 }, "{leased}, {barred}");
-        assert_eq!(cluster.pilot.statistics().fallback, None);
+    let (leased, barred) = delayed_reads(&mut cluster(), 200, (0, 300));
+    assert!(leased < 25 && barred > 170, "{leased}, {barred}");
+    let (leased, barred) = delayed_reads(&mut cluster(), 200, (200, 200));
+    assert!(leased > 195 && barred == 0, "{leased}, {barred}");
+}
+
+#[test]
+fn machines_that_become_slow_interrupt_a_lease_only_once() {
+    let mut cluster = cluster();
+    cluster.nodes[2].may_hold = false;
+    delayed_reads(&mut cluster, 100, (0, 0));
+    cluster.nodes[2].may_hold = true;
+    delayed_reads(&mut cluster, 100, (0, 0));
+    // Only a few rounds without the lease can show that the delay is the machines' own.
+    let (_, barred) = delayed_reads(&mut cluster, 600, (300, 300));
+    assert_eq!((cluster.plan(), cluster.ledger.len()), (vec!["app/ [3]".to_owned()], 3));
+    assert!(barred < 60, "{barred}");
+}
+
+#[test]
+fn changes_that_measure_worse_than_predicted_end_even_if_no_choice_lasts() {
+    let (mut cluster, mut since_lease) = (cluster(), 2);
+    let (mut paid_ms, mut off_ms, mut slow_writes) = (0, 0, 0);
+    for second in 0..600 {
+        let is_leased = !cluster.plan().is_empty();
+        since_lease = if is_leased { 0 } else { since_lease + 1 };
+        // A dropped lease delays London's writes for two more rounds, which is longer than the formulas assume.
+        let (member, access, count, [paid, off]) = match second % 4 {
+            0 | 1 => (3, Access::Read, 20, [if is_leased { 60 } else { 146 }, 146]),
+            _ => (2, Access::Write, 20, [if since_lease <= 2 { 220 } else { 80 }, 80]),
+        };
+        cluster.request(member, access, "app/", 1_000_000, count);
+        // Slow writes end in the next round.
+        time(&cluster, 2, Access::Write, slow_writes, 220);
+        slow_writes = if paid == 220 { count } else { 0 };
+        time(&cluster, member, access, count - slow_writes, paid);
+        (paid_ms, off_ms) = (paid_ms + paid, off_ms + off);
+        cluster.round();
     }
+    assert!(cluster.ledger.len() > 4 && paid_ms * 100 <= off_ms * 105, "{paid_ms}, {off_ms}, {}", cluster.ledger.len());
 }
 
 #[test]

@@ -61,8 +61,6 @@ pub(crate) struct Learner {
     switching: Switching,
     /// The load that came, and the near and the far forecast, with their contention.
     loads: [Load; 3],
-    /// How much more the last round cost than predicted.
-    excess: f64,
     quiet_rounds: u32,
     idle_rounds: u32,
     /// All requests so far.
@@ -98,7 +96,6 @@ impl Learner {
             budget: Budget::default(),
             switching: Switching::default(),
             loads: core::array::from_fn(|_| Load::idle(members)),
-            excess: 0.0,
             quiet_rounds: 0,
             idle_rounds: 0,
             requests: 0.0,
@@ -120,28 +117,28 @@ impl Learner {
         self.contention.update(load);
         let outlook = &self.predictor.outlook;
         self.loads = [load, &outlook[NEAR], &outlook[FAR]].map(|load| self.contention.apply(load));
-        self.excess = self.meter.update(network, &self.loads[0], timings, in_effect);
+        self.meter.update(network, &self.loads[0], timings, in_effect);
     }
 
     /// The predicted cost of the observed round, for a policy at `position`.
     pub(crate) fn round_cost(&self, network: &Network, position: Position) -> f64 {
-        network.corrected_round_cost(&self.loads[0], position, self.correction())
+        network.corrected_round_cost(&self.loads[0], position, self.correction()).total()
     }
 
     /// Charges the observed round to the budget. Measurements count if `position` was the one in effect.
     pub(crate) fn charge(&mut self, network: &Network, position: Position, was_in_effect: bool) {
         let off = self.round_cost(network, Position::default());
-        // One stall of the whole cluster must not use up the credit.
-        let excess = if was_in_effect { self.excess.max(-off).min(2.0 * off) } else { 0.0 };
-        let (Position { choice, previous, .. }, mut price) = (position, 0.0);
-        if choice != previous {
+        let (Position { choice, previous, .. }, excess) = (position, self.meter.excess.filter(|_| was_in_effect));
+        let mut price = if choice == previous { 0.0 } else { DECISION_MS };
+        if choice != previous && excess.is_none() {
             // Writes keep waiting for a dropped holder until its lease ends.
             let writes = |holders| {
                 network.corrected_cost(&self.loads[0], Choice { holders, ..choice }, self.correction()).writes
             };
-            price = DECISION_MS + LEASE_TERM_S * (writes(choice.holders | previous.holders) - writes(choice.holders));
+            price += LEASE_TERM_S * (writes(choice.holders | previous.holders) - writes(choice.holders));
         }
-        self.budget.update(self.round_cost(network, position) + excess + price, off, self.loads[0].requests());
+        let paid = self.round_cost(network, position) + excess.unwrap_or(0.0) + price;
+        self.budget.update(paid, off, self.loads[0].requests());
     }
 
     /// The choice for the next round, and why the current one cannot be kept, if that is so.
