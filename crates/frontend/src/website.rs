@@ -15,7 +15,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use hyper::body::Incoming;
 use percent_encoding::{CONTROLS, percent_decode_str, percent_encode, utf8_percent_encode};
 use s3::scheme;
-use s3::website::{Origin, Redirect, Site};
+use s3::site::{Origin, Redirect, Site};
 use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::body::{Inbound, RequestBody};
 use s3wire::forwarded::Forwarded;

@@ -40,6 +40,7 @@ mod quota;
 mod retries;
 mod service;
 mod simple;
+pub mod site;
 mod state;
 mod storage_class;
 mod tags;
@@ -47,7 +48,7 @@ mod transaction;
 mod unimplemented;
 mod uploads;
 mod versions;
-pub mod website;
+mod website;
 mod write;
 
 pub use convert::scheme;

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use types::lifecycle::{Lifecycle, LifecycleRule};
 
 use crate::limits::{LIFECYCLE_CACHE_LEN_MAX, SENT_HELD_LEN, UNTRUSTED_UPLOADS_MAX, WEBSITE_CACHE_LEN_MAX};
-use crate::website::CachedSite;
+use crate::site::CachedSite;
 
 /// The settings of the S3 API.
 #[derive(Clone, Debug)]

@@ -1,7 +1,10 @@
 //! What a website configuration means: which object a path names, and which requests are redirected.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use http::uri::Authority;
+use node::Kept;
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use s3s::dto::{Protocol, RoutingRule, WebsiteConfiguration};
 use s3wire::request::PATH_ESCAPES;
@@ -15,7 +18,16 @@ const REPLACEMENT_ESCAPES: &AsciiSet =
 
 /// The website configuration of a bucket.
 #[derive(Debug, PartialEq)]
-pub struct Site(pub(super) WebsiteConfiguration);
+pub struct Site(pub(crate) WebsiteConfiguration);
+
+/// The cached website of a bucket, and the length of its document; `None` if it has none.
+pub(crate) struct CachedSite(pub(crate) Option<(Arc<Site>, usize)>);
+
+impl Kept for CachedSite {
+    fn held_len(&self) -> usize {
+        size_of::<Self>() + self.0.as_ref().map_or(0, |(_, len)| size_of::<Site>() + 3 * len)
+    }
+}
 
 /// The scheme and the host that a request came to.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +100,7 @@ impl Redirect {
 }
 
 /// Refuses a configuration that S3 refuses, with the reason.
-pub(super) fn check(configuration: &WebsiteConfiguration) -> Result<(), &'static str> {
+pub(crate) fn check(configuration: &WebsiteConfiguration) -> Result<(), &'static str> {
     let WebsiteConfiguration { error_document, index_document, redirect_all_requests_to, routing_rules } =
         configuration;
     if let Some(all) = redirect_all_requests_to {

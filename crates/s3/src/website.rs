@@ -1,12 +1,9 @@
 //! Stores the website configuration of buckets. The crate `frontend` serves the sites.
 
-mod site;
-
 use std::sync::Arc;
 
 use access::documents;
 use catalog::query;
-use node::Kept;
 use s3s::dto::{
     DeleteBucketWebsiteInput, DeleteBucketWebsiteOutput, GetBucketWebsiteInput, GetBucketWebsiteOutput,
     PutBucketWebsiteInput, PutBucketWebsiteOutput, WebsiteConfiguration,
@@ -18,17 +15,8 @@ use types::state::{ReadError, StateRead};
 
 use crate::call::Call;
 use crate::limits::WEBSITE_LEN_MAX;
+use crate::site::{self, CachedSite, Site};
 use crate::state::S3Api;
-pub use site::{Origin, Redirect, Site};
-
-/// The cached website of a bucket, and the length of its document; `None` if it has none.
-pub(crate) struct CachedSite(Option<(Arc<Site>, usize)>);
-
-impl Kept for CachedSite {
-    fn held_len(&self) -> usize {
-        size_of::<Self>() + self.0.as_ref().map_or(0, |(_, len)| size_of::<Site>() + 3 * len)
-    }
-}
 
 impl S3Api {
     /// The website of a bucket in the local state; `None` if the bucket does not exist or has none.
