@@ -59,7 +59,7 @@ async fn limits_of_names_metadata_and_lengths() {
     client.get("/bkt/refused").send().await.expect_error(404, "NoSuchKey");
     let form = client.post("/bkt").header("content-type", "multipart/form-data; boundary=x").body("--x--");
     form.send().await.expect_error(400, "InvalidArgument");
-    client.post("/bkt/k?select&select-type=2").body("<x/>").send().await.expect_status(400);
+    client.post("/bkt/k?select&select-type=2").body("<x/>").send().await.expect_status(501);
     client.get("/bkt/%FF").send().await.expect_error(404, "NoSuchKey");
     server.stop().await;
 }
