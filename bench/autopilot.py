@@ -24,14 +24,16 @@ LOADS = {
 # The most that the autopilot's latency may be, as a multiple of the best other system's.
 TARGETS = {"sun": 0.5, "hot": 1.05}
 OBJECTS = {"objects": 1000, "run": 1}
-# All regions write five keys, each key every 10 ms. The first seconds do not count.
-HOT_KEYS, HOT_RATE, HOT_WARM_UP = {"objects": 5, "pick": "uniform", "run": 3}, 500, 5
+# All regions write five keys. The first seconds do not count.
+HOT_KEYS, HOT_WARM_UP = {"objects": 5, "pick": "uniform", "run": 3}, 5
 
 
 class Autopilot(systems.DaceTwoFaults):
-    """Entangle with default settings."""
+    """Entangle with default settings, unless `--mode` is given."""
 
-    autopilot = ""
+    def start(self) -> None:
+        self.autopilot = self.options.mode
+        super().start()
 
 
 SYSTEMS = {"autopilot": Autopilot, "off": systems.DaceTwoFaults, "raft": systems.Raft, "etcd": systems.Etcd}
@@ -63,7 +65,7 @@ def measure(system: Any, options: argparse.Namespace) -> dict[str, Samples]:
                 found[load] = [one for log in run(system, [(region, op, each | more) for region in regions], phase / 2) for one in log]
     if "hot" in options.loads:
         wan.bench(system, regions[0], "get", clients=64, requests=1, warm_up=0, **HOT_KEYS)()
-        hot = [(region, "update", HOT_KEYS | {"rate": HOT_RATE / len(regions)}) for region in regions]
+        hot = [(region, "update", HOT_KEYS | {"rate": options.hot_rate / len(regions)}) for region in regions]
         logs = run(system, hot, HOT_WARM_UP + phase / 4)
         found["hot"] = [(due, ms) for log in logs for due, ms in log if due >= HOT_WARM_UP]
     if "sun" in options.loads:
@@ -84,7 +86,8 @@ def report(results: dict[str, dict[str, Samples]], path: pathlib.Path) -> bool:
         share = TARGETS.get(load, 1.03)
         verdict = "" if load not in own or not others else "pass" if own[load] <= share * min(others) else "FAIL"
         met &= verdict != "FAIL"
-        rows.append([title, *(f"{found[load]:.1f}" if load in found else "" for found in means.values()), f"{share} x", verdict])
+        if any(load in found for found in means.values()):
+            rows.append([title, *(f"{found[load]:.1f}" if load in found else "" for found in means.values()), f"{share} x", verdict])
     with path.open("w") as out:
         command = " ".join(["bench/autopilot.sh", *sys.argv[6:]])
         print(wan.heading(wan.machine() | {"command": command}), file=out)
@@ -125,8 +128,10 @@ def main() -> None:
     parser.add_argument("--set", default="gcp3", choices=list(wan.SETS), help="the regions")
     parser.add_argument("--systems", default=",".join(SYSTEMS), help="some of %(default)s")
     parser.add_argument("--loads", default="sun,writes,uniform,neighbour", help="some of %(default)s,hot")
+    parser.add_argument("--mode", default="", help="the autopilot's mode, instead of the default")
     parser.add_argument("--phase", type=float, default=120, help="seconds that the load stays in a region")
     parser.add_argument("--rate", type=float, default=60, help="requests a second in all")
+    parser.add_argument("--hot-rate", type=float, default=500, help="writes a second of the contended keys")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench-results"), help="where the table and the plot go")
     parser.set_defaults(flush_ms=0)
     options = parser.parse_args()
@@ -135,7 +140,10 @@ def main() -> None:
         parser.error(f"unknown system or load: {', '.join(sorted(unknown))}")
     options.out.mkdir(parents=True, exist_ok=True)
     missing: list[str] = []
-    results = side_by_side.run({name: SYSTEMS[name] for name in options.systems}, measure, options, missing)
+    results: dict[str, dict[str, Samples]] = {}
+    # Contended keys keep the CPU busy, so the systems take turns.
+    for names in [[name] for name in options.systems] if "hot" in options.loads else [options.systems]:
+        results |= side_by_side.run({name: SYSTEMS[name] for name in names}, measure, options, missing)
     met = report(results, options.out / "autopilot.md")
     plot(results, options.out / "autopilot.svg")
     print((options.out / "autopilot.md").read_text(), end="")

@@ -3,7 +3,7 @@
 #
 #   bench/autopilot.sh --out results                                  about 10 minutes
 #   bench/autopilot.sh --phase 20 --systems autopilot,off --loads sun
-#   bench/autopilot.sh --set aws5 --systems autopilot,raft --loads hot    contended keys; needs a core for each system
+#   bench/autopilot.sh --set aws5 --systems autopilot,raft --loads hot    contended keys; the systems take turns
 #
 # Ends with 3 when a target is missed.
 set -euo pipefail
