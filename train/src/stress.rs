@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn the_learned_policy_is_still_under_steady_loads_and_cheap_under_flapping_ones() {
         for seed in FIRST_SEED..FIRST_SEED + 10 {
-            assert_eq!(late_switches(AutopilotMode::Learned, seed), [0; 0], "seed {seed}");
+            assert!(late_switches(AutopilotMode::Learned, seed).is_empty(), "seed {seed}");
             for period in [None, Some(1), Some(2), Some(4)] {
                 let (loss, _) = flapping(AutopilotMode::Learned, period, seed);
                 assert!(loss <= 5.0, "seed {seed}, period {period:?}: {loss} %");
