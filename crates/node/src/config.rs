@@ -60,7 +60,7 @@ impl WitnessConfig {
     }
 }
 
-/// Settings of scrub, repair and the cache of remote chunks.
+/// Settings of scrub, repair, disks and the cache of remote chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StorageConfig {
     /// Every copy is read once in this time.
@@ -75,6 +75,8 @@ pub struct StorageConfig {
     pub rate: u64,
     /// Bytes of the disk cache of remote chunks.
     pub cache_len: u64,
+    /// A disk is taken out of service when a system call on it has not returned for this long.
+    pub disk_timeout: Duration,
 }
 
 impl Default for StorageConfig {
@@ -86,6 +88,7 @@ impl Default for StorageConfig {
             grace: Duration::from_secs(600),
             rate: 32 << 20,
             cache_len: 1 << 30,
+            disk_timeout: store::vault::DISK_TIMEOUT,
         }
     }
 }
@@ -99,8 +102,6 @@ pub struct NodeConfig {
     pub keys: PathBuf,
     /// Directories for large bodies. They are added at the start; the data directory remembers its disks.
     pub disks: Vec<PathBuf>,
-    /// A disk is taken out of service when a system call on it has not returned for this long.
-    pub disk_timeout: Duration,
     /// The memory budget in bytes, which includes the two caches.
     pub memory_len: u64,
     /// Memory of the state's block cache, in bytes.
@@ -159,7 +160,6 @@ impl NodeConfig {
             keys: keys_beside(&data),
             data,
             disks: Vec::new(),
-            disk_timeout: store::vault::DISK_TIMEOUT,
             memory_len: 4 << 30,
             state_cache_len: 64 << 20,
             object_cache_len: 64 << 20,

@@ -150,7 +150,6 @@ pub(crate) struct Settings {
     pub(crate) data: PathBuf,
     pub(crate) keys: PathBuf,
     pub(crate) disks: Vec<PathBuf>,
-    pub(crate) disk_timeout: Duration,
     pub(crate) region: String,
     /// Whether somebody said so; else the keys folder of a cluster's node may know better.
     pub(crate) region_given: bool,
@@ -234,7 +233,6 @@ impl Settings {
         let witnesses = witnesses::parse(&layers.find("ledger.witnesses"))?;
         Ok(Self {
             disks: parse::paths(&layers.find("disks")),
-            disk_timeout: parse::duration(&layers.find("disk.timeout"))?,
             region: region(&layers.find("region"))?,
             region_given: !matches!(layers.find("region").origin, Origin::Default(_)),
             name: layers.optional("name").map(|found| found.text),
@@ -272,6 +270,7 @@ impl Settings {
             disk_journal_len: parse::size(&layers.find("disk.journal"))?,
             memory: memory::load(&layers)?,
             storage: node::StorageConfig {
+                disk_timeout: parse::duration(&layers.find("disk.timeout"))?,
                 scrub_period: parse::duration(&layers.find("scrub.period"))?,
                 repair_every: parse::duration(&layers.find("repair.interval"))?,
                 repair_after: parse::duration(&layers.find("repair.after"))?,

@@ -36,7 +36,6 @@ fn node_config(settings: &Settings) -> NodeConfig {
     let mut config = NodeConfig::new(&settings.data);
     config.keys.clone_from(&settings.keys);
     config.disks.clone_from(&settings.disks);
-    config.disk_timeout = settings.disk_timeout;
     config.memory_len = settings.memory.budget_len;
     config.state_cache_len = settings.memory.state_len;
     config.object_cache_len = settings.memory.objects_len;

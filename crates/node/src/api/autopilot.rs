@@ -31,7 +31,7 @@ pub enum AutopilotError {
     #[error("the autopilot runs only in a cluster of two or more members, and when its mode is not off")]
     Inactive,
     /// The pilot did not respond.
-    #[error("the member that runs the autopilot did not respond; try again in a few seconds")]
+    #[error("the member that runs the autopilot did not respond")]
     NoPilot,
     /// The mode was not written.
     #[error(transparent)]
