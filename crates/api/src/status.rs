@@ -276,6 +276,8 @@ pub struct MemberActivity {
     pub disk_free: u64,
     /// The free bytes below which it refuses writes.
     pub disk_reserve: u64,
+    /// The state of each of its disks that is not online, by path.
+    pub disk_states: Option<std::collections::BTreeMap<String, String>>,
     /// Its wall clock minus the median of the members' wall clocks, if that is known. Since 0.3.0.
     pub clock_offset_ms: Option<i64>,
     /// Its recent requests.

@@ -1,5 +1,7 @@
 //! Prints the CPU time per GB of each hash on the path of a large object. Their sum is the limit for `bench/large.sh`.
 
+#![allow(clippy::print_stdout, reason = "it prints a table")]
+
 use std::hint::black_box;
 use std::time::Instant;
 
