@@ -24,6 +24,8 @@ SIZES = {"1MiB": (1 << 20, 4, 128), "8MiB": (8 << 20, 4, 16), "1GiB": (1 << 30, 
 class Server(peers.Store):
     """A store in one layout. Clients are spread over its nodes."""
 
+    address = "127.0.0.1"
+
     def __init__(self, folder: pathlib.Path, nodes: int, disks: int, scheme: str) -> None:
         super().__init__(folder, nodes)
         self.disks, self.scheme, self.certs = disks, scheme, folder / "certs"
@@ -32,7 +34,7 @@ class Server(peers.Store):
             issue_certificate(self.certs)
 
     def url(self, at: int) -> str:
-        return f"{self.scheme}://127.0.0.1:{self.ports[at]}"
+        return f"{self.scheme}://{self.address}:{self.ports[at]}"
 
     def ask(self, *command: str | pathlib.Path) -> str:
         environment = peers.ENVIRONMENT | peers.CREDENTIALS
@@ -53,7 +55,7 @@ class Entangle(Server):
         first, remote = self.folder / "0", ["--endpoint", self.url(0), *self.trust]
         for at in range(self.nodes):
             command = [peers.BINARIES / "entangle", "serve", "--data", self.folder / str(at), "--admin", "off"]
-            command += ["--s3", f"127.0.0.1:{self.ports[at]}"]
+            command += ["--s3", f"{self.address}:{self.ports[at]}"]
             if self.trust:
                 command += ["--s3-tls-cert", self.certs / "public.crt", "--s3-tls-key", self.certs / "private.key"]
             if self.disks > 1:
@@ -67,7 +69,9 @@ class Entangle(Server):
             step = ["cluster", "add", f"n{at}"] if at else ["status"]
             peers.until(f"node {at} serves", functools.partial(self.ask, *step, *remote))
         if self.nodes * self.disks > 1:
-            peers.until("the cluster version is current", lambda: self.ask("cluster", "upgrade", *remote))
+            # Adding members has raised the cluster version already.
+            if self.nodes == 1:
+                peers.until("the cluster version is raised", lambda: self.ask("cluster", "upgrade", *remote))
             peers.until("the code is set", lambda: self.ask("bucket", "placement", "s3://", "--members", "--code", "2+2", *remote))
 
 
@@ -83,19 +87,19 @@ class Minio(Server):
         hosts = [self.url(at) if self.nodes > 1 else "" for at in range(self.nodes)]
         drives = [f"{host}{self.folder}/{at}-disk{disk}" for at, host in enumerate(hosts) for disk in range(self.disks)]
         for at in range(self.nodes):
-            self.run(at, [self.program, "server", *drives, "--address", f"127.0.0.1:{self.ports[at]}", "--certs-dir", self.certs], **settings)
+            self.run(at, [self.program, "server", *drives, "--address", f"{self.address}:{self.ports[at]}", "--certs-dir", self.certs], **settings)
 
 
 STORES = {"Entangle": Entangle, "MinIO": Minio}
 
 
 def issue_certificate(folder: pathlib.Path) -> None:
-    """Makes a CA and a certificate for the loopback address, under the names that MinIO expects."""
+    """Makes a CA and a certificate for the servers' address, under the names that MinIO expects."""
     (folder / "CAs").mkdir(parents=True)
     request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "1"]
     authority = ["-subj", "/CN=benchmark", "-keyout", "ca.key", "-out", "CAs/ca.crt"]
     server = ["-subj", "/CN=server", "-keyout", "private.key", "-out", "public.crt", "-CA", "CAs/ca.crt", "-CAkey", "ca.key"]
-    server += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    server += ["-addext", f"subjectAltName=IP:{Server.address}", "-addext", "basicConstraints=CA:FALSE"]
     for options in (authority, server):
         subprocess.run(request + options, cwd=folder, check=True, capture_output=True)
 
@@ -150,12 +154,14 @@ def main() -> None:
         parser.add_argument(name, type=pathlib.Path, help=argparse.SUPPRESS)
     for name, choices in (("layouts", list(LAYOUTS)), ("schemes", ["http", "https"]), ("sizes", list(SIZES))):
         parser.add_argument(f"--{name}", nargs="+", choices=choices, default=choices)
+    parser.add_argument("--address", default=Server.address, help="of this machine; in a container, four MinIO nodes refuse loopback")
     parser.add_argument("--memory", action="store_true", help="measure Entangle's peak memory instead")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3, help="of each measurement; 1 GiB is one request")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=wan.FOLDER, help="where the servers keep their data")
     options = parser.parse_args()
     peers.BINARIES, Minio.program = options.binaries.resolve(), options.minio
+    Server.address = options.address
     minio.isolate_environment()
     notes = [wan.file_system(options.folder), wan.version(options.minio).split(" (")[0]]
     print(wan.heading(wan.machine() | {"command": " ".join(["bench/large.sh", *sys.argv[3:]]), "peers": notes}))
