@@ -36,6 +36,12 @@ async fn start(disks: usize) -> Group {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copies_of_an_emptied_disk_are_rebuilt_and_its_replacement_is_used() {
     let group = start(2).await;
+    // Members report their disks to each other only at the present cluster version.
+    within(TIMEOUT, async || {
+        let _ = group.node(1).change(Change::Upgrade).await;
+        (1..=3).all(|node| group.node(node).membership().logic >= catalog::LOGIC_WITH_DISKS).then_some(())
+    })
+    .await;
     let total = || (1..=3).map(|node| files(&group, node)).sum::<usize>() as u64;
     assert!(total() >= 2 * OBJECTS && (1..=3).all(|node| chunks(&group, node).is_empty()));
     let lost = disk(&group, 2, 0);

@@ -105,10 +105,8 @@ pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>)
             (_, Some(value)) => metric.encode_gauge(&gauge(value))?,
         }
     }
-    // The catalog allows no character in a name that would need escaping.
     encode_each(&OF_VAULT, &health.vaults, ("vault", |vault| vault.name.clone()), encoder)?;
-    // A path has no control characters.
-    encode_each(&OF_DISK, &health.disks, ("disk", |disk| disk.path.replace('\\', "\\\\").replace('"', "\\\"")), encoder)
+    encode_each(&OF_DISK, &health.disks, ("disk", |disk| disk.path.clone()), encoder)
 }
 
 fn encode_each<T>(
