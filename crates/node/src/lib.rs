@@ -67,6 +67,7 @@ pub mod grant {
 pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
+pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RolledBack};
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{AutopilotError, RecordedDecision};
@@ -77,7 +78,7 @@ pub use blobs::health::StorageCounters;
 pub use blobs::vaults::VaultTraffic;
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
 pub use config::{Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
-pub use error::{BodyError, ChangeError, ProofError, StartError, StopReason, WriteError};
+pub use error::{BodyError, ChangeError, HistoryError, ProofError, StartError, StopReason, WriteError};
 pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};

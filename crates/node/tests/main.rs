@@ -24,6 +24,7 @@ mod evidence;
 mod folders_of_members;
 mod fresh;
 mod group;
+mod history;
 mod homes;
 mod leases;
 mod lifecycle;

@@ -55,13 +55,13 @@ impl Source for Balancer<'_> {
     }
 }
 
-fn open(root: &Path, secret: &str) -> Repository {
+pub(crate) fn open(root: &Path, secret: &str) -> Repository {
     fs::write(root.join("backup.key"), secret.repeat(32)).unwrap();
     let key = BackupKey::read(&root.join("backup.key")).unwrap();
     Repository::open(root.join("repository").to_str().unwrap(), (None, None), key, true).unwrap()
 }
 
-async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Taken, RepositoryError> {
+pub(crate) async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Taken, RepositoryError> {
     repository::take(
         repository,
         &Balancer::of(&[node], async {}),
@@ -71,7 +71,7 @@ async fn take(repository: &Repository, node: &Node, verify: bool) -> Result<Take
     .await
 }
 
-fn wanted(root: &Path, name: &str) -> Restore {
+pub(crate) fn wanted(root: &Path, name: &str) -> Restore {
     Restore {
         disks: Vec::new(),
         backup: None,
@@ -85,12 +85,12 @@ fn wanted(root: &Path, name: &str) -> Restore {
     }
 }
 
-async fn restore(repository: &Repository, wanted: Restore) -> Result<Restored, RepositoryError> {
+pub(crate) async fn restore(repository: &Repository, wanted: Restore) -> Result<Restored, RepositoryError> {
     let (repository, runtime) = (repository.clone(), tokio::runtime::Handle::current());
     tokio::task::spawn_blocking(move || repository::restore(&repository, &wanted, &runtime, &mut |_| {})).await.unwrap()
 }
 
-fn serve(data: &Path, restored: &Restored) -> Node {
+pub(crate) fn serve(data: &Path, restored: &Restored) -> Node {
     let (cluster, members) = (restored.genesis.cluster, restored.genesis.members.clone());
     let faults = (members.len() as u32 - 1) / 2;
     let group = Some(GroupConfig { cluster, replica: ReplicaId(restored.replica), members, faults });

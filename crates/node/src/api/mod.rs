@@ -5,9 +5,11 @@ mod audit;
 mod autopilot;
 mod directory;
 pub(crate) mod disks;
+pub(crate) mod history;
 mod identity;
 mod ledger;
 pub mod links;
+mod manifest;
 mod membership;
 mod notify;
 pub(crate) mod operate;
@@ -70,6 +72,8 @@ struct Running {
     erasure: Arc<Mutex<Progress>>,
     /// The newest scrub that a client started here.
     scrub: Mutex<Option<Arc<storage::Scrub>>>,
+    /// The timestamp of the last barrier that a read by time proposed.
+    last_barrier: tokio::sync::Mutex<types::Timestamp>,
 }
 
 impl Node {
@@ -92,7 +96,13 @@ impl Node {
     fn serve(group: Arc<Group>, raft: RaftEngine) -> Self {
         let erasure = jobs::spawn(&group);
         let peers = Peers::new(&group, erasure.clone(), raft);
-        Self(Arc::new(Running { group, peers, erasure, scrub: Mutex::default() }))
+        Self(Arc::new(Running {
+            group,
+            peers,
+            erasure,
+            scrub: Mutex::default(),
+            last_barrier: tokio::sync::Mutex::default(),
+        }))
     }
 
     pub(crate) fn group(&self) -> &Arc<Group> {

@@ -1,6 +1,7 @@
 //! The errors of the node's API. Each message says what to do next.
 
 mod change;
+mod history;
 mod stop;
 mod storage;
 
@@ -10,6 +11,7 @@ use dace::SubmitError;
 use types::state::ReadError;
 
 pub use change::ChangeError;
+pub use history::HistoryError;
 pub use stop::StopReason;
 
 /// Why a node did not start. Each message says what to do next.

@@ -231,6 +231,8 @@ pub(crate) fn count_write(observer: &Observer, op: &Op) {
     match op {
         // Counting it would bring back a part of the name.
         Op::Erase(_) => {}
+        // Background work says nothing about where clients are.
+        Op::History(_) => {}
         Op::Transact(transact) => count(observer, transact.keys()),
         Op::DeleteObjects(delete) => count(observer, delete.items.iter().map(|item| (&*delete.bucket, &*item.key))),
         Op::CopyObject(copy) => {
@@ -242,5 +244,5 @@ pub(crate) fn count_write(observer: &Observer, op: &Op) {
 
 /// Whether an operation is counted for a key, so that its latency belongs to that key's range.
 pub(crate) fn is_timed(op: &Op) -> bool {
-    op.first_key().is_some() && !matches!(op, Op::Erase(_))
+    op.first_key().is_some() && !matches!(op, Op::Erase(_) | Op::History(_))
 }

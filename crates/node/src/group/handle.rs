@@ -120,6 +120,7 @@ impl Group {
             identity: identity.clone(),
             members: members.clone(),
             readiness: readiness.clone(),
+            state: state.clone(),
             overlay,
             ledger: ledger.clone(),
             blobs: blobs.clone(),

@@ -7,6 +7,7 @@ mod collect_vaults;
 mod disks;
 pub(crate) mod erase;
 mod handovers;
+mod history;
 mod housekeeping;
 pub(crate) mod key_usage;
 mod lifecycle;
@@ -15,6 +16,7 @@ mod reclaim;
 mod repair;
 pub(crate) mod rotation;
 pub(crate) mod scrub;
+pub(crate) mod seal;
 mod usage;
 
 use std::sync::Arc;
@@ -38,7 +40,9 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(rotation::follow(Background::of(group)));
     tokio::spawn(usage::run(Background::of(group)));
     tokio::spawn(key_usage::run(Background::of(group)));
+    tokio::spawn(seal::run(Background::of(group)));
     handovers::spawn(group);
+    history::spawn(group);
     lifecycle::spawn(group);
     reclaim::spawn(group);
     if group.host.config.engine == Engine::Dace {

@@ -29,13 +29,15 @@ pub(super) async fn run(background: Background) {
 fn count(group: &Group) -> Result<(), ReadError> {
     let meter = group.state.overlay.usage();
     let (round, snapshot) = meter.begin_count(|| group.state.stored().snapshot());
-    let mut totals = Totals::default();
-    catalog::usage::each(snapshot.as_ref(), |bucket, bytes| {
+    let (mut totals, mut retained) = (Totals::default(), Totals::default());
+    let add = |totals: &mut Totals, bucket: &str, bytes| {
         totals.add(bucket, Usage { objects: 1, bytes });
         if group.host.running().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    };
+    catalog::usage::each(snapshot.as_ref(), |bucket, bytes| add(&mut totals, bucket, bytes))?;
+    catalog::usage::each_retained(snapshot.as_ref(), |bucket, bytes| add(&mut retained, bucket, bytes))?;
     if group.host.running().is_ok() {
-        meter.finish_count(round, &totals);
+        meter.finish_count(round, &totals, &retained);
     }
     Ok(())
 }

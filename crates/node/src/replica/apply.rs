@@ -29,8 +29,8 @@ pub struct Executed {
     pub writes: Vec<Write>,
     /// One per ledger entry.
     pub facts: Vec<Fact>,
-    /// The operations that were refused with [`Refusal::AccessChanged`], by item. Their gateways need them back.
-    pub(crate) refused: Vec<(u32, Op)>,
+    /// The commands that were refused with [`Refusal::AccessChanged`] or [`Refusal::Unsettled`], by item. They are written again.
+    pub(crate) refused: Vec<(u32, Command)>,
     entries: OnceLock<Vec<(Entry, Vec<u8>)>>,
     /// Its entries, until they are in the ledger.
     _counted: Counted,
@@ -108,6 +108,9 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
 ) -> Result<Arc<Executed>, ApplyError> {
     let execution = catalog::execute(&Layered { overlay, state }, timestamp, id, command)?;
     overlay.insert(timestamp, &slots, &execution.writes);
+    if matches!(slots, SlotSet::All) && matches!(command.op, Op::History(_) | Op::DeleteBucket(_)) {
+        overlay.note_history_change();
+    }
     overlay.forwards().executed(command, &execution.outcome, &execution.facts);
     Ok(Arc::new(Executed {
         timestamp,
@@ -123,8 +126,9 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
     }))
 }
 
-fn refused(command: &Command, outcome: &Outcome) -> Vec<(u32, Op)> {
+fn refused(command: &Command, outcome: &Outcome) -> Vec<(u32, Command)> {
     let parts = (0..).zip(parts(command, outcome));
-    let refused = parts.filter(|(_, (_, outcome))| matches!(outcome, Outcome::Refused(Refusal::AccessChanged)));
-    refused.map(|(item, (command, _))| (item, command.op.clone())).collect()
+    let refused = parts
+        .filter(|(_, (_, outcome))| matches!(outcome, Outcome::Refused(Refusal::AccessChanged | Refusal::Unsettled)));
+    refused.map(|(item, (command, _))| (item, command.clone())).collect()
 }

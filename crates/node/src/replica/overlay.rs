@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -53,6 +54,7 @@ pub struct Overlay {
     usage: Meter,
     forwards: Forwards,
     references: ReferenceChanges,
+    history_changes: AtomicU64,
 }
 
 fn index(table: Table) -> usize {
@@ -133,6 +135,16 @@ impl Overlay {
     pub fn clear(&self) {
         self.gate.pass(&SlotSet::All, || *self.rows.write() = Rows::default());
         self.references.record_unknown();
+        self.note_history_change();
+    }
+
+    /// A number that rises after the snapshots, the window, the schedule or the base of a bucket may have changed.
+    pub(crate) fn history_changes(&self) -> u64 {
+        self.history_changes.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn note_history_change(&self) {
+        self.history_changes.fetch_add(1, Ordering::SeqCst);
     }
 
     /// The newest timestamp of what was executed since the stored state was opened; zero if nothing was.

@@ -45,6 +45,8 @@ struct State {
     round: u64,
     is_counted: bool,
     totals: Totals,
+    /// The versions that only history holds.
+    retained: Totals,
 }
 
 impl Meter {
@@ -60,6 +62,12 @@ impl Meter {
         }
         if let Some((bucket, bytes)) = new.and_then(|value| catalog::usage::of_row(key, value)) {
             self.state.lock().totals.add(bucket, Usage { objects: 1, bytes });
+        }
+        if let Some((bucket, len)) = old.and_then(|value| catalog::usage::retained_of_row(key, value)) {
+            self.state.lock().retained.add(bucket, Usage { objects: 1_u64.wrapping_neg(), bytes: len.wrapping_neg() });
+        }
+        if let Some((bucket, bytes)) = new.and_then(|value| catalog::usage::retained_of_row(key, value)) {
+            self.state.lock().retained.add(bucket, Usage { objects: 1, bytes });
         }
     }
 
@@ -77,10 +85,11 @@ impl Meter {
     }
 
     /// Adds the count of that snapshot.
-    pub(crate) fn finish_count(&self, round: u64, counted: &Totals) {
+    pub(crate) fn finish_count(&self, round: u64, counted: &Totals, retained: &Totals) {
         let mut state = self.state.lock();
         if state.round == round {
             counted.0.iter().for_each(|(bucket, usage)| state.totals.add(bucket, *usage));
+            retained.0.iter().for_each(|(bucket, usage)| state.retained.add(bucket, *usage));
             state.is_counted = true;
         }
     }
@@ -93,5 +102,11 @@ impl Meter {
     pub(crate) fn of(&self, bucket: &str) -> Option<Usage> {
         let state = self.state.lock();
         state.is_counted.then(|| state.totals.0.get(bucket).copied().unwrap_or_default())
+    }
+
+    /// The same for the versions that only the bucket's history holds.
+    pub(crate) fn retained(&self, bucket: &str) -> Option<Usage> {
+        let state = self.state.lock();
+        state.is_counted.then(|| state.retained.0.get(bucket).copied().unwrap_or_default())
     }
 }

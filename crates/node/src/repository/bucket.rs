@@ -225,6 +225,10 @@ fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<B
         ("default retention", row.lock.is_some_and(|lock| lock.default.is_some())),
         ("quota", row.quota != Quota::default()),
         ("placement rule", query::rule(rows, bucket)?.is_some()),
+        (
+            "snapshots and history",
+            row.history.as_ref().is_some_and(|kept| kept.newest.is_some() || kept.window.is_some()),
+        ),
     ];
     let uploads = ListUploads { bucket, prefix, delimiter: "", key_after: None, upload_after: None, max: 1 };
     Ok(Some(BucketSettings {

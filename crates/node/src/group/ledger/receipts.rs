@@ -10,7 +10,7 @@ use ledger::receipt::{BatchProver, CommitReceipt, Proof, Receipt, Speaker, State
 use store::journal::Flushed;
 use types::fact::{Fact, FactOutcome};
 use types::journal::RecordHeader;
-use types::{Op, OrderKey, Outcome};
+use types::{Command, OrderKey, Outcome};
 
 use super::Ledger;
 use super::heads::Quorum;
@@ -114,8 +114,8 @@ impl Answer {
     }
 
     /// The operation, if it must be authorised and written again.
-    pub(crate) fn refused(&self) -> Option<&Op> {
-        self.executed().refused.iter().find(|(item, _)| *item == self.item).map(|(_, op)| op)
+    pub(crate) fn refused(&self) -> Option<&Command> {
+        self.executed().refused.iter().find(|(item, _)| *item == self.item).map(|(_, command)| command)
     }
 
     pub(crate) fn executed(&self) -> &Executed {
@@ -178,7 +178,7 @@ pub(crate) async fn inclusion_receipt(ledger: &Ledger, order: OrderKey) -> Optio
 mod tests {
     use store::state::MemState;
     use types::command::{AccessVersion, Batch, CreateBucket, PutObject};
-    use types::{Command, CommandId, Epoch, Incarnation, Refusal, ReplicaId, Timestamp};
+    use types::{CommandId, Epoch, Incarnation, Op, Refusal, ReplicaId, Timestamp};
 
     use super::*;
     use crate::replica::apply::apply;
@@ -215,12 +215,13 @@ mod tests {
             puts.push(put("missing", "cat", current));
             let op = puts[refused as usize].op.clone();
             let batch = execute(at, &Batch::command(puts));
-            assert_eq!(batch.executed().refused, [(refused, op.clone())]);
+            let kept = batch.executed().refused.iter().map(|(item, command)| (*item, &command.op));
+            assert_eq!(kept.collect::<Vec<_>>(), [(refused, &op)]);
             for item in 0..3 {
                 let answer = batch.of_item(item);
                 if item == refused {
                     assert_eq!(*answer.outcome(), Outcome::Refused(Refusal::AccessChanged));
-                    assert_eq!(answer.refused(), Some(&op));
+                    assert_eq!(answer.refused().map(|command| &command.op), Some(&op));
                 } else {
                     assert!(matches!(answer.outcome(), Outcome::Written(_)), "{:?}", answer.outcome());
                     assert_eq!(answer.refused(), None);

@@ -87,7 +87,7 @@ impl Weighter<Vec<u8>, Arc<CachedObject>> for ByLen {
     }
 }
 
-/// Hot objects by bucket and key. Current versions only.
+/// Hot objects by bucket and key. Current versions, and objects at a point in history.
 pub(crate) struct ObjectCache {
     cache: Option<Cache<Vec<u8>, Arc<CachedObject>, ByLen>>,
 }
@@ -120,8 +120,13 @@ impl ObjectCache {
     }
 
     pub(crate) fn keep(&self, object: &Arc<CachedObject>) {
+        self.keep_as(&object.bucket, object);
+    }
+
+    /// Keeps an object under another name than that of its bucket.
+    pub(crate) fn keep_as(&self, bucket: &str, object: &Arc<CachedObject>) {
         if let Some(cache) = self.cache.as_ref().filter(|_| object.generation.is_settled()) {
-            cache.insert(name(&object.bucket, &object.key), object.clone());
+            cache.insert(name(bucket, &object.key), object.clone());
         }
     }
 

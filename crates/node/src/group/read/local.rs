@@ -30,6 +30,11 @@ impl Reads {
             return Ok(Some(found));
         }
         self.host.metrics.cache(false);
+        // After the generation was read: an entry from before a rollback then has an old one, and is never served.
+        let row = self.buckets.read(&self.state, bucket, |rows| query::bucket(rows, bucket))?;
+        if let Some(base) = row.as_ref().and_then(|row| row.base()) {
+            return self.object_through_base((bucket, key), version, &base.source);
+        }
         let cluster = &self.host.keys.cluster;
         let Some((row, (pieces, parts))) =
             (match self.state.read(|rows| quick(rows, cluster, (bucket, key), version))? {
@@ -37,7 +42,7 @@ impl Reads {
                 Quick::Whole(row, layout) => Some((*row, layout)),
                 Quick::Torn => {
                     let view = self.state.view();
-                    match query::object(&view, bucket, key, version)? {
+                    match query::stored_object(&view, bucket, key, version)? {
                         Some(row) => {
                             let layout = layout(&view, cluster, &row)?;
                             Some((row, layout))
@@ -76,14 +81,14 @@ fn quick(
     (bucket, key): (&str, &str),
     version: Option<VersionSelector>,
 ) -> Result<Quick, ReadError> {
-    let Some(row) = query::object(state, bucket, key, version)? else { return Ok(Quick::Absent) };
+    let Some(row) = query::stored_object(state, bucket, key, version)? else { return Ok(Quick::Absent) };
     Ok(match layout(state, cluster, &row) {
         Ok(layout) => Quick::Whole(Box::new(row), layout),
         Err(_) => Quick::Torn,
     })
 }
 
-fn layout(state: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result<Layout, ReadError> {
+pub(super) fn layout(state: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result<Layout, ReadError> {
     let parts = query::parts(state, row)?.map(|index| index.parts).unwrap_or_default();
     Ok((pieces(state, cluster, row)?, parts))
 }

@@ -8,6 +8,7 @@ pub(crate) mod barrier;
 pub(crate) mod body;
 pub(crate) mod buckets;
 pub(crate) mod cache;
+mod history;
 pub(crate) mod local;
 pub(crate) mod stale;
 

@@ -2,6 +2,7 @@
 
 use tokio::sync::oneshot;
 use types::command::{AccessVersion, RequestToken};
+use types::history::Change;
 use types::transaction::Operation;
 use types::{Command, Op};
 
@@ -56,6 +57,17 @@ fn frees_space(op: &Op) -> bool {
         Op::PutNode(_) | Op::AdmitNode(_) | Op::Operate(_) => true,
         Op::ConfigureBucket(configure) => configure.change.is_about_access(),
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
+        Op::History(history) => matches!(
+            history.change,
+            Change::Delete { .. }
+                | Change::Unseal { .. }
+                | Change::SetWindow { .. }
+                | Change::SetSchedule(_)
+                | Change::Tick
+                | Change::Drop
+                | Change::Finish { .. }
+                | Change::Prune(_)
+        ),
         _ => false,
     }
 }
@@ -122,6 +134,10 @@ impl Writes {
         let entries = match op {
             Op::DeleteObjects(delete) => delete.items.len(),
             Op::Transact(transact) => transact.operations.len(),
+            Op::History(history) => match &history.change {
+                Change::Settle { keys, .. } | Change::Restore { keys, .. } => keys.len() + 1,
+                _ => 1,
+            },
             _ => 1,
         };
         let counted = self.overlay.backlog().admit(entries, self.host.config.unsealed_max);

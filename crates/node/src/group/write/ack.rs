@@ -1,6 +1,6 @@
 //! Step *ack*: waits for the proof that the client asked for, and builds the response.
 
-use types::{Op, OrderKey, Outcome};
+use types::{Command, Op, OrderKey, Outcome, Refusal};
 
 use super::Writes;
 use super::accept::Wait;
@@ -21,11 +21,28 @@ pub struct Written {
     /// The operation, where it was refused because who may do what has changed ([`types::Refusal::AccessChanged`]): it is to be
     /// judged and written again.
     pub refused: Option<Box<Op>>,
+    /// The command, if it was refused with [`Refusal::Unsettled`]. The write path repeats it, so no client sees that refusal.
+    pub(super) unsettled: Option<Box<Command>>,
+}
+
+impl Written {
+    /// `command` is needed only if the outcome is a refusal after which it is written again.
+    pub(super) fn new(outcome: Outcome, order: OrderKey, receipt: Option<Vec<u8>>, command: Option<&Command>) -> Self {
+        let (refused, unsettled) = match outcome {
+            Outcome::Refused(Refusal::AccessChanged) => (command.map(|command| Box::new(command.op.clone())), None),
+            Outcome::Refused(Refusal::Unsettled) => (None, command.cloned().map(Box::new)),
+            _ => (None, None),
+        };
+        Self { outcome, order, receipt, refused, unsettled }
+    }
 }
 
 impl Writes {
     pub(super) async fn ack(&self, answer: Answer, wait: Wait) -> Result<Written, WriteError> {
         let order = answer.order();
+        if matches!(answer.outcome(), Outcome::Refused(Refusal::Unsettled)) {
+            return Ok(Written::new(answer.outcome().clone(), order, None, answer.refused()));
+        }
         let first_attempt = answer.first_attempt();
         let has_commit = self.host.config.receipts && first_attempt.is_none();
         let (commit, has_quorum) = has_commit.then(|| answer.receipt(&self.ledger)).flatten().unzip();
@@ -42,12 +59,7 @@ impl Writes {
             None
         };
         let receipt = inclusion.or(commit);
-        Ok(Written {
-            outcome: answer.outcome().clone(),
-            order,
-            receipt,
-            refused: answer.refused().cloned().map(Box::new),
-        })
+        Ok(Written::new(answer.outcome().clone(), order, receipt, answer.refused()))
     }
 
     /// Waits for what the client wants to wait for.

@@ -145,8 +145,7 @@ impl Writes {
 
     fn written_by_home(&self, command: &Command, (outcome, order): Learned, receipt: Option<Vec<u8>>) -> Written {
         self.host.metrics.forwarded();
-        let refused = (outcome == Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(command.op.clone()));
-        Written { outcome, order, receipt, refused }
+        Written::new(outcome, order, receipt, Some(command))
     }
 
     /// Returns when the home is suspected, or the link to it is down.

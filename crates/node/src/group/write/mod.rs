@@ -5,6 +5,7 @@
 //! propose   pass the command to the loop (forward: to the key range's preferred coordinator)
 //! commit    wait until it is decided, durable at its quorum and executed
 //! ack       build the response and its receipt
+//! settle    if the keys are still inherited from a base: settle them, and begin again
 //! ```
 //!
 //! Large bodies are stored before the first step (`blobs`). The loop executes the command (`replica/apply.rs`), and
@@ -15,6 +16,7 @@ pub(crate) mod ack;
 mod commit;
 mod forward;
 mod propose;
+mod settle;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -32,6 +34,7 @@ use crate::group::ledger::Ledger;
 use crate::group::ledger::receipts::inclusion_receipt;
 use crate::group::members::Members;
 use crate::group::readiness::PublishedReadiness;
+use crate::group::state::StateStore;
 use crate::host::{Host, clock};
 use crate::net::Links;
 use crate::replica::overlay::Overlay;
@@ -45,6 +48,7 @@ pub(crate) struct Writes {
     pub(super) identity: Arc<Identity>,
     pub(super) members: Arc<Members>,
     pub(super) readiness: Arc<PublishedReadiness>,
+    pub(super) state: Arc<StateStore>,
     pub(super) overlay: Arc<Overlay>,
     pub(super) ledger: Arc<Ledger>,
     pub(super) blobs: Arc<Blobs>,
@@ -69,7 +73,10 @@ impl Writes {
         count_write(&self.observer, &accepted.write.command().op);
         let bodies = Named::of(&self.blobs, &accepted.write.command().op);
         bodies.renew().await?;
-        let written = self.write_accepted(accepted, wait, began).await?;
+        let mut written = self.write_accepted(accepted, wait, began).await?;
+        if let Some(command) = written.unsettled.take() {
+            written = Box::pin(self.settle_and_retry(command, wait)).await?;
+        }
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
@@ -95,6 +102,7 @@ impl Writes {
             && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
             accepted.write.command().op.first_key().into_iter().for_each(|(bucket, key)| time(bucket, key));
+            let wait = if written.unsettled.is_some() { Wait::Commit } else { wait };
             self.wait_for(wait, written.order).await?;
             // Who has waited for the log gets its word, and not that of the home.
             let has_waited = wait != Wait::Commit && self.host.config.receipts;

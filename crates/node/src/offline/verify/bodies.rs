@@ -116,7 +116,8 @@ impl Bodies<'_> {
         let state = self.state;
         query::each_object(state, |place, row| {
             self.found.report.objects += 1;
-            let name = format!("object {}/{}, version {}", place.bucket, place.key, row.version_text());
+            let kept = if place.is_history { " in the bucket's history" } else { "" };
+            let name = format!("object {}/{}, version {}{kept}", place.bucket, place.key, row.version_text());
             self.object(&name, &row);
             ControlFlow::Continue(())
         })?;

@@ -1,0 +1,309 @@
+//! Reads and changes the history of buckets: snapshots, times in the window, rollbacks and restores.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::history::{self, DiffPage};
+use catalog::query;
+use tokio::time::{Instant, sleep};
+use types::attributes::{BucketChange, ConfigureBucket, DocumentKind};
+use types::command::AccessVersion;
+use types::history::{Change, HISTORY_KEYS_MAX, HistoryRefusal, Point, Taken};
+use types::state::{ReadError, StateRead};
+use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
+
+use super::Node;
+use crate::error::{HistoryError, WriteError};
+use crate::group::read::{CachedObject, ReadView};
+use crate::group::write::accept::{Wait, WriteRequest};
+use crate::group::write::ack::Written;
+use crate::host::lifetime::blocking;
+use crate::replica::usage::Usage;
+
+/// How long a change waits for a rollback of its bucket to finish.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(10);
+const ROLLBACK_POLL: Duration = Duration::from_millis(20);
+/// A time that is at most this far ahead is waited for, because a client's "now" is rarely the cluster's.
+const CLOCK_TOLERANCE_NS: u64 = 1_000_000_000;
+
+/// The settings that a rollback reports if they are newer than its target.
+const SETTINGS: [(DocumentKind, &str); 4] = [
+    (DocumentKind::Policy, "policy"),
+    (DocumentKind::PublicAccessBlock, "public access block"),
+    (DocumentKind::Cors, "CORS rules"),
+    (DocumentKind::Website, "website configuration"),
+];
+
+/// Who asks for a change.
+#[derive(Clone, Debug, Default)]
+pub struct Author {
+    /// The access key ID.
+    pub principal: String,
+    /// The versions of the rules that allowed it. If they have changed, the change is refused with [`Refusal::AccessChanged`].
+    pub judged: Vec<AccessVersion>,
+}
+
+/// The result of a rollback.
+#[derive(Clone, Debug)]
+pub struct RolledBack {
+    /// The snapshot of the bucket just before the rollback.
+    pub undo: Taken,
+    /// The rollback command.
+    pub order: OrderKey,
+    /// The IDs of the lifecycle rules that were disabled, because they were put after the target.
+    pub disabled_rules: Vec<String>,
+    /// The settings that were put after the target, and still apply.
+    pub newer_settings: Vec<&'static str>,
+}
+
+/// One page of a restore.
+#[derive(Clone, Debug)]
+pub struct Restoring {
+    /// The point to restore from.
+    pub at: Point,
+    /// The keys to restore.
+    pub scope: RestoreScope,
+    /// Whether objects that did not exist at the point are deleted.
+    pub deletes_newer: bool,
+    /// The `next` of the previous page.
+    pub after: Option<String>,
+}
+
+/// The keys of a restore.
+#[derive(Clone, Debug)]
+pub enum RestoreScope {
+    /// One key.
+    Key(String),
+    /// All keys with a prefix.
+    Prefix(String),
+}
+
+/// What one page of a restore changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredPage {
+    /// Objects written.
+    pub written: u64,
+    /// Objects deleted.
+    pub deleted: u64,
+    /// The key after which the next page begins, unless this is the last.
+    pub next: Option<String>,
+}
+
+/// One page of a comparison. `None` stands for the live bucket.
+#[derive(Clone, Debug, Default)]
+pub struct Comparing {
+    /// The first side.
+    pub from: Option<Point>,
+    /// The second side.
+    pub to: Option<Point>,
+    /// Only keys with this prefix are compared.
+    pub prefix: String,
+    /// The `next` of the previous page.
+    pub after: Option<String>,
+    /// The most differences to return.
+    pub max: usize,
+}
+
+impl Node {
+    /// The versions that only the history of a bucket holds; `None` while the node counts, as for [`Node::usage`].
+    #[must_use]
+    pub fn retained(&self, bucket: &str) -> Option<Usage> {
+        self.group().state.overlay.usage().retained(bucket)
+    }
+
+    /// Waits until the local state has every write up to a time, and no further one can be ordered there. A snapshot needs no wait
+    /// beyond [`Node::catch_up`].
+    pub async fn reach_point(&self, point: &Point) -> Result<(), HistoryError> {
+        let Point::Time(time) = *point else { return Ok(()) };
+        while self.group().ledger.head().cut < time {
+            self.wait_for_time(time).await?;
+            // Concurrent readers share one barrier.
+            let mut barrier = self.0.last_barrier.lock().await;
+            if *barrier <= time {
+                *barrier = self.propose(&Author::default(), Op::Barrier).await?.order.timestamp;
+            }
+            if *barrier > time {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// An object as it was at a point, from the local state: see [`Node::reach_point`].
+    pub fn object_at(&self, bucket: &str, key: &str, point: &Point) -> Result<Option<Arc<CachedObject>>, HistoryError> {
+        self.group().reads.object_at(bucket, key, point)
+    }
+
+    /// Fails unless the bucket can be read at a point, by the local state.
+    pub fn expect_point(&self, bucket: &str, point: &Point) -> Result<(), HistoryError> {
+        self.group().state.read(|rows| position(rows, bucket, point)).map(drop)
+    }
+
+    /// A linearizable view in which the bucket can be read at a point, and the position of that point.
+    pub async fn view_at(&self, bucket: &str, point: &Point) -> Result<(ReadView, OrderKey), HistoryError> {
+        self.catch_up(bucket, "").await?;
+        self.reach_point(point).await?;
+        let view = self.read();
+        let position = position(&view, bucket, point)?;
+        Ok((view, position))
+    }
+
+    /// The keys that differ between two points, or between a point and the live bucket.
+    pub async fn diff(&self, bucket: &str, comparing: &Comparing) -> Result<DiffPage, HistoryError> {
+        for point in comparing.from.iter().chain(&comparing.to) {
+            self.reach_point(point).await?;
+        }
+        let view = self.read_prefix(bucket, &comparing.prefix).await?;
+        let (bucket, Comparing { from, to, prefix, after, max }) = (bucket.to_owned(), comparing.clone());
+        let compare = move || {
+            query::bucket(&view, &bucket)?.ok_or(Refusal::NoSuchBucket)?;
+            let side = |point: Option<Point>| point.map(|point| position(&view, &bucket, &point)).transpose();
+            let (from, to, after) = (side(from)?, side(to)?, after.as_deref());
+            let diff = history::Diff { bucket: &bucket, from, to, prefix: &prefix, after, max };
+            Ok(history::diff(&view, &diff)?)
+        };
+        blocking(compare).await.map_err(|_| WriteError::Stopping)?
+    }
+
+    /// Commits a change, and returns when the local state has it. It waits a few seconds for a rollback that is in its way.
+    pub async fn change_history(&self, author: &Author, bucket: &str, change: Change) -> Result<Written, HistoryError> {
+        if let Change::Rollback(Point::Time(time))
+        | Change::Fork { at: Point::Time(time), .. }
+        | Change::Restore { at: Point::Time(time), .. } = change
+        {
+            self.reach_point(&Point::Time(time)).await?;
+        }
+        let rolled_back = if let Change::Fork { source, .. } = &change { source.as_str() } else { bucket };
+        let deadline = Instant::now() + ROLLBACK_TIMEOUT;
+        loop {
+            match self.propose(author, change.clone().of(bucket)).await {
+                Err(HistoryError::Refused(Refusal::History(HistoryRefusal::RollingBack)))
+                    if Instant::now() < deadline =>
+                {
+                    self.wait_for_rollback(rolled_back, deadline).await?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Makes a bucket what it was at a point. Lifecycle rules that were put later are disabled, unless `keeps_lifecycle`: a rule from
+    /// a stolen key would delete the objects again.
+    pub async fn roll_back(
+        &self,
+        author: &Author,
+        bucket: &str,
+        point: Point,
+        keeps_lifecycle: bool,
+    ) -> Result<RolledBack, HistoryError> {
+        let (_, target) = self.view_at(bucket, &point).await?;
+        // First, so that no rule runs between the two commands. A fork has no points, so it has been refused by now.
+        let disabled_rules =
+            if keeps_lifecycle { Vec::new() } else { self.disable_lifecycle(author, bucket, target).await? };
+        let written = self.change_history(author, bucket, Change::Rollback(point)).await?;
+        let Outcome::Snapshot(undo) = written.outcome else {
+            return Err(WriteError::Failed("a rollback returned no snapshot".to_owned()).into());
+        };
+        let is_newer = |kind| self.document(bucket, kind).is_ok_and(|row| row.is_some_and(|row| row.order > target));
+        let newer_settings = SETTINGS.into_iter().filter_map(|(kind, name)| is_newer(kind).then_some(name)).collect();
+        Ok(RolledBack { undo, order: written.order, disabled_rules, newer_settings })
+    }
+
+    /// Restores one page of keys. Unlike a rollback, a restore is not atomic.
+    pub async fn restore(
+        &self,
+        author: &Author,
+        bucket: &str,
+        restoring: &Restoring,
+    ) -> Result<RestoredPage, HistoryError> {
+        let (mut keys, next) = self.keys_to_restore(bucket, restoring).await?;
+        let mut page = RestoredPage { next, ..RestoredPage::default() };
+        while !keys.is_empty() {
+            let restore = Change::Restore { at: restoring.at.clone(), keys: keys.clone() };
+            let Outcome::Progress(progress) = self.change_history(author, bucket, restore).await?.outcome else {
+                return Err(WriteError::Failed("a restore returned no progress".to_owned()).into());
+            };
+            page.written += u64::from(progress.written);
+            page.deleted += u64::from(progress.deleted);
+            keys.drain(..keys.len().min(progress.handled as usize));
+        }
+        Ok(page)
+    }
+
+    async fn keys_to_restore(
+        &self,
+        bucket: &str,
+        Restoring { at, scope, deletes_newer, after }: &Restoring,
+    ) -> Result<(Vec<String>, Option<String>), HistoryError> {
+        match scope {
+            RestoreScope::Key(key) => {
+                let (view, position) = self.view_at(bucket, at).await?;
+                if !deletes_newer && history::object_at(&view, bucket, key, position)?.is_none() {
+                    return Err(Refusal::NoSuchKey.into());
+                }
+                Ok((vec![key.clone()], None))
+            }
+            RestoreScope::Prefix(prefix) => {
+                let (from, prefix, after) = (Some(at.clone()), prefix.clone(), after.clone());
+                let page =
+                    self.diff(bucket, &Comparing { from, to: None, prefix, after, max: HISTORY_KEYS_MAX }).await?;
+                let wanted = page.entries.into_iter().filter(|entry| *deletes_newer || entry.from.is_some());
+                Ok((wanted.map(|entry| entry.key).collect(), page.next))
+            }
+        }
+    }
+
+    /// Disables the lifecycle rules of a bucket if they were put after `target`. Returns the IDs of those that were enabled.
+    async fn disable_lifecycle(
+        &self,
+        author: &Author,
+        bucket: &str,
+        target: OrderKey,
+    ) -> Result<Vec<String>, HistoryError> {
+        let row = self.group().state.read(|rows| query::lifecycle(rows, bucket))?;
+        let Some(mut lifecycle) = row.filter(|row| row.order > target).map(|row| row.lifecycle) else {
+            return Ok(Vec::new());
+        };
+        let mut disabled = Vec::new();
+        for rule in lifecycle.rules.iter_mut().filter(|rule| rule.enabled && rule.expiration.is_some()) {
+            rule.enabled = false;
+            disabled.push(rule.id.clone());
+        }
+        if !disabled.is_empty() {
+            let change = BucketChange::Lifecycle(Some(lifecycle));
+            self.propose(author, Op::ConfigureBucket(ConfigureBucket { bucket: bucket.to_owned(), change })).await?;
+        }
+        Ok(disabled)
+    }
+
+    async fn wait_for_rollback(&self, bucket: &str, deadline: Instant) -> Result<(), ReadError> {
+        loop {
+            sleep(ROLLBACK_POLL).await;
+            if Instant::now() >= deadline || self.bucket(bucket)?.is_none_or(|row| row.base().is_none()) {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn wait_for_time(&self, time: Timestamp) -> Result<(), HistoryError> {
+        match time.0.saturating_sub(self.group().host.cluster_clock.now().0) {
+            0 => {}
+            ahead_ns if ahead_ns <= CLOCK_TOLERANCE_NS => sleep(Duration::from_nanos(ahead_ns)).await,
+            _ => return Err(HistoryError::Future),
+        }
+        Ok(())
+    }
+
+    async fn propose(&self, author: &Author, op: Op) -> Result<Written, HistoryError> {
+        let Author { principal, judged } = author.clone();
+        let written = self.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged }).await?;
+        match written.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Ok(written),
+        }
+    }
+}
+
+fn position(state: &dyn StateRead, bucket: &str, point: &Point) -> Result<OrderKey, HistoryError> {
+    Ok(history::resolve(state, bucket, point)??)
+}

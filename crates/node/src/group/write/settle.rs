@@ -1,0 +1,60 @@
+//! Repeats a write that met keys which its bucket still inherits from a base, after settling those keys.
+
+use std::time::Instant;
+
+use types::history::{Change, HistoryOp};
+use types::{Command, Op, Outcome};
+
+use super::Writes;
+use super::accept::{Wait, WriteRequest};
+use super::ack::Written;
+use crate::error::WriteError;
+
+/// One attempt is enough, unless this member lags behind the coordinator or the bucket gets another base meanwhile.
+const ATTEMPTS_MAX: usize = 5;
+
+impl Writes {
+    /// Settles the keys of a command that was refused as unsettled, and writes it again.
+    pub(super) async fn settle_and_retry(&self, mut command: Box<Command>, wait: Wait) -> Result<Written, WriteError> {
+        for attempt in 0..ATTEMPTS_MAX {
+            if attempt > 0 {
+                // The key range's home may have executed a rollback that this member has not.
+                self.write_own(Op::Barrier).await?;
+            }
+            let settles = catalog::history::settles_for(&self.state.view(), &command.op);
+            for settle in settles.map_err(|error| WriteError::Failed(error.to_string()))? {
+                self.settle(settle).await?;
+            }
+            let Command { principal, request, op, judged, .. } = *command;
+            let accepted = self.accept(WriteRequest { principal, request, op, wait, judged })?;
+            let mut written = self.write_accepted(accepted, wait, Instant::now()).await?;
+            match written.unsettled.take() {
+                Some(refused) => command = refused,
+                None => return Ok(written),
+            }
+        }
+        Err(WriteError::SlowDown("the bucket is being rolled back repeatedly"))
+    }
+
+    /// Proposes a `Settle` until it has handled all its keys. Returns `false` if it was refused, as it is when the base has ended.
+    pub(crate) async fn settle(&self, mut op: Op) -> Result<bool, WriteError> {
+        loop {
+            let Outcome::Progress(progress) = self.write_own(op.clone()).await? else { return Ok(false) };
+            let Op::History(history) = &mut op else { return Ok(false) };
+            let HistoryOp { change: Change::Settle { keys, .. }, .. } = history.as_mut() else { return Ok(false) };
+            if progress.handled as usize >= keys.len() {
+                return Ok(true);
+            }
+            keys.drain(..progress.handled as usize);
+        }
+    }
+
+    /// Writes an operation of the node that has no body and is never unsettled.
+    async fn write_own(&self, op: Op) -> Result<Outcome, WriteError> {
+        self.readiness.check_soon().await?;
+        let wait = Wait::Commit;
+        let accepted =
+            self.accept(WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() })?;
+        Ok(self.write_accepted(accepted, wait, Instant::now()).await?.outcome)
+    }
+}
