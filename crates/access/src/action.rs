@@ -142,6 +142,27 @@ impl Action {
         !matches!(self.target(), Target::Bucket | Target::Object)
     }
 
+    /// The action that is needed besides this one when it addresses a snapshot or a time.
+    pub(crate) fn on_versions(self) -> Option<Self> {
+        Some(match self {
+            Self::ListBucket => Self::ListBucketVersions,
+            Self::GetObject => Self::GetObjectVersion,
+            Self::GetObjectAttributes => Self::GetObjectVersionAttributes,
+            Self::GetObjectTagging => Self::GetObjectVersionTagging,
+            _ => return None,
+        })
+    }
+
+    /// Whether the action reveals the names, the contents or the tags of objects.
+    pub(crate) fn reads_objects(self) -> bool {
+        use Action::*;
+        self.on_versions().is_some()
+            || matches!(
+                self,
+                ListBucketVersions | GetObjectVersion | GetObjectVersionAttributes | GetObjectVersionTagging
+            )
+    }
+
     /// Its name, without the prefix of its service.
     pub(crate) fn name(self) -> &'static str {
         self.row().1

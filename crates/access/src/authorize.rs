@@ -39,13 +39,19 @@ pub(crate) fn authorize(
         let needed = if action == Action::Monitor { ClusterRight::Monitor } else { ClusterRight::Administer };
         return if principal.cluster_right() >= needed { Decision::ClusterRight } else { Decision::NotAllowed };
     };
+    let Context { operation, condition_values, observed } = context;
+    if let Some(source) = rules.and_then(|rules| rules.source.as_ref()).filter(|_| action.reads_objects()) {
+        let query = principal.query(action, (&source.bucket, object), condition_values, observed);
+        if source.policy.evaluate(&query) == Some(Effect::Deny) {
+            return Decision::DeniedBySource;
+        }
+    }
     // An administrator can always read, replace and delete a policy. Otherwise a bucket that was closed by mistake could never be
     // reopened.
     let is_rescue = || matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
     if principal.is_unrestricted() && (rules.is_none_or(|rules| rules.policy.is_none()) || is_rescue()) {
         return Decision::ClusterRight;
     }
-    let Context { operation, condition_values, observed } = context;
     let query = principal.query(action, (bucket, object), condition_values, observed);
     let own = principal.own_policy().and_then(|policy| policy.decide(&query));
     let session = principal.session_policy().map(|policy| policy.decide(&query));

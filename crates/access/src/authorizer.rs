@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::rows::ObjectRow;
 use node::{BucketCache, CachedObject, Node};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::request::dates;
@@ -125,6 +126,18 @@ impl Authorizer {
         rules: Option<&Rules>,
         shown: Option<Arc<CachedObject>>,
     ) -> S3Result<Verdict> {
+        if let (Some(point), Some(key)) = (&permission.point, &permission.object) {
+            let shown = match (shown, &permission.object_tags) {
+                (None, ObjectTags::Of(object)) => Some(Arc::clone(object)),
+                // If the point cannot be read, the operation says so.
+                (None, _) if reads_object_tags(principal, rules) => {
+                    self.node.object_at(&permission.bucket, key, point).ok().flatten()
+                }
+                (shown, _) => shown,
+            };
+            let Some(shown) = shown else { return Ok(permission.evaluate(principal, rules, self.observed(&[]))) };
+            return self.verdict_at_point(permission, principal, rules, &shown.row);
+        }
         let object = match (shown, &permission.object) {
             (None, Some(key)) if reads_object_tags(principal, rules) => match &permission.object_tags {
                 ObjectTags::Stored => self.object(&permission.bucket, key, permission.version)?,
@@ -138,6 +151,30 @@ impl Authorizer {
         };
         let object_tags = object.as_ref().map_or(&[][..], |object| &object.row.attributes.tags);
         Ok(permission.evaluate(principal, rules, self.observed(object_tags)))
+    }
+
+    /// Evaluates a permission to read `row` at a point. Conditions must hold for the tags that the key has now too: otherwise an object
+    /// that was closed with a tag would stay open in older snapshots.
+    fn verdict_at_point(
+        &self,
+        permission: &Permission,
+        principal: &Principal,
+        rules: Option<&Rules>,
+        row: &ObjectRow,
+    ) -> S3Result<Verdict> {
+        let of_version = permission.clone().of_version(Some(row.selector()));
+        let is_granted = |row: &ObjectRow| {
+            let observed = self.observed(&row.attributes.tags);
+            [permission, &of_version].iter().all(|asked| asked.evaluate(principal, rules, observed) == Verdict::Granted)
+        };
+        let mut live = Vec::new();
+        if let Some(key) = permission.object.as_ref().filter(|_| reads_object_tags(principal, rules)) {
+            for version in [None, Some(row.selector())] {
+                live.extend(self.object(&permission.bucket, key, version)?.filter(|object| !object.row.marker));
+            }
+        }
+        let is_granted = is_granted(row) && live.iter().all(|object| is_granted(&object.row));
+        Ok(if is_granted { Verdict::Granted } else { Verdict::Refused })
     }
 
     pub(crate) fn node(&self) -> &Node {
@@ -190,6 +227,10 @@ impl Authorizer {
         else {
             return false;
         };
+        if permission.point.is_some() {
+            let permission = Permission { actions: vec![action], ..permission.clone() };
+            return self.grants_for_row(&permission, &principal, rules.as_deref(), &shown.row);
+        }
         let object = permission.object.as_deref();
         let resource = Resource::S3 { bucket: &permission.bucket, object, rules: rules.as_deref() };
         let observed = self.observed(&shown.row.attributes.tags);
@@ -243,7 +284,21 @@ impl Authorizer {
         matches!(self.verdict(permission, principal, rules, None), Ok(Verdict::Granted))
     }
 
-    /// The same for an object version that the caller has already read, and that has these tags.
+    /// The same for an object version that the caller has already read, live or at the permission's point.
+    pub fn grants_for_row(
+        &self,
+        permission: &Permission,
+        principal: &Principal,
+        rules: Option<&Rules>,
+        row: &ObjectRow,
+    ) -> bool {
+        if permission.point.is_none() {
+            return self.grants_for_tags(permission, principal, rules, &row.attributes.tags);
+        }
+        matches!(self.verdict_at_point(permission, principal, rules, row), Ok(Verdict::Granted))
+    }
+
+    /// The same for a live object version that has these tags.
     pub fn grants_for_tags(
         &self,
         permission: &Permission,

@@ -16,6 +16,8 @@ pub enum Verdict {
 pub(crate) enum Decision {
     /// The statement with this index denies the action.
     DeniedBy(PolicySource, usize),
+    /// The bucket is a fork, and the policy of its source denies the action.
+    DeniedBySource,
     /// The statement with this index allows the action.
     AllowedBy(PolicySource, usize),
     /// The grant with this index allows the action.
@@ -52,7 +54,9 @@ impl Decision {
                 Verdict::Granted
             }
             Self::UpToObjectAcl => Verdict::IfPublic,
-            Self::DeniedBy(..) | Self::OutsideSessionPolicy | Self::NotAllowed => Verdict::Refused,
+            Self::DeniedBy(..) | Self::DeniedBySource | Self::OutsideSessionPolicy | Self::NotAllowed => {
+                Verdict::Refused
+            }
         }
     }
 }

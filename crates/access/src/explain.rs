@@ -207,6 +207,9 @@ impl Subject<'_> {
             Decision::NotDenied => (Reason::NotDenied, "It needs no allowance, and no policy denies it.".to_owned()),
             Decision::BucketAcl => (Reason::Acl, "The bucket's ACL allows it.".to_owned()),
             Decision::UpToObjectAcl => (Reason::Acl, "The object's ACL allows it.".to_owned()),
+            Decision::DeniedBySource => {
+                (Reason::NotAllowed, "The bucket is a fork, and the policy of its source denies it.".to_owned())
+            }
             Decision::OutsideSessionPolicy => (Reason::NotAllowed, "The session policy does not allow it.".to_owned()),
             Decision::NotAllowed => {
                 details = self.near_misses(query);

@@ -14,6 +14,7 @@ mod decision;
 pub mod documents;
 mod explain;
 mod exposure;
+mod history;
 pub mod limits;
 mod network;
 mod operation;

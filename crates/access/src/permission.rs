@@ -5,14 +5,16 @@ use std::sync::Arc;
 use http::{HeaderMap, Method, Uri};
 use node::CachedObject;
 use s3s::dto::CopySource;
+use s3wire::alias::Alias;
 use s3wire::request::RemovedHeaders;
 use s3wire::signature::{Location, Signer, Version};
 use types::command::VersionSelector;
+use types::history::Point;
 
 use crate::action::{Action, Target};
 use crate::auth::Caller;
 use crate::authorize::{Context, Resource, authorize};
-use crate::decision::Verdict;
+use crate::decision::{Decision, Verdict};
 use crate::operation::Operation;
 use crate::policy::{ConditionValues, HEADER_KEYS, Observed};
 use crate::principal::{HEAD_BUCKET, Principal};
@@ -46,6 +48,8 @@ pub struct Permission {
     pub object: Option<String>,
     /// The version of the object; `None`: the current one.
     pub version: Option<VersionSelector>,
+    /// The snapshot or the time that a read addresses; `None`: the live bucket.
+    pub point: Option<Point>,
     /// The request's main action, then those that its headers imply.
     pub actions: Vec<Action>,
     /// The values for policy conditions.
@@ -182,6 +186,7 @@ impl Permission {
             bucket: bucket.to_owned(),
             object: Some(object.to_owned()),
             version: None,
+            point: None,
             actions: vec![action],
             condition_values,
             reads: self.reads,
@@ -199,19 +204,37 @@ impl Permission {
         Self { version, ..self }
     }
 
+    /// The same permission at a point in the bucket's history, or for the live bucket.
+    pub fn at(self, point: Option<Point>) -> Self {
+        Self { point, ..self }
+    }
+
+    /// Decides about one action. History holds what the live bucket no longer shows, so a read of it also needs the action for
+    /// versions, and no ACL can grant it.
+    pub(crate) fn decide(
+        &self,
+        principal: &Principal,
+        action: Action,
+        resource: Resource<'_>,
+        context: Context<'_>,
+    ) -> Verdict {
+        if self.point.is_none() {
+            return authorize(principal, action, resource, context).verdict();
+        }
+        let is_granted = [action].into_iter().chain(action.on_versions()).all(|action| {
+            let decision = authorize(principal, action, resource, context);
+            decision != Decision::BucketAcl && decision.verdict() == Verdict::Granted
+        });
+        if is_granted { Verdict::Granted } else { Verdict::Refused }
+    }
+
     /// Whether all its actions are authorized. `rules` is `None` if the bucket does not exist.
     pub fn evaluate(&self, principal: &Principal, rules: Option<&Rules>, observed: Observed<'_>) -> Verdict {
         let resource = Resource::S3 { bucket: &self.bucket, object: self.object.as_deref(), rules };
         let mut verdict = Verdict::Granted;
         for &action in &self.actions {
-            match authorize(
-                principal,
-                action,
-                resource,
-                Context { operation: self.actions[0], condition_values: &self.condition_values, observed },
-            )
-            .verdict()
-            {
+            let context = Context { operation: self.actions[0], condition_values: &self.condition_values, observed };
+            match self.decide(principal, action, resource, context) {
                 Verdict::Refused => return Verdict::Refused,
                 Verdict::IfPublic if self.reads => verdict = Verdict::IfPublic,
                 // An object's ACL is checked when a read is released. A write has no such step, so it is refused.
@@ -227,7 +250,7 @@ impl Permission {
         let condition_values = ConditionValues { prefix: self.object.clone(), ..self.condition_values.clone() };
         let resource = Resource::S3 { bucket: &self.bucket, object: None, rules: Some(rules) };
         let context = Context { operation: Action::ListBucket, condition_values: &condition_values, observed };
-        authorize(principal, Action::ListBucket, resource, context).verdict() == Verdict::Granted
+        self.decide(principal, Action::ListBucket, resource, context) == Verdict::Granted
     }
 }
 
@@ -266,6 +289,7 @@ pub fn head_condition_values(
     if let Some(Ok(CopySource::Bucket { bucket, key, .. })) =
         condition_values.value("x-amz-copy-source").map(CopySource::parse)
     {
+        let bucket = Alias::parse(&bucket).map_or_else(|| bucket.into_string(), |alias| alias.bucket);
         condition_values.set("x-amz-copy-source", Some(format!("{bucket}/{key}")));
     }
     condition_values

@@ -17,6 +17,7 @@ mod template;
 mod tests;
 mod text;
 mod unimplemented;
+mod whole;
 
 use std::borrow::Cow;
 use std::net::IpAddr;

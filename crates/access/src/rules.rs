@@ -29,7 +29,16 @@ pub struct Rules {
     pub policy: Option<Policy>,
     /// The CORS rules.
     pub cors: Option<Cors>,
+    /// For a fork whose source has a policy.
+    pub(crate) source: Option<Box<Source>>,
     len: usize,
+}
+
+/// The source of a fork. Until the fork is detached, a read that this policy denies is denied in the fork too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) bucket: String,
+    pub(crate) policy: Policy,
 }
 
 /// The four switches of a public access block.
@@ -86,35 +95,28 @@ impl Rules {
     pub fn read(state: &dyn StateRead, bucket: &str) -> Result<Option<Self>, ReadError> {
         let Some(row) = query::bucket(state, bucket)? else { return Ok(None) };
         let mut len = 0;
-        let mut document = |kind| -> Result<Option<DocumentRow>, ReadError> {
+        let mut document = |bucket, kind| -> Result<Option<DocumentRow>, ReadError> {
             let found = query::document(state, bucket, kind)?;
             // The parsed form takes about as much memory as the text.
             len += found.as_ref().map_or(0, |row| 2 * row.document.0.len());
             Ok(found)
         };
-        let policy = document(DocumentKind::Policy)?.map(|row| {
-            let read = core::str::from_utf8(&row.document.0).map_err(|error| error.to_string());
-            read.and_then(|text| Policy::read(text, bucket).map_err(|error| error.to_string()))
-                .unwrap_or_else(|reason| {
-                    tracing::error!(
-                        bucket,
-                        reason,
-                        "a bucket policy cannot be read, and denies everything; put the policy again"
-                    );
-                    Policy::closed()
-                })
-                .written_at(row.order)
-        });
-        let block = document(DocumentKind::PublicAccessBlock)?
+        let policy = document(bucket, DocumentKind::Policy)?.map(|row| read_policy(&row, bucket));
+        let mut source = None;
+        if let Some(base) = row.base().filter(|base| base.source != bucket) {
+            let policy = document(&base.source, DocumentKind::Policy)?.map(|row| read_policy(&row, &base.source));
+            source = policy.map(|policy| Box::new(Source { bucket: base.source.clone(), policy }));
+        }
+        let block = document(bucket, DocumentKind::PublicAccessBlock)?
             .map(|row| documents::read(&row.document.0).map_or(Block::ALL, |configuration| Block::of(&configuration)));
-        let cors = document(DocumentKind::Cors)?
+        let cors = document(bucket, DocumentKind::Cors)?
             .and_then(|row| Cors::read(&documents::read::<CORSConfiguration>(&row.document.0).ok()?).ok());
-        Ok(Some(Self { policy, cors, len, ..Self::of(&row, block.unwrap_or_default()) }))
+        Ok(Some(Self { policy, cors, source, len, ..Self::of(&row, block.unwrap_or_default()) }))
     }
 
     fn of(row: &BucketRow, block: Block) -> Self {
         let (access, acl, ownership) = (row.access(), row.acl, row.ownership);
-        Self { access, acl, ownership, block, policy: None, cors: None, len: 0 }
+        Self { access, acl, ownership, block, policy: None, cors: None, source: None, len: 0 }
     }
 
     /// Decides about an action that is part of `operation`. `own` is what allows it among the caller's own rights. What the policy
@@ -139,6 +141,7 @@ impl Rules {
     /// Whether a verdict can depend on the tags of an object.
     pub(crate) fn reads_object_tags(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::reads_object_tags)
+            || self.source.as_ref().is_some_and(|source| source.policy.reads_object_tags())
     }
 
     /// Whether ACLs are enabled.
@@ -170,6 +173,16 @@ impl Rules {
         };
         if is_granted { Decision::BucketAcl } else { Decision::NotAllowed }
     }
+}
+
+fn read_policy(row: &DocumentRow, bucket: &str) -> Policy {
+    let text = core::str::from_utf8(&row.document.0).map_err(|error| error.to_string());
+    let policy = text.and_then(|text| Policy::read(text, bucket).map_err(|error| error.to_string()));
+    let closed = |reason: String| {
+        tracing::error!(bucket, reason, "a bucket policy cannot be read, and denies everything; put the policy again");
+        Policy::closed()
+    };
+    policy.unwrap_or_else(closed).written_at(row.order)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use node::Node;
 use percent_encoding::percent_decode_str;
 use s3s::{Body, S3Error, S3Result};
+use s3wire::alias::Alias;
 use s3wire::error::custom;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::host::Domains;
@@ -105,13 +106,13 @@ impl CorsHandler {
         Ok(response)
     }
 
-    /// The bucket that a request names, in its host or its path.
+    /// The bucket that a request names, in its host or its path. An alias follows the rules of its bucket.
     fn bucket(&self, head: &Parts) -> Option<String> {
         let bucket = host(head).and_then(|host| self.domains.bucket(host)).or_else(|| {
             let first = head.uri.path().strip_prefix('/')?.split('/').next()?;
             percent_decode_str(first).decode_utf8().ok().map(std::borrow::Cow::into_owned)
         });
-        bucket.filter(|bucket| is_bucket_name(bucket))
+        bucket.and_then(|name| if is_bucket_name(&name) { Some(name) } else { Some(Alias::parse(&name)?.bucket) })
     }
 }
 

@@ -17,9 +17,10 @@ use s3wire::response::error_code;
 use crate::hosts;
 
 /// The errors about a bucket or its configuration.
-const BUCKET_ERRORS: [&str; 15] = [
+const BUCKET_ERRORS: [&str; 16] = [
     "BucketAlreadyExists",
     "BucketAlreadyOwnedByYou",
+    "BucketHasHistory",
     "BucketNotEmpty",
     "InvalidBucketName",
     "NoSuchBucket",

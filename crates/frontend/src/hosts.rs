@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, header};
 use node::Node;
 use s3s::{S3Error, S3Result, s3_error};
+use s3wire::alias::Alias;
 use s3wire::host::Domains;
 use s3wire::names::{BUCKET_NAME_LEN_MAX, is_bucket_name};
 use s3wire::reads;
@@ -84,12 +85,13 @@ pub(crate) fn advice(node: &Node, domains: &Domains, host: &str) -> Option<Strin
     existing_bucket(node, &name).map(|(bucket, domain)| explanation(bucket, domain))
 }
 
-/// The shortest start of a host name that is the name of a bucket, and the domain that follows it.
+/// The shortest start of a host name that is the name or an alias of a bucket, and the domain that follows it.
 fn existing_bucket<'a>(node: &Node, name: &'a str) -> Option<(&'a str, &'a str)> {
+    let exists = |bucket: &str| is_bucket_name(bucket) && node.bucket(bucket).is_ok_and(|row| row.is_some());
     let splits = name.match_indices('.').map(|(at, _)| (&name[..at], &name[at + 1..]));
     splits
         .take_while(|(bucket, _)| bucket.len() <= BUCKET_NAME_LEN_MAX)
-        .find(|(bucket, _)| is_bucket_name(bucket) && node.bucket(bucket).is_ok_and(|row| row.is_some()))
+        .find(|(name, _)| Alias::parse(name).map_or_else(|| exists(name), |alias| exists(&alias.bucket)))
 }
 
 /// Whether a PUT has a header that SDKs send with an object, and not with CreateBucket.

@@ -1,24 +1,54 @@
 //! Authorizes S3 writes just before they are proposed. `access::Authorizer` explains why the local state is enough for that.
 
-use access::{Action, Permission, Principal, Rules, reads_object_tags};
+use std::sync::Arc;
+
+use access::{Action, ObjectTags, Permission, Principal, Rules, reads_object_tags};
+use node::CachedObject;
 use s3s::{S3Result, s3_error};
+use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
 use s3wire::{error, reads};
 use types::OrderKey;
 use types::attributes::CannedAcl;
 use types::command::{AccessVersion, DeleteItem, Source};
+use types::history::Point;
 
 use crate::call::{Call, Publishes};
+use crate::history::addressed;
 use crate::state::S3Api;
 use crate::tags::Tags;
 
 impl S3Api {
-    /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write.
-    pub(crate) async fn authorize_source(&self, call: &mut Call, source: &Source) -> S3Result<()> {
+    /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write. If the source
+    /// is a snapshot or a time, returns that, and leaves the real bucket in `source`.
+    pub(crate) async fn authorize_source(&self, call: &mut Call, source: &mut Source) -> S3Result<Option<Point>> {
+        let mut point = None;
+        if let Some(alias) = addressed(&call.context, &source.bucket, &call.headers, COPY_SOURCE_SNAPSHOT_HEADER)? {
+            (source.bucket, point) = (alias.bucket, Some(alias.point));
+        }
         let action = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         let permission = call.context.permission()?.to(action, &source.bucket, &source.key).of_version(source.version);
+        let permission = permission.at(point.clone());
         self.authorizer.authorize(&permission).await?;
         call.others.push(permission);
-        Ok(())
+        Ok(point)
+    }
+
+    /// The source of a copy, with a linearizable read. One at a point is authorized again, now that its version and tags are known.
+    pub(crate) async fn find_source(
+        &self,
+        call: &mut Call,
+        source: &Source,
+        point: Option<&Point>,
+    ) -> S3Result<Arc<CachedObject>> {
+        let version = source.version.map(crate::convert::selector_text);
+        let Some(point) = point else { return self.find(&source.bucket, &source.key, version.as_deref()).await };
+        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
+        let object = self.find_at((&source.bucket, point), &source.key, version.as_deref()).await?;
+        for permission in call.others.iter_mut().filter(|permission| permission.point.is_some()) {
+            permission.object_tags = ObjectTags::Of(Arc::clone(&object));
+            self.authorizer.authorize(permission).await?;
+        }
+        Ok(object)
     }
 
     /// The tags of the source of a copy, in the local state.
@@ -94,12 +124,16 @@ impl S3Api {
 
 /// What a copy needs besides `write`, its permission on the destination, to take `tags` along. As in AWS, it reads them from the source
 /// and puts them on the destination. Otherwise a copy would get around the policy's rules for tags.
-pub(crate) fn copied_tag_permissions(write: &Permission, source: &Source, tags: Tags) -> Vec<Permission> {
+pub(crate) fn copied_tag_permissions(
+    write: &Permission,
+    (source, point): (&Source, Option<&Point>),
+    tags: Tags,
+) -> Vec<Permission> {
     if tags.is_empty() {
         return Vec::new();
     }
     let action = if source.version.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
-    let read = write.to(action, &source.bucket, &source.key).of_version(source.version);
+    let read = write.to(action, &source.bucket, &source.key).of_version(source.version).at(point.cloned());
     let mut write = Permission { actions: vec![Action::PutObject, Action::PutObjectTagging], ..write.clone() };
     write.condition_values.request_tags = tags;
     vec![read, write]

@@ -103,7 +103,7 @@ impl S3Api {
         &self,
         request: S3Request<HeadBucketInput>,
     ) -> S3Result<S3Response<HeadBucketOutput>> {
-        let row = reads::read_bucket(&self.node, &request.input.bucket).await?;
+        let row = self.addressed_bucket(&*RequestContext::of(&request)?).await?;
         let output =
             HeadBucketOutput { bucket_region: Some(self.region_of(&row).to_owned()), ..HeadBucketOutput::default() };
         Ok(S3Response::new(output))
@@ -113,7 +113,7 @@ impl S3Api {
         &self,
         request: S3Request<GetBucketLocationInput>,
     ) -> S3Result<S3Response<GetBucketLocationOutput>> {
-        let row = reads::read_bucket(&self.node, &request.input.bucket).await?;
+        let row = self.addressed_bucket(&*RequestContext::of(&request)?).await?;
         let region = Some(self.region_of(&row)).filter(|region| *region != NAMELESS_REGION);
         let region = region.map(|region| BucketLocationConstraint::from(region.to_owned()));
         Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region }))

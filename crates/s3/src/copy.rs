@@ -1,5 +1,5 @@
 //! CopyObject. The copy normally shares the source's body in the catalog. The body is read only for a different checksum, to encrypt a
-//! plain source, or with SSE-C.
+//! plain source, with SSE-C, or from a snapshot.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::{version_selector, version_text};
 use s3wire::{error, reads};
 use types::command::{Condition, CopyObject, PutObject, Source};
+use types::history::Point;
 use types::limits::PUT_LEN_MAX;
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
 use types::outcome::Written;
@@ -49,7 +50,7 @@ impl S3Api {
         let (requests_encryption, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
-        let source = source(
+        let mut source = source(
             &input.copy_source,
             Condition {
                 if_match: input.copy_source_if_match.as_ref().map(conditions::etag_match),
@@ -59,7 +60,7 @@ impl S3Api {
                 ..Condition::default()
             },
         )?;
-        self.authorize_source(&mut call, &source).await?;
+        let point = self.authorize_source(&mut call, &mut source).await?;
         let metadata = match input.metadata_directive.as_ref().map(MetadataDirective::as_str) {
             None | Some(MetadataDirective::COPY) if call.headers.contains_key("x-amz-website-redirect-location") => {
                 return Err(s3_error!(
@@ -97,17 +98,15 @@ impl S3Api {
             ..CopyObject::default()
         };
         let source_key = CustomerKey::of_source(&call.context)?;
-        let (written, headers) = if source_key.is_some() || customer_key.is_some() {
-            // As with SSE-S3, the copy of an encrypted object is never stored unencrypted.
-            let encryption =
-                Encryption { by_node: is_encrypted || customer_key.is_none(), customer_key: customer_key.as_ref() };
-            Box::pin(self.reencrypt(&mut call, copy, requested, source_key, encryption)).await?
+        let (written, headers) = if point.is_some() || source_key.is_some() || customer_key.is_some() {
+            let encryption = Encryption { by_node: is_encrypted, customer_key: customer_key.as_ref() };
+            Box::pin(self.copy_bytes(&mut call, (copy, point.as_ref()), requested, source_key, encryption)).await?
         } else {
             let Derived { checksum, expect, anew } =
                 self.derive(&call, &copy.source, &copy.bucket, requested, is_encrypted).await?;
             if !replaces_tags {
                 let tags = self.source_tags(&copy.source)?;
-                call.others.extend(copied_tag_permissions(call.context.permission()?, &copy.source, tags));
+                call.others.extend(copied_tag_permissions(call.context.permission()?, (&copy.source, None), tags));
             }
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
@@ -158,21 +157,22 @@ impl S3Api {
         }
     }
 
-    /// A copy with SSE-C on either side: reads the source, and writes it as a new object.
-    async fn reencrypt(
+    /// A copy from a snapshot or a time, or with SSE-C on either side: reads the source, and writes it as a new object.
+    async fn copy_bytes(
         &self,
         call: &mut Call,
-        copy: CopyObject,
+        (copy, point): (CopyObject, Option<&Point>),
         requested: Option<ChecksumAlgorithm>,
         source_key: Option<CustomerKey>,
-        encryption: Encryption<'_>,
+        mut encryption: Encryption<'_>,
     ) -> S3Result<(Written, HeaderMap)> {
         let CopyObject { source, bucket, key, metadata, mut condition, mut attributes, replaces_tags, .. } = copy;
         reads::expect_bucket(&self.node, &bucket).await?;
-        let version = source.version.map(crate::convert::selector_text);
-        let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
+        let object = self.find_source(call, &source, point).await?;
         let row = &object.row;
         let source_key = CustomerKey::verify(source_key, &row.attributes)?;
+        // The copy of an encrypted object is never stored unencrypted.
+        encryption.by_node |= (row.encrypted || source_key.is_some()) && encryption.customer_key.is_none();
         if !catalog::may_copy(&source.condition, row) {
             return Err(conditions::refusal(&Refusal::SourcePreconditionFailed, &call.headers));
         }
@@ -185,11 +185,15 @@ impl S3Api {
         let stored = self.take_stored(call, &bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
             attributes.tags.clone_from(&row.attributes.tags);
-            call.others.extend(copied_tag_permissions(call.context.permission()?, &source, attributes.tags.clone()));
+            call.others.extend(copied_tag_permissions(
+                call.context.permission()?,
+                (&source, point),
+                attributes.tags.clone(),
+            ));
         }
         let is_unconditional = condition == Condition::default();
         // A key rotation must not put the old content over a write that arrived meanwhile.
-        if (&source.bucket, &source.key, source.version) == (&bucket, &key, None) {
+        if point.is_none() && (&source.bucket, &source.key, source.version) == (&bucket, &key, None) {
             condition.if_version = Some(row.order);
         }
         let metadata = metadata.unwrap_or_else(|| row.metadata.clone());

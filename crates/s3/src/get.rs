@@ -3,7 +3,7 @@
 use std::ops::Range as Bytes;
 use std::sync::Arc;
 
-use access::{Action, RequestContext};
+use access::{Action, Permission, RequestContext};
 use bytes::Buf as _;
 use catalog::rows::{IndexedPart, ObjectRow};
 use futures::{StreamExt as _, TryFutureExt as _};
@@ -51,7 +51,6 @@ struct Selection {
 /// The inputs that GetObject and HeadObject share.
 #[derive(Default)]
 pub(crate) struct Read<'a> {
-    pub(crate) bucket: &'a str,
     pub(crate) key: &'a str,
     pub(crate) version: Option<&'a str>,
     pub(crate) condition: ReadCondition<'a>,
@@ -76,7 +75,6 @@ const OVERRIDDEN: [HeaderName; 5] = [
 macro_rules! read_of {
     ($input:ident, $wants_body:literal) => {
         Read {
-            bucket: &$input.bucket,
             key: &$input.key,
             version: $input.version_id.as_deref(),
             condition: ReadCondition {
@@ -135,8 +133,12 @@ impl S3Api {
         read: Read<'_>,
     ) -> S3Result<(HeaderMap, Body)> {
         headers::refuse_unsupported(&headers)?;
-        self.refresh(context, &headers, read.bucket, read.key).await?;
-        let object = self.find_local(read.bucket, read.key, read.version).await?;
+        let Permission { bucket, point, .. } = context.permission()?;
+        self.refresh(context, &headers, bucket, read.key).await?;
+        let object = match point {
+            None => self.find_local(bucket, read.key, read.version).await?,
+            Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
+        };
         let opened = open(context, object, &headers, uri, &read)?;
         headers.clear();
         let headers = self.describe_object(context, &opened, &read, ObjectHeaders::new(headers))?;
@@ -181,7 +183,7 @@ impl S3Api {
         headers.optional(amz::X_AMZ_VERSION_ID, self.shown_version(object, read.version.is_some())?.as_deref())?;
         headers.optional(amz::X_AMZ_STORAGE_CLASS, storage_class::shown(row.attributes.storage_class))?;
         headers.encryption(row.encrypted && customer_key.is_none());
-        if read.version.is_none() {
+        if read.version.is_none() && context.permission()?.point.is_none() {
             headers.optional(amz::X_AMZ_EXPIRATION, self.expiration(object)?.as_deref())?;
         }
         if read.wants_checksum
@@ -231,7 +233,7 @@ impl S3Api {
         headers::refuse_unsupported(&request.headers)?;
         let context = RequestContext::of(&request)?;
         let input = request.input;
-        let object = self.find(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
         let row = &object.row;
         let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
         // s3s takes each header line for one attribute; clients send one line with commas.

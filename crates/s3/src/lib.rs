@@ -24,6 +24,7 @@ mod freshness;
 pub mod fuzz;
 mod get;
 mod headers;
+mod history;
 mod lifecycle;
 pub mod limits;
 mod list;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use access::RequestContext;
+use access::{Permission, RequestContext};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as TOKEN;
 use catalog::query::{self, Listed};
@@ -94,7 +94,6 @@ pub(crate) async fn of_view<T: Send + 'static>(
 
 /// What a page of ListObjects holds.
 struct PageRequest<'a> {
-    bucket: &'a str,
     prefix: Option<&'a str>,
     delimiter: Option<&'a str>,
     after: Option<String>,
@@ -114,10 +113,14 @@ struct Page {
 
 impl S3Api {
     async fn list_page(&self, context: &RequestContext, headers: &HeaderMap, page: PageRequest<'_>) -> S3Result<Page> {
-        reads::expect_bucket(&self.node, page.bucket).await?;
-        let view = self.view(context, headers, page.bucket, page.prefix.unwrap_or_default()).await?;
+        let Permission { bucket, point, .. } = context.permission()?;
+        reads::expect_bucket(&self.node, bucket).await?;
+        let (view, position) = match point {
+            None => (self.view(context, headers, bucket, page.prefix.unwrap_or_default()).await?, None),
+            Some(point) => self.view_at(context, headers, (bucket, point)).await.map(|(view, at)| (view, Some(at)))?,
+        };
         let owned = |text: Option<&str>| text.unwrap_or_default().to_owned();
-        let (bucket, prefix, delimiter) = (page.bucket.to_owned(), owned(page.prefix), owned(page.delimiter));
+        let (bucket, prefix, delimiter) = (bucket.clone(), owned(page.prefix), owned(page.delimiter));
         let PageRequest { after, max, encoding, shows_owner, keeps_rows, .. } = page;
         let owner = shows_owner.then(|| self.owner());
         of_view(view, move |view| {
@@ -129,13 +132,17 @@ impl S3Api {
                 max,
             };
             let (mut entries, mut rows) = (Entries::new(max, owner), Vec::new());
-            let next = query::visit_objects(view, &list, &mut |entry| {
+            let mut visit = |entry: Listed<'_>| {
                 let (Listed::Object(name, _) | Listed::Prefix(name)) = entry;
                 entries.push(&entry, &encoding.borrowed(name));
                 if let (Listed::Object(key, row), true) = (entry, keeps_rows) {
                     rows.push((key.to_owned(), row.clone()));
                 }
-            })?;
+            };
+            let next = match position {
+                None => query::visit_objects(view, &list, &mut visit)?,
+                Some(position) => catalog::history::visit_objects_at(view, &list, position, &mut visit)?,
+            };
             Ok(Page { entries, rows, next })
         })
         .await
@@ -158,7 +165,6 @@ impl S3Api {
                 &context,
                 &request.headers,
                 PageRequest {
-                    bucket: &input.bucket,
                     prefix: input.prefix.as_deref(),
                     delimiter: input.delimiter.as_deref(),
                     after,
@@ -203,7 +209,6 @@ impl S3Api {
                 &context,
                 &request.headers,
                 PageRequest {
-                    bucket: &input.bucket,
                     prefix: input.prefix.as_deref(),
                     delimiter: input.delimiter.as_deref(),
                     after: input.marker.clone().filter(|marker| !marker.is_empty()),

@@ -45,8 +45,8 @@ impl S3Api {
             let version = if row.null { VersionSelector::Null } else { VersionSelector::Id(row.order) };
             let version = matches!(listing, Listing::Versions).then_some(version);
             let may = |action| {
-                let permission = listed.to(action, &listed.bucket, key).of_version(version);
-                self.authorizer.grants_for_tags(&permission, &principal, rules.as_deref(), &row.attributes.tags)
+                let permission = listed.to(action, &listed.bucket, key).of_version(version).at(listed.point.clone());
+                self.authorizer.grants_for_row(&permission, &principal, rules.as_deref(), row)
             };
             // HeadObject shows the metadata of an SSE-C object only to a caller with its key.
             let metadata = (row.attributes.customer_key.is_none() && may(read)).then(|| metadata(row));

@@ -134,13 +134,12 @@ impl S3Api {
         let input = request.input;
         let number = part_number(input.part_number)?;
         let upload = upload_id(&input.upload_id)?;
-        let source = crate::copy::source(&input.copy_source, Condition::default())?;
-        self.authorize_source(&mut call, &source).await?;
+        let mut source = crate::copy::source(&input.copy_source, Condition::default())?;
+        let point = self.authorize_source(&mut call, &mut source).await?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
         self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let version = source.version.map(crate::convert::selector_text);
-        let object = self.find(&source.bucket, &source.key, version.as_deref()).await?;
+        let object = self.find_source(&mut call, &source, point.as_ref()).await?;
         let source_key = CustomerKey::verify(CustomerKey::of_source(&call.context)?, &object.row.attributes)?;
         let condition = ReadCondition {
             if_match: input.copy_source_if_match.as_ref(),

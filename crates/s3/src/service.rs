@@ -8,8 +8,10 @@ use http::{HeaderMap, Uri};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::service::S3ServiceBuilder;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
+use s3wire::alias::SNAPSHOT_HEADER;
 use s3wire::names::BucketNames;
 
+use crate::history::{addressed, expect_read};
 use crate::quota::Growth;
 use crate::state::S3Api;
 use crate::unimplemented;
@@ -57,6 +59,12 @@ impl S3Api {
         let is_upload = matches!(request.operation, "PutObject" | "UploadPart");
         let mut permission =
             Permission::of(request, context.caller.clone(), context.condition_values.clone()).ok_or_else(denied)?;
+        if let Some(name) = request.bucket
+            && let Some(alias) = addressed(context, name, request.headers, SNAPSHOT_HEADER)?
+        {
+            expect_read(request.operation, &alias)?;
+            (permission.bucket, permission.point) = (alias.bucket, Some(alias.point));
+        }
         expect_owner(request.headers, self.owner_id())?;
         self.describe(&mut permission, request, context).await?;
         if !permission.actions.is_empty() {

@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use percent_encoding::percent_decode_str;
 use s3s::dto::{Metadata, Range};
 use s3s::{Body, S3Result};
-use s3wire::names::is_bucket_name;
+use s3wire::names::is_readable_name;
 use s3wire::response::of_error;
 use types::limits::KEY_LEN_MAX;
 
@@ -53,7 +53,7 @@ impl SimpleRequest {
         let path: Cow<'_, str> = percent_decode_str(head.uri.path()).decode_utf8().ok()?;
         let path = path.strip_prefix('/')?;
         let (bucket, key) = host_bucket.map_or_else(|| path.split_once('/'), |bucket| Some((bucket, path)))?;
-        (is_bucket_name(bucket) && (1..=KEY_LEN_MAX).contains(&key.len())).then(|| Self {
+        (is_readable_name(bucket) && (1..=KEY_LEN_MAX).contains(&key.len())).then(|| Self {
             operation,
             bucket: bucket.to_owned(),
             key: key.to_owned(),
@@ -110,7 +110,6 @@ impl S3Api {
             let range = headers.get(header::RANGE).and_then(|range| Range::parse(range.to_str().ok()?).ok());
             let wants_checksum = headers.get(s3s::header::X_AMZ_CHECKSUM_MODE).is_some_and(|mode| mode == "ENABLED");
             let read = Read {
-                bucket: &bucket,
                 key: &key,
                 range: range.as_ref(),
                 wants_checksum,

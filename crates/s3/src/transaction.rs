@@ -89,7 +89,7 @@ impl S3Api {
                     reads::catch_up(&self.node, &source.bucket, &source.key).await?;
                     self.source_tags(source)?
                 };
-                permissions.extend(copied_tag_permissions(&copy_permission(base, copy), source, tags.clone()));
+                permissions.extend(copied_tag_permissions(&copy_permission(base, copy), (source, None), tags.clone()));
             }
             written.insert(operation.key(), tags);
         }

@@ -4,10 +4,10 @@ use catalog::query::{self, VersionEntry};
 use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
-use s3wire::reads;
+use s3wire::{error, reads};
 
 use crate::convert::{etag, len_i64, selector_text, timestamp};
-use crate::list::{Encoding, blocking, page_len};
+use crate::list::{Encoding, of_view, page_len};
 use crate::listed_metadata::Listing;
 use crate::state::S3Api;
 use crate::{checksums, storage_class};
@@ -21,26 +21,35 @@ impl S3Api {
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let max = page_len(input.max_keys, "max-keys")?;
-        reads::expect_bucket(&self.node, &input.bucket).await?;
+        let access::Permission { bucket, point, .. } = context.permission()?;
+        reads::expect_bucket(&self.node, bucket).await?;
         let key_after = input.key_marker.clone().filter(|marker| !marker.is_empty());
         let version_after = version_selector(input.version_id_marker.as_deref().filter(|marker| !marker.is_empty()))?;
         if version_after.is_some() && key_after.is_none() {
             return Err(s3_error!(InvalidArgument, "A version-id marker cannot be specified without a key marker."));
         }
-        let (bucket, prefix) = (input.bucket.clone(), input.prefix.clone().unwrap_or_default());
-        let delimiter = input.delimiter.clone().unwrap_or_default();
-        let page = blocking(&self.node, &input.bucket, input.prefix.as_deref(), move |view| {
-            query::list_versions(
-                view,
-                &query::ListVersions {
-                    bucket: &bucket,
-                    prefix: &prefix,
-                    delimiter: &delimiter,
-                    key_after: key_after.as_deref(),
-                    version_after,
-                    max,
-                },
-            )
+        let (prefix, delimiter) =
+            (input.prefix.clone().unwrap_or_default(), input.delimiter.clone().unwrap_or_default());
+        let (view, position) = match point {
+            None => (self.node.read_prefix(bucket, &prefix).await.map_err(|error| error::write(&error))?, None),
+            Some(point) => {
+                self.view_at(&context, &request.headers, (bucket, point)).await.map(|(view, at)| (view, Some(at)))?
+            }
+        };
+        let bucket = bucket.clone();
+        let page = of_view(view, move |view| {
+            let list = query::ListVersions {
+                bucket: &bucket,
+                prefix: &prefix,
+                delimiter: &delimiter,
+                key_after: key_after.as_deref(),
+                version_after,
+                max,
+            };
+            match position {
+                None => query::list_versions(view, &list),
+                Some(position) => catalog::history::list_versions_at(view, &list, position),
+            }
         })
         .await?;
         let (markers, versions): (Vec<VersionEntry>, Vec<VersionEntry>) =

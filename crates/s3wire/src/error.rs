@@ -1,9 +1,10 @@
 //! Every error's S3 code and status, in one place.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use node::{BodyError, WriteError};
+use node::{BodyError, HistoryError, WriteError};
 use s3s::{S3Error, S3ErrorCode, s3_error};
 use types::Refusal;
+use types::history::HistoryRefusal;
 use types::state::ReadError;
 
 use crate::body::{BodyFault, FormError, ReceiveError};
@@ -106,7 +107,38 @@ pub fn refusal(refusal: &Refusal) -> S3Error {
             "Object Lock needs versioning, which cannot be suspended while the bucket has it."
         ),
         Refusal::Invalid(rule) => s3_error!(InvalidArgument, "{rule}"),
+        Refusal::Unsettled => s3_error!(ServiceUnavailable, "The bucket is being rolled back. Please try again."),
+        Refusal::History(reason) => history_refusal(*reason),
     }
+}
+
+/// The error when the history of a bucket cannot be read or changed.
+pub fn history(error: &HistoryError) -> S3Error {
+    match error {
+        HistoryError::Refused(reason) => refusal(reason),
+        HistoryError::Future => s3_error!(InvalidArgument, "The time is in the future."),
+        HistoryError::Write(error) => write(error),
+        HistoryError::Read(error) => read(error),
+    }
+}
+
+fn history_refusal(reason: HistoryRefusal) -> S3Error {
+    let (code, status) = match reason {
+        HistoryRefusal::NoSuchSnapshot => ("NoSuchSnapshot", StatusCode::NOT_FOUND),
+        HistoryRefusal::SnapshotExists => ("SnapshotAlreadyExists", StatusCode::CONFLICT),
+        HistoryRefusal::TooManySnapshots => ("TooManySnapshots", StatusCode::CONFLICT),
+        HistoryRefusal::Retained => ("SnapshotRetained", StatusCode::FORBIDDEN),
+        HistoryRefusal::InUse => ("SnapshotInUse", StatusCode::CONFLICT),
+        HistoryRefusal::TimeUnavailable => ("TimeUnavailable", StatusCode::NOT_FOUND),
+        HistoryRefusal::WindowShortened => ("AccessDenied", StatusCode::FORBIDDEN),
+        HistoryRefusal::RollingBack => ("RollbackInProgress", StatusCode::CONFLICT),
+        HistoryRefusal::IsFork => ("BucketIsFork", StatusCode::CONFLICT),
+        HistoryRefusal::NoSuchBase => ("NotAFork", StatusCode::CONFLICT),
+        HistoryRefusal::HasHistory => ("BucketHasHistory", StatusCode::CONFLICT),
+        HistoryRefusal::KeyPreserved => ("ObjectPreserved", StatusCode::CONFLICT),
+        HistoryRefusal::NoSuchSeal => ("SnapshotNotSealed", StatusCode::CONFLICT),
+    };
+    custom(code, status, sentence(&reason.to_string()))
 }
 
 /// The error for a write that was not acknowledged.

@@ -3,6 +3,7 @@
 //! The `s3s` crate routes requests and parses their XML. This crate prepares its input and completes its output. It also defines how
 //! a gateway forwards a request to a member, and how the member delegates the body back. It makes no access decisions.
 
+pub mod alias;
 pub mod batch;
 pub mod body;
 pub mod delegation;

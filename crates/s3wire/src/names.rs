@@ -7,6 +7,8 @@ pub use types::limits::{BUCKET_NAME_LEN_MAX, KEY_LEN_MAX};
 
 /// First path segment of the native routes. No bucket can have it.
 pub(crate) const NATIVE_SEGMENT: &str = "_entangle";
+/// Ends the name of an alias. AWS reserves it, so no bucket has it, and SDKs accept it.
+pub(crate) const ALIAS_SUFFIX: &str = "-s3alias";
 
 /// Whether a bucket may have this name.
 #[must_use]
@@ -20,15 +22,26 @@ pub fn is_bucket_name(name: &str) -> bool {
         && !name.contains("..")
         && name.parse::<Ipv4Addr>().is_err()
         && !["xn--", "sthree-", "amzn-s3-demo-"].iter().any(|prefix| name.starts_with(prefix))
-        && !["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"].iter().any(|suffix| name.ends_with(suffix))
+        && ![ALIAS_SUFFIX, "--ol-s3", ".mrap", "--x-s3", "--table-s3"].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// Lets s3s parse the paths of native routes. It refuses every other invalid bucket name before any lookup.
+/// Whether a request can name this as its bucket: a bucket name, or an alias of a snapshot or a time.
+#[must_use]
+pub fn is_readable_name(name: &str) -> bool {
+    is_bucket_name(name) || split_alias(name).is_some_and(|(bucket, _)| is_bucket_name(bucket))
+}
+
+/// The bucket and the point in `BUCKET--POINT-s3alias`. A point contains no `--`, but a bucket name may.
+pub(crate) fn split_alias(name: &str) -> Option<(&str, &str)> {
+    name.strip_suffix(ALIAS_SUFFIX)?.rsplit_once("--")
+}
+
+/// Lets s3s parse the paths of native routes and aliases. It refuses every other invalid bucket name before any lookup.
 pub struct BucketNames;
 
 impl NameValidation for BucketNames {
     fn validate_bucket_name(&self, name: &str) -> bool {
-        name == NATIVE_SEGMENT || is_bucket_name(name)
+        name == NATIVE_SEGMENT || is_readable_name(name)
     }
 }
 

@@ -245,8 +245,8 @@ pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {
     hex::encode(signing_keys::derive(secret, scope).chain_update(text).finalize().into_bytes())
 }
 
-/// The sorted names of the signed headers. They must include `host` and every `x-amz-*` header; otherwise the holder of a presigned
-/// URL could turn it into another request.
+/// The sorted names of the signed headers. They must include `host`, every `x-amz-*` header and those that select a snapshot; otherwise
+/// the holder of a presigned URL could turn it into another request.
 fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<Vec<&'a str>> {
     if !is_for(scope, service) {
         return Err(s3_error!(
@@ -266,7 +266,9 @@ fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a st
         return Err(s3_error!(AccessDenied, "The header `host` must be signed"));
     }
     // `x-amz-content-sha256` is part of the canonical request, or is checked against the payload.
-    let must_be_signed = |name: &&str| name.starts_with("x-amz-") && *name != "x-amz-content-sha256";
+    let must_be_signed = |name: &&str| {
+        (name.starts_with("x-amz-") && *name != "x-amz-content-sha256") || s3wire::alias::selects_history(name)
+    };
     let mut sent = head.headers.keys().map(http::HeaderName::as_str).filter(must_be_signed);
     match sent.find(|name| names.binary_search(name).is_err()) {
         Some(name) => {

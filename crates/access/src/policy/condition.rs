@@ -100,6 +100,13 @@ impl Condition {
         matching.peek().is_some() && matching.all(|template| is_caller_name(CallerKey::UserId, template))
     }
 
+    /// Whether it can hold for one object, version or listing of a caller, and not for another.
+    pub(super) fn varies_by_object(&self) -> bool {
+        let has_variable = |template: &Template| matches!(template, Template::Varying(..));
+        matches!(self.key, Key::ExistingTag(_) | Key::Prefix | Key::Delimiter | Key::Named("versionId" | "max-keys", _))
+            || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(has_variable))
+    }
+
     pub(super) fn reads_object_tags(&self) -> bool {
         matches!(self.key, Key::ExistingTag(_))
             || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(Template::reads_object_tags))

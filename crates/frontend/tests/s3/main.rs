@@ -51,6 +51,8 @@ mod refusals;
 mod server;
 mod settings;
 mod signatures;
+mod snapshot_access;
+mod snapshots;
 mod sts;
 mod tags;
 mod tolerance;
