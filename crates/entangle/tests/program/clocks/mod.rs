@@ -1,6 +1,8 @@
 //! Wall clocks that step while nodes run, and the view of every member's health.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
+mod snapshots;
+
 use std::fs::File;
 use std::net::UdpSocket;
 use std::os::unix::fs::FileExt as _;
@@ -58,9 +60,13 @@ impl Cluster {
     }
 
     fn set_clock(&self, at: usize, offset_s: i64) {
+        self.set_clock_ms(at, offset_s * 1000);
+    }
+
+    fn set_clock_ms(&self, at: usize, offset_ms: i64) {
         let mut options = File::options();
         let file = options.create(true).write(true).truncate(false).open(self.place.path(&format!("clock-{at}")));
-        file.unwrap().write_all_at(&offset_s.to_ne_bytes(), 0).unwrap();
+        file.unwrap().write_all_at(&offset_ms.to_ne_bytes(), 0).unwrap();
     }
 
     /// The program, with the clock of a node.
