@@ -68,6 +68,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::CompleteUpload(request) => complete(request),
         Op::AbortUpload(abort) => key(&abort.key),
         Op::Autopilot(op) => crate::autopilot::check(op),
+        Op::History(op) => crate::ops::history::check(op),
         Op::Notify(op) => crate::notify::check(op),
         Op::PutAccessKey(put) => {
             access_key(&put.access_key)?;
@@ -191,7 +192,7 @@ fn newcomer(admit: &AdmitNode) -> Checked {
 }
 
 /// What any name must keep, so that rows cannot be confused; AWS's further rules are the gateway's.
-fn bucket_name(name: &str) -> Checked {
+pub(crate) fn bucket_name(name: &str) -> Checked {
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'.' || byte == b'-';
     ensure(
         (3..=BUCKET_NAME_LEN_MAX).contains(&name.len()) && name.bytes().all(allowed),

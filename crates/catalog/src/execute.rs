@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use types::command::{AccessVersion, Batch, Command, ForwardId, Op};
 use types::fact::Fact;
+use types::history::HistoryRefusal;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
 use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
@@ -64,6 +65,8 @@ pub(crate) enum Stop {
     Refused(Refusal),
     /// It is refused because a condition does not hold.
     Condition(Refusal),
+    /// A key still reads from the base of its bucket. This refuses the whole command, not only one of its items.
+    Unsettled,
     /// It repeats what is kept.
     Replay(Box<WindowItem>),
     /// Nothing of a transaction is done; whether that is for a condition which does not hold.
@@ -79,6 +82,12 @@ impl From<ReadError> for Stop {
 impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
+    }
+}
+
+impl From<HistoryRefusal> for Stop {
+    fn from(refusal: HistoryRefusal) -> Self {
+        Self::Refused(refusal.into())
     }
 }
 
@@ -194,6 +203,7 @@ impl<'a> Run<'a> {
             }
             Err(Stop::Read(error)) => return Err(error),
             Err(Stop::Refused(refusal)) => self.refuse(fact, refusal),
+            Err(Stop::Unsettled) => self.refuse(fact, Refusal::Unsettled),
             Err(Stop::Condition(refusal)) => {
                 fact::fail(&mut fact, &refusal);
                 self.nothing_but(fact);
@@ -281,7 +291,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         Op::DeleteObjects(op) => check::is_bucket_name(&op.bucket),
         Op::CopyObject(op) => check::is_bucket_name(&op.bucket) && check::is_bucket_name(&op.source.bucket),
         Op::CreateUpload(op) => check::is_bucket_name(&op.bucket),
-        Op::Autopilot(_) | Op::Batch(_) | Op::Notify(_) => true,
+        Op::Autopilot(_) | Op::Batch(_) | Op::Notify(_) | Op::History(_) => true,
         Op::UploadPart(op) => check::is_bucket_name(&op.bucket),
         Op::CompleteUpload(op) => check::is_bucket_name(&op.bucket),
         Op::AbortUpload(op) => check::is_bucket_name(&op.bucket),

@@ -3,6 +3,7 @@
 
 use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
+use types::history::Change;
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
 use types::notify::Notify;
@@ -147,6 +148,7 @@ fn kind(op: &Op) -> FactKind {
         Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) | Op::Notify(_) => {
             FactKind::BucketConfigure
         }
+        Op::History(_) => FactKind::BucketConfigure,
         Op::ChangeObject(_) => FactKind::ObjectChange,
         Op::PutObject(_) | Op::Batch(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
@@ -192,6 +194,11 @@ fn describe(fact: &mut Fact, command: &Command) {
         Op::ChangeObject(op) => {
             (*bucket, *key) = names(&op.bucket, &op.key);
             detail.configuration = configuration(command);
+        }
+        Op::History(op) => {
+            *bucket = clip(&op.bucket, BUCKET_NAME_LEN_MAX);
+            // An erasure would not find the name of a key in here.
+            detail.configuration = op.keys().is_none().then(|| configuration(&without_secrets(command))).flatten();
         }
         Op::Autopilot(_) => {
             types::command::Autopilot::KEY.clone_into(key);
@@ -324,6 +331,11 @@ fn without_secrets(command: &Command) -> Command {
         put.sealed.clear();
         put.previous.iter_mut().for_each(|previous| previous.sealed.clear());
     }
+    if let Op::History(history) = &mut command.op
+        && let Change::Seal { salt, .. } = &mut history.change
+    {
+        *salt = [0; 32];
+    }
     if let Op::Notify(notify) = &mut command.op
         && let Notify::PutTarget { target, .. } = &mut **notify
     {
@@ -367,6 +379,9 @@ fn refusal_words(refusal: &Refusal) -> String {
         Refusal::TooManyAccessKeys => "too many access keys".to_owned(),
         Refusal::NoSuchAccessKey => "no such access key".to_owned(),
         Refusal::LastAccessKey => "the last access key".to_owned(),
+        Refusal::Unsettled => "a key is not settled yet".to_owned(),
+        // Not its message, which may be reworded: every build must record the same bytes.
+        Refusal::History(refusal) => format!("refused by the history of the bucket, reason {}", *refusal as u8),
         Refusal::NoSuchRole => "no such role".to_owned(),
         Refusal::TokenUsed => "the join token was used before".to_owned(),
         Refusal::TokenExpired => "the join token has expired".to_owned(),

@@ -17,6 +17,7 @@ mod fact;
 mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod history;
 pub mod lifecycle;
 mod lock;
 mod logic;
@@ -37,6 +38,7 @@ pub use execute::{Execution, execute};
 pub use logic::LOGIC_WITH_DISKS;
 pub use logic::LOGIC_WITH_DRAINS;
 pub use logic::LOGIC_WITH_EVENTS_AND_WEBSITES;
+pub use logic::LOGIC_WITH_HISTORY;
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::LOGIC_WITH_KEY_STATE;
 pub use logic::LOGIC_WITH_MEMBER_CODES;

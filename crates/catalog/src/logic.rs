@@ -47,6 +47,8 @@ pub const LOGIC_WITH_MEMBER_CODES: u32 = 6;
 pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
 /// The version that knows bucket notifications and website configurations.
 pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
+/// The version that knows bucket snapshots, history windows, rollbacks and forks.
+pub const LOGIC_WITH_HISTORY: u32 = 6;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -107,6 +109,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             change: BucketChange::Notifications(_) | BucketChange::Document(DocumentKind::Website, _),
             ..
         }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
+        Op::History(_) => return LOGIC_WITH_HISTORY,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {
             return LOGIC_WITH_KEY_STATE;

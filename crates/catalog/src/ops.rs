@@ -7,8 +7,9 @@ mod complete;
 mod configure;
 mod copy;
 mod erase;
+pub(crate) mod history;
 mod identity;
-mod object;
+pub(crate) mod object;
 mod operate;
 mod retained;
 pub(crate) mod storage;
@@ -45,6 +46,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::CompleteUpload(op) => complete::complete(run, op, fact),
         Op::AbortUpload(op) => upload::abort(run, op, fact),
         Op::Autopilot(op) => crate::autopilot::apply(run, op),
+        Op::History(op) => history::apply(run, op, fact),
         Op::Notify(op) => crate::notify::apply(run, op),
         Op::PutAccessKey(op) => cluster::put_access_key(run, op),
         Op::DeleteAccessKey(op) => cluster::delete_access_key(run, op),

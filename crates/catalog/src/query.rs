@@ -2,7 +2,7 @@
 //! here takes a consistent view and changes nothing.
 
 mod body;
-mod cursor;
+pub(crate) mod cursor;
 mod list;
 mod storage;
 mod versions;
@@ -10,10 +10,12 @@ mod walk;
 
 pub use crate::retry::Recollection;
 pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};
+pub(crate) use list::visit_stored_objects;
 pub use list::{
     ListObjects, ListUploads, Listed, ObjectsPage, UploadEntry, UploadsPage, list_objects, list_uploads, visit_objects,
 };
 pub use storage::{BodyOwner, body_of_reference, each_body, newest_reference, rule, rules, storage};
+pub(crate) use versions::list_stored_versions;
 pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_versions};
 pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placement, each_retry_row};
 
@@ -36,12 +38,12 @@ use crate::versions::{Name, named};
 use crate::{check, retry};
 
 /// A row of the catalog, decoded.
-fn row<R: Row>(state: &dyn StateRead, place: &[u8]) -> Result<Option<R>, ReadError> {
+pub(crate) fn row<R: Row>(state: &dyn StateRead, place: &[u8]) -> Result<Option<R>, ReadError> {
     state.get(Table::Catalog, place)?.map(|value| R::from_value(&value)).transpose()
 }
 
 /// Whether a row could be named so at all; what could not is not there.
-fn possible(bucket: &str, object: &str) -> bool {
+pub(crate) fn possible(bucket: &str, object: &str) -> bool {
     check::is_bucket_name(bucket) && check::key(object).is_ok()
 }
 
@@ -223,7 +225,7 @@ pub(crate) fn visit_prefix(
 }
 
 /// The same from one key on, up to another.
-fn visit_range(
+pub(crate) fn visit_range(
     state: &dyn StateRead,
     (start, end): (&[u8], &[u8]),
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, ReadError>,
@@ -239,8 +241,19 @@ fn visit_range(
 }
 
 /// A version of an object; without `version` the current one. It may be a delete marker
-/// ([`ObjectRow::marker`]); `None` when there is no such key or version. The current one takes one point read.
+/// ([`ObjectRow::marker`]); `None` when there is no such key or version. It reads through the base of a fork or a rollback.
 pub fn object(
+    state: &dyn StateRead,
+    bucket: &str,
+    key: &str,
+    version: Option<VersionSelector>,
+) -> Result<Option<ObjectRow>, ReadError> {
+    let Some(row) = self::bucket(state, bucket)? else { return Ok(None) };
+    Ok(crate::history::live_object(state, bucket, &row, key, version)?.map(|found| found.row))
+}
+
+/// Like [`object`], for a bucket that has no base. The current version takes one point read.
+pub fn stored_object(
     state: &dyn StateRead,
     bucket: &str,
     key: &str,
@@ -252,7 +265,7 @@ pub fn object(
     let current = row(state, &key::object(bucket, key))?;
     match version {
         None => Ok(current),
-        Some(version) => named(&Draft::new(state), Name { bucket, key }, current.as_ref(), version),
+        Some(version) => named(&Draft::new(state), Name::stored(bucket, key), current.as_ref(), version),
     }
 }
 

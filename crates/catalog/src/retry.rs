@@ -125,6 +125,10 @@ impl<'a> Window<'a> {
         if matches!(command.op, Op::Erase(_)) {
             return Ok(None);
         }
+        // Settling, restoring and pruning compare before they write, so a repetition finds nothing to do.
+        if matches!(&command.op, Op::History(op) if op.keys().is_some()) {
+            return Ok(None);
+        }
         if let Op::DeleteObjects(delete) = &command.op
             && delete.items.first().is_none_or(|item| check::key(&item.key).is_err())
         {
@@ -190,6 +194,9 @@ fn is_vain(outcome: &Outcome) -> bool {
 fn is_kept(outcome: &Outcome) -> bool {
     use Refusal::{Invalid, NoSuchBucket, NotEncrypted, PlacementTooOld, RequestIdReused, SourceChanged, TooManyRows};
     let (Outcome::Refused(refusal) | Outcome::Aborted(Aborted { refusal, .. })) = outcome else { return true };
+    if matches!(refusal, Refusal::Unsettled | Refusal::History(_)) {
+        return false;
+    }
     !matches!(
         refusal,
         NoSuchBucket | NotEncrypted | PlacementTooOld | SourceChanged | RequestIdReused | TooManyRows | Invalid(_)
@@ -228,6 +235,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::ChangeObject(op) => (19, key::window(&op.bucket, &op.key)),
         Op::Autopilot(_) => (46, key::window("", types::command::Autopilot::KEY)),
         Op::Notify(_) => (61, key::window("", types::notify::Notify::KEY)),
+        Op::History(op) => (77, key::shared_window(b'b', &op.bucket)),
         Op::PutZone(op) => (15, key::shared_window(b'z', &op.zone)),
         Op::ConfigureStorage(_) => (22, key::shared_window(b'V', "")),
         Op::Erase(op) => (21, key::window(&op.bucket, &op.key)),

@@ -3,6 +3,7 @@
 //! A value is one byte, [`ROW_VERSION`], and then CBOR with numbered fields. Rows are written by the state
 //! machine only; everyone reads them through [`crate::query`].
 
+mod history;
 pub(crate) mod key;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ use types::state::ReadError;
 use types::storage::{Rule, VaultSpec, VaultState};
 use types::{OrderKey, ReplicaId};
 
+pub use history::{Base, History, Proof, Seal, SnapshotRow, Window};
+pub(crate) use history::{HoldRow, MarkRow};
 pub use key::{BODY_KEY_LEN, body_key};
 
 /// The first byte of every row value.
@@ -276,6 +279,9 @@ pub struct BucketRow {
     /// The bits of the settings without effect that are on.
     #[cbor(n(10), skip_if = "is_default")]
     pub inert: u8,
+    /// Present while it has snapshots, a window, a schedule, a base or history rows.
+    #[n(11)]
+    pub history: Option<Box<History>>,
 }
 
 impl BucketRow {

@@ -42,3 +42,29 @@ pub fn each(state: &dyn StateRead, mut visit: impl FnMut(&str, u64) -> ControlFl
     }
     Ok(())
 }
+
+/// The field of a hold row that counts.
+#[derive(Decode)]
+struct Hold {
+    #[n(1)]
+    retired: Option<Size>,
+}
+
+/// Like [`of_row`], for a version that only the history of its bucket holds.
+#[must_use]
+pub fn retained_of_row<'k>(place: &'k [u8], value: &[u8]) -> Option<(&'k str, u64)> {
+    let rest = place.strip_prefix(key::history::ALL_HOLDS)?;
+    let bucket = core::str::from_utf8(rest.split(|byte| *byte == 0).next()?).ok()?;
+    let hold: Hold = minicbor::decode(value.get(1..)?).ok()?;
+    Some((bucket, hold.retired?.len))
+}
+
+/// Visits the bucket and the length of every version that only history holds, until `visit` breaks.
+pub fn each_retained(
+    state: &dyn StateRead,
+    mut visit: impl FnMut(&str, u64) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    crate::query::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
+        Ok(retained_of_row(place, value).map_or(ControlFlow::Continue(()), |(bucket, len)| visit(bucket, len)))
+    })
+}

@@ -3,7 +3,8 @@
 //! Whoever has any version has a current row; it is the newest. At most one version is `null`: the current
 //! one, or the noncurrent one that the current row names in `null_below`.
 //!
-//! Every version that goes, goes here; what is locked is refused before anything is changed.
+//! Every version that goes, goes here; what is locked is refused before anything is changed. In a bucket with history, the current
+//! row is recorded before it changes ([`record`]).
 
 use core::ops::ControlFlow;
 
@@ -13,19 +14,37 @@ use types::state::{ReadError, Table};
 
 use crate::draft::Draft;
 use crate::execute::Stop;
+use crate::history::record;
 use crate::lock::Removal;
-use crate::rows::{BodyAt, ObjectRow, PartRow, Row, body_key, key};
+use crate::rows::{BodyAt, BucketRow, History, ObjectRow, PartRow, Row, body_key, key};
 
 /// A key of a bucket.
 #[derive(Clone, Copy)]
 pub(crate) struct Name<'a> {
     pub(crate) bucket: &'a str,
     pub(crate) key: &'a str,
+    /// The history of the bucket, if it has one, and the order key under which a change of the key is recorded there.
+    pub(crate) history: Option<(&'a History, OrderKey)>,
 }
 
-/// The current row, which may be a delete marker.
-pub(crate) fn current(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, ReadError> {
-    draft.row(&key::object(name.bucket, name.key))
+impl<'a> Name<'a> {
+    /// A key as the write `order` reads and changes it.
+    pub(crate) fn of(row: &'a BucketRow, bucket: &'a str, key: &'a str, order: OrderKey) -> Self {
+        Self { bucket, key, history: row.history.as_deref().map(|history| (history, order)) }
+    }
+
+    /// The stored versions of a key, without regard to a base. Changes are not recorded.
+    pub(crate) fn stored(bucket: &'a str, key: &'a str) -> Self {
+        Self { bucket, key, history: None }
+    }
+}
+
+/// The current row, which may be a delete marker. A key that still reads from the bucket's base is refused.
+pub(crate) fn current(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, Stop> {
+    if record::is_unsettled(draft, name)? {
+        return Err(Stop::Unsettled);
+    }
+    Ok(draft.row(&key::object(name.bucket, name.key))?)
 }
 
 /// The version that a client names, given the current row.
@@ -63,9 +82,10 @@ pub(crate) fn write(
     new.null = versioning != Versioning::Enabled;
     new.null_below = None;
     if let Some(current) = current {
+        record::change(draft, name, &current)?;
         if new.null && current.null {
             replacement.check(&current.attributes)?;
-            remove_bytes(draft, &current)?;
+            retire(draft, name, &current)?;
         } else {
             let below = if current.null { Some(current.order) } else { current.null_below };
             if let Some(order) = below.filter(|_| new.null) {
@@ -97,7 +117,8 @@ pub(crate) fn remove(
         return Ok(());
     }
     removal.check(&current.attributes)?;
-    remove_bytes(draft, &current)?;
+    record::change(draft, name, &current)?;
+    retire(draft, name, &current)?;
     match newest_below(draft, name)? {
         None => draft.delete(Table::Catalog, key::object(name.bucket, name.key)),
         Some(mut next) => {
@@ -132,14 +153,19 @@ fn remove_below(draft: &mut Draft<'_>, name: Name<'_>, order: OrderKey, removal:
     let place = key::version(name.bucket, name.key, order);
     if let Some(row) = draft.row::<ObjectRow>(&place)? {
         removal.check(&row.attributes)?;
-        remove_bytes(draft, &row)?;
+        retire(draft, name, &row)?;
         draft.delete(Table::Catalog, place);
     }
     Ok(())
 }
 
+/// Removes the bytes of a version that goes, unless history rows need them.
+fn retire(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Result<(), ReadError> {
+    if record::take_over(draft, name, row)? { Ok(()) } else { remove_bytes(draft, row) }
+}
+
 /// Removes what holds, or refers to, the bytes of a version.
-fn remove_bytes(draft: &mut Draft<'_>, row: &ObjectRow) -> Result<(), ReadError> {
+pub(crate) fn remove_bytes(draft: &mut Draft<'_>, row: &ObjectRow) -> Result<(), ReadError> {
     if let BodyAt::Parts(holder) = row.body {
         for (number, part) in parts(draft, holder)? {
             remove_part(draft, holder, number, &part);

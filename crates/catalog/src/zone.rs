@@ -66,6 +66,10 @@ pub fn summary(command: &Command) -> Vec<u8> {
         Op::CompleteUpload(complete) => add(&complete.bucket, &complete.key),
         Op::AbortUpload(abort) => add(&abort.bucket, &abort.key),
         Op::ChangeObject(change) => add(&change.bucket, &change.key),
+        Op::History(history) => match history.keys() {
+            Some(keys) => keys.into_iter().for_each(|key| add(&history.bucket, key)),
+            None => return EVERY_ZONE.to_vec(),
+        },
         Op::Erase(erase) => add(&erase.bucket, &erase.key),
         Op::Batch(batch) => batch.puts().for_each(|put| add(&put.bucket, &put.key)),
         Op::Transact(transact) => transact.keys().for_each(|(bucket, key)| add(bucket, key)),

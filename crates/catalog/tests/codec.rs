@@ -34,7 +34,10 @@ fn check_rows(state: &MemoryState) {
             b'b' => again::<BucketRow>(value),
             b'k' => again::<AccessKeyRow>(value),
             b'Q' => again::<RetainedQuotaRow>(value),
-            b'o' | b'v' => again::<ObjectRow>(value),
+            b'S' => again::<SnapshotRow>(value),
+            // Private to the crate; `invariants::check` and the reads through a base decode them.
+            b'H' | b'M' => continue,
+            b'o' | b'v' | b'h' => again::<ObjectRow>(value),
             b'u' => again::<UploadRow>(value),
             b'p' => again::<PartRow>(value),
             b'A' if key[1] == b'm' => again::<catalog::autopilot::ModeRow>(value),
@@ -44,7 +47,7 @@ fn check_rows(state: &MemoryState) {
             b'l' => again::<LifecycleRow>(value),
             b'q' => again::<ErasingRow>(value),
             b'x' => again::<ErasureRow>(value),
-            b'r' => Vec::new(),
+            b'r' | b'E' => Vec::new(),
             tag => panic!("a row of the unknown kind {tag}"),
         };
         assert_eq!(encoded, value.as_ref());

@@ -16,20 +16,21 @@ use crate::common::draw::Draw;
 use crate::common::{command_id, invariants};
 
 /// What a replica executes.
-struct Ordered {
-    timestamp: Timestamp,
-    id: CommandId,
-    command: Command,
-    slots: SlotSet,
+pub(crate) struct Ordered {
+    pub(crate) timestamp: Timestamp,
+    pub(crate) id: CommandId,
+    pub(crate) command: Command,
+    pub(crate) slots: SlotSet,
 }
 
-type Execute = dyn Fn(&dyn StateRead, Timestamp, CommandId, &Command) -> Result<Execution, ReadError>;
+pub(crate) type Execute = dyn Fn(&dyn StateRead, Timestamp, CommandId, &Command) -> Result<Execution, ReadError>;
 
 /// Commands in `(timestamp, id)` order, over a few keys, with some that touch every slot.
 fn history(seed: u64, count: usize) -> Vec<Ordered> {
     let mut draw = Draw::from_seed(seed);
     draw.now = Timestamp(1_700_000_000_000_000_000);
     draw.wild = 20;
+    draw.has_history = seed >= 120;
     let mut history: Vec<Ordered> = Vec::new();
     for counter in 1..=count as u64 {
         // Equal timestamps at times, and jumps that let outcomes expire.
@@ -123,7 +124,7 @@ fn remove_expired(state: &mut MemoryState, now: Timestamp) {
 }
 
 /// How an interleaving differs from the order of the ledger, if it does.
-fn difference(history: &[Ordered], execute: &Execute, interleavings: u64, seed: u64) -> Option<String> {
+pub(crate) fn difference(history: &[Ordered], execute: &Execute, interleavings: u64, seed: u64) -> Option<String> {
     let ledger_order: Vec<usize> = (0..history.len()).collect();
     let expected = replay(history, &ledger_order, execute, None);
     let mut draw = Draw::from_seed(seed ^ 0x5eed);
@@ -179,6 +180,8 @@ fn any_interleaving_of_slots_gives_the_same_state_outcomes_and_facts() {
         "changed",
         "locked",
         "expired",
+        "snapshot",
+        "progress",
     ] {
         assert!(seen.get(wanted).is_some_and(|&count| count >= 5), "{wanted} is rare: {seen:?}");
     }
@@ -208,6 +211,8 @@ fn label(execution: &Execution) -> &'static str {
         Outcome::Refused(Refusal::NoSuchUpload) => "no upload",
         Outcome::Refused(_) if execution.facts[0].outcome == FactOutcome::PreconditionFailed => "condition",
         Outcome::Refused(_) => "refused",
+        Outcome::Snapshot(_) => "snapshot",
+        Outcome::Progress(_) => "progress",
         Outcome::Batch(_) => "batch",
     }
 }

@@ -10,4 +10,5 @@ mod documented;
 mod codec;
 mod determinism;
 mod formats;
+mod history;
 mod semantics;

@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::attributes::is_default;
 use crate::command::VersionSelector;
+use crate::history::{HistoryRefusal, Progress, Taken};
 use crate::object::Checksum;
 use crate::{OrderKey, ReplicaId};
 
@@ -40,6 +41,12 @@ pub enum Outcome {
     /// Attributes of an object were changed: of this version.
     #[n(9)]
     Changed(#[n(0)] VersionSelector),
+    /// A bucket snapshot was taken, or a fork starts from it.
+    #[n(77)]
+    Snapshot(#[n(0)] Taken),
+    /// Keys were settled, restored or pruned.
+    #[n(78)]
+    Progress(#[n(0)] Progress),
     /// One outcome for each command of a batch, in order. It is neither stored nor sent: each client gets its own part.
     #[cbor(n(10))]
     Batch(#[cbor(skip)] Vec<Outcome>),
@@ -240,6 +247,12 @@ pub enum Refusal {
     /// This copy of a forwarded command has no effect: another copy came first, or it was ordered too late to tell.
     #[n(32)]
     Superseded,
+    /// A key still reads from the base of a fork or a rollback: settle it, then send the command again.
+    #[n(77)]
+    Unsettled,
+    /// The history of the bucket stands against it.
+    #[n(78)]
+    History(#[n(0)] HistoryRefusal),
     /// No such role.
     #[n(130)]
     NoSuchRole,

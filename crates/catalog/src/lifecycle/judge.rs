@@ -11,6 +11,7 @@ use crate::check;
 use crate::condition::quoted;
 use crate::draft::Draft;
 use crate::execute::Stop;
+use crate::history::record;
 use crate::rows::{LifecycleRow, ObjectRow, key};
 use crate::versions::{self, Name};
 
@@ -35,14 +36,17 @@ fn tell(expiry: Option<Expiry<'_>>, now: Timestamp, told: &mut Fact) -> Result<(
 pub(crate) fn judge(
     draft: &Draft<'_>,
     lifecycle: Option<&Lifecycle>,
-    (bucket, item): (&str, &DeleteItem),
+    (name, item): (Name<'_>, &DeleteItem),
     now: Timestamp,
     told: &mut Fact,
 ) -> Result<(), Stop> {
     let Some(expired) = &item.expired else { return Ok(()) };
     check::delete_item(item)?;
     told.detail.condition = Some("due by the lifecycle".to_owned());
-    let name = Name { bucket, key: &item.key };
+    // The rules apply to a key once it is settled.
+    if record::is_unsettled(draft, name)? {
+        return Err(refused());
+    }
     let current = versions::current(draft, name)?.ok_or_else(refused)?;
     told.detail.predecessor = Some(current.order);
     let target = match item.version {

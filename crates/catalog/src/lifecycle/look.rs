@@ -9,7 +9,7 @@ use types::{OrderKey, Timestamp};
 
 use super::{Stage, expiry, subject, upload_expiry};
 use crate::lock::Removal;
-use crate::query::{ListUploads, ListVersions, VersionEntry, VersionMarker, list_uploads, list_versions};
+use crate::query::{ListUploads, ListVersions, VersionEntry, VersionMarker, list_stored_versions, list_uploads};
 
 /// Where a look through a bucket ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ fn versions(
         version_after: after.as_ref().and_then(|after| after.version),
         max: LIST_PAGE_MAX,
     };
-    let page = list_versions(state, &list)?;
+    let page = list_stored_versions(state, &list)?;
     let mut look = Look { visited: page.versions.len(), ..Look::default() };
     for entry in &page.versions {
         walk.visit(lifecycle, entry, now, &mut look.items);

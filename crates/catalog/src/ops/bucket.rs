@@ -45,6 +45,7 @@ pub(super) fn create(run: &mut Run<'_>, op: &CreateBucket) -> Result<Outcome, St
 /// keep it: they go with it, unless they are more than one command can drop.
 pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket) -> Result<Outcome, Stop> {
     let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    super::history::before_bucket_deletion(run, &op.bucket, &bucket)?;
     let objects = run.draft.any(Table::Catalog, &key::objects(&op.bucket, ""))?;
     if objects || run.draft.any(Table::Catalog, &key::versions(&op.bucket, ""))? {
         return Err(Refusal::BucketNotEmpty.into());
@@ -83,6 +84,7 @@ pub(super) fn set_versioning(run: &mut Run<'_>, op: &SetVersioning) -> Result<Ou
     if row.lock.is_some() && op.versioning != Versioning::Enabled {
         return Err(Refusal::VersioningLocked.into());
     }
+    super::history::ensure_no_base(&op.bucket, &row)?;
     row.versioning = op.versioning;
     run.draft.put_row(key::bucket(&op.bucket), &row);
     Ok(Outcome::Done)

@@ -34,7 +34,7 @@ pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) 
     let attributes = super::attributes(&bucket, &upload.attributes, run.timestamp)?;
     let row = ObjectRow { attributes, ..assemble(run, op, &upload, &chosen)? };
     fact::of_content(fact, &row);
-    let name = Name { bucket: &op.bucket, key: &op.key };
+    let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;

@@ -7,6 +7,7 @@ use types::state::Table;
 use types::{Outcome, Refusal};
 
 use crate::execute::{Run, Stop};
+use crate::history::record;
 use crate::rows::{BucketRow, DocumentRow, LifecycleRow, ObjectRow, key};
 use crate::versions::{self, Name};
 use crate::{fact, lock};
@@ -76,7 +77,7 @@ pub(super) fn forget(run: &mut Run<'_>, bucket: &str) {
 /// Changes attributes of a version in its place.
 pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> Result<Outcome, Stop> {
     let bucket = super::bucket_row(&run.draft, &op.bucket)?;
-    let name = Name { bucket: &op.bucket, key: &op.key };
+    let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
     let current = versions::current(&run.draft, name)?;
     let is_current = |row: &ObjectRow| current.as_ref().is_some_and(|current| current.order == row.order);
     let mut row = match op.version {
@@ -87,6 +88,10 @@ pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> R
         return Err(Refusal::DeleteMarker.into());
     }
     fact.detail.version = Some(row.order);
+    // Snapshots show no locks, so a change of those needs no history row.
+    if is_current(&row) && matches!(op.change, ObjectChange::Tags(_) | ObjectChange::Acl(_)) {
+        record::change(&mut run.draft, name, &row)?;
+    }
     match &op.change {
         ObjectChange::Tags(tags) => row.attributes.tags.clone_from(tags),
         ObjectChange::Acl(acl) => row.attributes.acl = object_acl(*acl),

@@ -18,9 +18,9 @@ use crate::{check, condition, fact};
 
 /// Writes an object from another one, at the place of its fact.
 pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Result<Written, Stop> {
-    super::bucket_row(&run.draft, &op.source.bucket)?;
+    let from = super::bucket_row(&run.draft, &op.source.bucket)?;
     let bucket = super::bucket_row(&run.draft, &op.bucket)?;
-    let source = source(&run.draft, &op.source)?;
+    let source = source(&run.draft, Name::of(&from, &op.source.bucket, &op.source.key, fact.order), &op.source)?;
     fact.detail.version = Some(source.order);
     fact::of_content(fact, &source);
     condition::judge_source(&op.source.condition, &source).map_err(Stop::Condition)?;
@@ -34,7 +34,7 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
         return Err(Refusal::SourceChanged.into());
     }
 
-    let name = Name { bucket: &op.bucket, key: &op.key };
+    let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     let same_key = op.source.bucket == op.bucket && op.source.key == op.key;
@@ -107,8 +107,7 @@ fn written_anew(
     })
 }
 
-fn source(draft: &Draft<'_>, source: &Source) -> Result<ObjectRow, Stop> {
-    let name = Name { bucket: &source.bucket, key: &source.key };
+fn source(draft: &Draft<'_>, name: Name<'_>, source: &Source) -> Result<ObjectRow, Stop> {
     let current = versions::current(draft, name)?;
     let row = match source.version {
         None => current.filter(|row| !row.marker).ok_or(Refusal::NoSuchKey)?,
@@ -118,7 +117,7 @@ fn source(draft: &Draft<'_>, source: &Source) -> Result<ObjectRow, Stop> {
 }
 
 /// Gives `order` a body of its own with the bytes of `source`.
-fn share(draft: &mut Draft<'_>, source: &ObjectRow, order: OrderKey) -> Result<BodyAt, ReadError> {
+pub(super) fn share(draft: &mut Draft<'_>, source: &ObjectRow, order: OrderKey) -> Result<BodyAt, ReadError> {
     let BodyAt::Parts(holder) = source.body else {
         return share_one(draft, &source.body, (source.order, 0), (order, 0));
     };

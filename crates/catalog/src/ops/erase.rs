@@ -18,16 +18,17 @@ use crate::versions::{self, Name};
 use crate::{fact, retry};
 
 pub(super) fn erase(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
-    let name = Name { bucket: &op.bucket, key: &op.key };
+    let name = Name::stored(&op.bucket, &op.key);
     match &op.told {
         None => begin(run, name, whole),
         Some(told) => forget(run, name, told, whole.order),
     }
 }
 
-/// Removes versions, uploads and kept outcomes. A key that has none may have a history, so that is no reason to refuse. Each version that
-/// goes is told of, for whoever follows the changes: those entries are forgotten like the others.
+/// Removes history rows, versions, uploads and kept outcomes. A key that has none may be in the ledger, so that is no reason to refuse.
+/// Each version that goes is told of, for whoever follows the changes: those entries are forgotten like the others.
 fn begin(run: &mut Run<'_>, name: Name<'_>, whole: &Fact) -> Result<Outcome, Stop> {
+    super::history::erase(run, name)?;
     let mut told = vec![whole.clone()];
     while let Some(current) = versions::current(&run.draft, name)? {
         if told.len() >= DELETE_ITEMS_MAX || run.draft.changed() >= COMMAND_ROWS_MAX {

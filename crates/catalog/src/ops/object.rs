@@ -9,6 +9,7 @@ use types::outcome::{DeleteResult, Written};
 use types::{OrderKey, Outcome, Refusal};
 
 use crate::execute::{Run, Stop};
+use crate::history::record;
 use crate::lock::Removal;
 use crate::rows::{BodyAt, BucketRow, ObjectRow};
 use crate::versions::{self, Name};
@@ -18,7 +19,10 @@ use crate::{check, condition, fact, lifecycle};
 pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
     let bucket = run.bucket(&op.bucket)?.ok_or(Refusal::NoSuchBucket)?;
     super::check_age(&op.body, run.timestamp)?;
-    let name = Name { bucket: &op.bucket, key: &op.key };
+    let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
+    if record::is_blind_overwrite(&bucket, op) {
+        record::mark_settled(&mut run.draft, name);
+    }
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
@@ -77,7 +81,8 @@ pub(super) fn delete(run: &mut Run<'_>, op: &DeleteObjects, whole: &Fact) -> Res
     let mut results = Vec::with_capacity(op.items.len());
     for (index, item) in op.items.iter().enumerate() {
         let mut told = fact::of_item(whole, run.order(index), item);
-        let due = lifecycle::judge(&run.draft, rules.as_ref(), (&op.bucket, item), run.timestamp, &mut told);
+        let name = Name::of(&bucket, &op.bucket, &item.key, told.order);
+        let due = lifecycle::judge(&run.draft, rules.as_ref(), (name, item), run.timestamp, &mut told);
         let result = match due.and_then(|()| delete_one(run, &bucket, &op.bucket, item, &mut told)) {
             Ok(result) => result,
             Err(Stop::Refused(refusal)) => {
@@ -113,7 +118,7 @@ pub(super) fn delete_one(
     if run.draft.changed() >= COMMAND_ROWS_MAX {
         return Err(Refusal::TooManyRows.into());
     }
-    let name = Name { bucket: bucket_name, key: &item.key };
+    let name = Name::of(bucket, bucket_name, &item.key, told.order);
     let current = versions::current(&run.draft, name)?;
     told.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&item.condition, current.as_ref()).map_err(Stop::Condition)?;
@@ -164,7 +169,7 @@ fn delete_current(
     Ok(DeleteResult { marker: Some(result.order), null_version, ..result })
 }
 
-fn marker(order: OrderKey) -> ObjectRow {
+pub(crate) fn marker(order: OrderKey) -> ObjectRow {
     ObjectRow {
         order,
         null: false,

@@ -33,8 +33,8 @@ pub(super) fn transact(run: &mut Run<'_>, op: &Transact, whole: &mut Fact) -> Re
 /// Whether a compare holds. Nothing of the transaction is done yet. `whole` tells of the last one that was judged.
 fn judge(run: &Run<'_>, compare: &Compare, whole: &mut Fact) -> Result<(), Stop> {
     fact::compare(whole, compare);
-    super::bucket_row(&run.draft, &compare.bucket)?;
-    let current = versions::current(&run.draft, Name { bucket: &compare.bucket, key: &compare.key })?;
+    let bucket = super::bucket_row(&run.draft, &compare.bucket)?;
+    let current = versions::current(&run.draft, Name::of(&bucket, &compare.bucket, &compare.key, whole.order))?;
     condition::judge(&compare.condition, current.as_ref()).map_err(Stop::Condition)
 }
 
@@ -56,6 +56,6 @@ fn aborted(stop: Stop, part: Part) -> Stop {
     match stop {
         Stop::Refused(refusal) => Stop::Aborted(Aborted { part, refusal }, false),
         Stop::Condition(refusal) => Stop::Aborted(Aborted { part, refusal }, true),
-        stop @ (Stop::Read(_) | Stop::Replay(_) | Stop::Aborted(..)) => stop,
+        stop @ (Stop::Read(_) | Stop::Unsettled | Stop::Replay(_) | Stop::Aborted(..)) => stop,
     }
 }

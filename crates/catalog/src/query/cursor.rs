@@ -14,7 +14,7 @@ const BATCH_MAX: usize = 64;
 const BATCH_AFTER_SEEK: usize = 4;
 
 /// A place among the catalog rows under one prefix.
-pub(super) struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     state: &'a dyn StateRead,
     /// Where the next batch starts; `None` when there is none.
     next: Option<Vec<u8>>,
@@ -26,7 +26,7 @@ pub(super) struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     /// Starts at the first row under `prefix`.
-    pub(super) fn new(state: &'a dyn StateRead, prefix: &[u8]) -> Self {
+    pub(crate) fn new(state: &'a dyn StateRead, prefix: &[u8]) -> Self {
         Self {
             state,
             next: Some(prefix.to_vec()),
@@ -36,20 +36,25 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// Covers the rows with `start <= key < end`.
+    pub(crate) fn range(state: &'a dyn StateRead, start: Vec<u8>, end: Vec<u8>) -> Self {
+        Self { state, next: Some(start), end, batch: VecDeque::new(), batch_len: BATCH_AFTER_SEEK }
+    }
+
     /// The row that [`Cursor::pop`] would give.
-    pub(super) fn peek(&mut self) -> Result<Option<&(Bytes, Bytes)>, ReadError> {
+    pub(crate) fn peek(&mut self) -> Result<Option<&(Bytes, Bytes)>, ReadError> {
         self.fill()?;
         Ok(self.batch.front())
     }
 
     /// Takes the next row.
-    pub(super) fn pop(&mut self) -> Result<Option<(Bytes, Bytes)>, ReadError> {
+    pub(crate) fn pop(&mut self) -> Result<Option<(Bytes, Bytes)>, ReadError> {
         self.fill()?;
         Ok(self.batch.pop_front())
     }
 
     /// Skips the rows below `to`; never goes back.
-    pub(super) fn seek(&mut self, to: &[u8]) {
+    pub(crate) fn seek(&mut self, to: &[u8]) {
         while self.batch.front().is_some_and(|(place, _)| place.as_ref() < to) {
             self.batch.pop_front();
         }

@@ -9,7 +9,8 @@ use types::state::{ReadError, StateRead, Table};
 
 use super::cursor::Cursor;
 use crate::check;
-use crate::rows::{ObjectRow, Row, UploadRow, key};
+use crate::history::view::View;
+use crate::rows::{BucketRow, ObjectRow, Row, UploadRow, key};
 
 /// What to list.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,6 +70,16 @@ pub fn list_objects(state: &dyn StateRead, list: &ListObjects<'_>) -> Result<Obj
 
 /// Calls `visit` for each entry of a page, in key order, without copying it. Returns [`ObjectsPage::next`].
 pub fn visit_objects(
+    state: &dyn StateRead,
+    list: &ListObjects<'_>,
+    visit: &mut dyn FnMut(Listed<'_>),
+) -> Result<Option<String>, ReadError> {
+    let bucket = super::bucket(state, list.bucket)?;
+    visit_stored_objects(&View::live(state, list.bucket, bucket.as_ref().and_then(BucketRow::base)), list, visit)
+}
+
+/// Like [`visit_objects`], over the current rows as `state` shows them.
+pub(crate) fn visit_stored_objects(
     state: &dyn StateRead,
     list: &ListObjects<'_>,
     visit: &mut dyn FnMut(Listed<'_>),

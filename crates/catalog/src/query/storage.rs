@@ -53,6 +53,8 @@ pub struct BodyOwner {
     pub is_null: bool,
     /// It is an upload in progress.
     pub is_upload: bool,
+    /// Only the history of the bucket holds it.
+    pub is_history: bool,
 }
 
 /// Visits every reference to a large body, with its owner. A body that copies share is visited once for each.
@@ -62,8 +64,8 @@ pub fn each_body(
 ) -> Result<(), ReadError> {
     let mut flow = Ok(ControlFlow::Continue(()));
     super::each_object(state, |place, row| {
-        let owner =
-            BodyOwner { bucket: place.bucket, key: place.key, order: row.order, is_null: row.null, is_upload: false };
+        let super::ObjectPlace { bucket, key, is_history, .. } = place;
+        let owner = BodyOwner { bucket, key, order: row.order, is_null: row.null, is_upload: false, is_history };
         flow = match row.body {
             BodyAt::Placed(placement) => Ok(visit(&owner, placement)),
             BodyAt::Parts(holder) => parts(state, holder, &owner, &mut visit),
@@ -76,7 +78,8 @@ pub fn each_body(
     }
     super::visit_prefix(state, &key::all_uploads(), |place, _| {
         let (bucket, key, order) = key::read_upload(place)?;
-        parts(state, order, &BodyOwner { bucket, key, order, is_null: false, is_upload: true }, &mut visit)
+        let owner = BodyOwner { bucket, key, order, is_null: false, is_upload: true, is_history: false };
+        parts(state, order, &owner, &mut visit)
     })
 }
 

@@ -1,12 +1,12 @@
 //! The listing of versions: current and noncurrent rows, merged by key, newest first.
 
 use types::OrderKey;
-use types::command::VersionSelector;
+use types::command::{VersionSelector, Versioning};
 use types::limits::LIST_PAGE_MAX;
 use types::state::{ReadError, StateRead};
 
 use super::cursor::Cursor;
-use super::list::common_prefix;
+use super::list::{ListObjects, ObjectsPage, common_prefix};
 use crate::check;
 use crate::rows::{ObjectRow, Row, key};
 
@@ -118,8 +118,37 @@ impl Merge<'_> {
     }
 }
 
-/// Lists versions and delete markers.
+/// Lists versions and delete markers. While a versioned bucket is rolled back, a restored version appears once its key is settled.
 pub fn list_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
+    let bucket = super::bucket(state, list.bucket)?;
+    if bucket.is_some_and(|bucket| bucket.base().is_some() && bucket.versioning == Versioning::Off) {
+        return Ok(super::list_objects(state, &list.of_objects())?.into());
+    }
+    list_stored_versions(state, list)
+}
+
+impl<'a> ListVersions<'a> {
+    /// The same listing, where each key has one version.
+    pub(crate) fn of_objects(&self) -> ListObjects<'a> {
+        let Self { bucket, prefix, delimiter, key_after: after, max, .. } = *self;
+        ListObjects { bucket, prefix, delimiter, after, max }
+    }
+}
+
+impl From<ObjectsPage> for VersionsPage {
+    fn from(page: ObjectsPage) -> Self {
+        let entry = |(key, row)| VersionEntry { key, row, is_latest: true };
+        let versions: Vec<VersionEntry> = page.objects.into_iter().map(entry).collect();
+        let next = page.next.map(|key| {
+            let version = versions.last().filter(|last| last.key == key).map(|last| last.row.selector());
+            VersionMarker { key, version }
+        });
+        Self { versions, prefixes: page.prefixes, next }
+    }
+}
+
+/// Lists the stored versions and delete markers, without regard to a base.
+pub(crate) fn list_stored_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
     let mut page = VersionsPage::default();
     let max = list.max.min(LIST_PAGE_MAX);
     if max == 0 || !check::is_bucket_name(list.bucket) {
@@ -166,9 +195,9 @@ fn start(merge: &mut Merge<'_>, state: &dyn StateRead, list: &ListVersions<'_>, 
     };
     let order = match version {
         VersionSelector::Id(order) => Some(order),
-        VersionSelector::Null => super::object(state, list.bucket, after, Some(version))?.map(|row| row.order),
+        VersionSelector::Null => super::stored_object(state, list.bucket, after, Some(version))?.map(|row| row.order),
     };
-    let current = super::object(state, list.bucket, after, None)?;
+    let current = super::stored_object(state, list.bucket, after, None)?;
     match (order, current) {
         // The version `null` has gone since: better to list the key again than to leave versions out.
         (None, _) => merge.seek_key(after),

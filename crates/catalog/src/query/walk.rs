@@ -7,7 +7,7 @@ use types::OrderKey;
 use types::object::PlacementId;
 use types::state::{ReadError, StateRead, Table};
 
-use crate::rows::{ObjectRow, PartRow, Row, key};
+use crate::rows::{HoldRow, ObjectRow, PartRow, Row, key};
 
 /// Whether anything refers to a placement: an object, a version, or a part of an upload. What nothing refers
 /// to, and was placed longer ago than [`types::limits::COLLECT_AFTER_NS`] below the executed watermark, can be
@@ -43,9 +43,12 @@ pub struct ObjectPlace {
     pub key: String,
     /// It is the current version.
     pub is_latest: bool,
+    /// It was replaced or deleted, and only the history of the bucket holds it. The bucket may have been deleted since.
+    pub is_history: bool,
 }
 
-/// Visits every version and delete marker of every bucket: all current ones first, then all others.
+/// Visits every version and delete marker of every bucket: the current ones, then those that only history holds, then the noncurrent
+/// ones. Each is visited once and found in a single row, so `state` may be any subset of the rows.
 pub fn each_object(
     state: &dyn StateRead,
     mut visit: impl FnMut(ObjectPlace, ObjectRow) -> ControlFlow<()>,
@@ -53,7 +56,18 @@ pub fn each_object(
     let mut ended = false;
     super::visit_prefix(state, &key::all_objects(), |place, value| {
         let (bucket, key) = key::read_object(place)?;
-        let flow = visit(ObjectPlace { bucket, key, is_latest: true }, ObjectRow::from_value(value)?);
+        let flow =
+            visit(ObjectPlace { bucket, key, is_latest: true, is_history: false }, ObjectRow::from_value(value)?);
+        ended = flow.is_break();
+        Ok(flow)
+    })?;
+    if ended {
+        return Ok(());
+    }
+    super::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
+        let Some(row) = HoldRow::from_value(value)?.retired else { return Ok(ControlFlow::Continue(())) };
+        let (bucket, key, _) = key::history::read(place)?;
+        let flow = visit(ObjectPlace { bucket, key, is_latest: false, is_history: true }, row);
         ended = flow.is_break();
         Ok(flow)
     })?;
@@ -62,7 +76,7 @@ pub fn each_object(
     }
     super::visit_prefix(state, &key::all_versions(), |place, value| {
         let (bucket, key, _) = key::read_version(place)?;
-        Ok(visit(ObjectPlace { bucket, key, is_latest: false }, ObjectRow::from_value(value)?))
+        Ok(visit(ObjectPlace { bucket, key, is_latest: false, is_history: false }, ObjectRow::from_value(value)?))
     })
 }
 

@@ -1,6 +1,8 @@
 //! Random commands, from a seed or from bytes that a property test can shrink. Names and times are few, so
 //! that commands meet; some break every rule that there is.
 
+mod history;
+
 use bytes::Bytes;
 use types::attributes::*;
 use types::command::*;
@@ -16,6 +18,8 @@ pub struct Draw {
     next: Box<dyn FnMut() -> u64>,
     /// How often, in a thousand, a field breaks its rule.
     pub wild: u64,
+    /// Whether some commands are for the history of a bucket. Most of those touch every slot.
+    pub has_history: bool,
     /// Order keys that versions and uploads are drawn from.
     pub orders: Vec<OrderKey>,
     /// Uploads that were started, and what was stored under them: so that some commands find what they name.
@@ -51,6 +55,7 @@ impl Draw {
         Self {
             next,
             wild: 0,
+            has_history: true,
             orders: Vec::new(),
             uploads: Vec::new(),
             versions: Vec::new(),
@@ -348,9 +353,9 @@ impl Draw {
         }
     }
 
-    /// One in twenty touches every slot: more would leave nothing to interleave.
+    /// Without history, one in twenty touches every slot: more would leave nothing to interleave.
     fn op(&mut self) -> Op {
-        match self.below(136) {
+        match self.below(if self.has_history { 144 } else { 136 }) {
             0..34 => Op::PutObject(self.put()),
             34..44 => Op::Transact(self.transact()),
             44..58 => {
@@ -416,7 +421,8 @@ impl Draw {
             114..125 => Op::ChangeObject(self.change()),
             125 => Op::Autopilot(self.autopilot()),
             126..130 => Op::Erase(self.erase()),
-            _ => self.shared(),
+            130..136 => self.shared(),
+            _ => self.history(),
         }
     }
 

@@ -19,17 +19,24 @@ pub fn check(state: &MemoryState) {
     let mut references = References::new();
     let mut holders = BTreeSet::new();
     let mut versions: BTreeMap<(String, String), Vec<(bool, ObjectRow)>> = BTreeMap::new();
+    let (mut with_bytes, mut retired) = (BTreeSet::new(), BTreeSet::new());
     query::each_object(state, |place, row| {
+        assert!(with_bytes.insert(row.order), "a version is visited twice");
         let is_latest = place.is_latest;
         attach(&row.body, row.order, 0, row.digest, &mut bodies, &mut references);
         if let BodyAt::Parts(holder) = row.body {
             assert!(holders.insert(holder), "two objects share part rows");
             check_parts(state, &row);
         }
-        versions.entry((place.bucket, place.key)).or_default().push((is_latest, row));
+        if place.is_history {
+            retired.insert(row.order);
+        } else {
+            versions.entry((place.bucket, place.key)).or_default().push((is_latest, row));
+        }
         ControlFlow::Continue(())
     })
     .unwrap();
+    check_history(state, &with_bytes, retired);
     versions.into_iter().for_each(|((bucket, key), rows)| {
         assert!(query::bucket(state, &bucket).unwrap().is_some(), "{bucket}/{key} outlives its bucket");
         check_versions(&key, &rows);
@@ -58,6 +65,19 @@ pub fn check(state: &MemoryState) {
         assert!(rows.keys().all(|key| key.len() < 2304), "{table:?} has an over-long key");
     }
     check_digest(state);
+}
+
+/// The walk finds the bytes of every history row, and only history rows keep a version that has left its bucket.
+fn check_history(state: &MemoryState, walked: &BTreeSet<OrderKey>, mut retired: BTreeSet<OrderKey>) {
+    state
+        .scan(Table::Catalog, b"h", b"i", &mut |_, value| {
+            let row: ObjectRow = minicbor::decode(&value[1..]).unwrap();
+            assert!(row.body == BodyAt::Nothing || walked.contains(&row.order), "a history row has lost its bytes");
+            retired.remove(&row.order);
+            ControlFlow::Continue(())
+        })
+        .unwrap();
+    assert!(retired.is_empty(), "no history row needs {retired:?}");
 }
 
 fn attach(

@@ -183,6 +183,7 @@ impl Model {
             Op::ChangeIdentity(_) => unreachable!("the workload has no roles and no limited keys"),
             Op::AdmitNode(_) => unreachable!("the workload takes no nodes in"),
             Op::ConfigureStorage(_) => unreachable!("the workload has no external vaults"),
+            Op::History(_) => unreachable!("the workload takes no bucket snapshots"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
         done.unwrap_or_else(Outcome::Refused)
@@ -273,6 +274,7 @@ fn window(op: &Op) -> (u8, String) {
         Op::PutNode(op) => (13, format!("node {}", op.member.replica)),
         Op::Notify(_) => (61, "notifications".to_owned()),
         Op::Operate(_) => (50, "operate".to_owned()),
+        Op::History(_) => unreachable!("the workload takes no bucket snapshots"),
         Op::Batch(_) => unreachable!("a batch has no request token"),
         Op::Barrier => (17, "barrier".to_owned()),
         Op::ConfigureStorage(_) => (22, "storage".to_owned()),

@@ -22,6 +22,7 @@ pub use operate::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MA
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
+use crate::history::HistoryOp;
 use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
 use crate::notify::Notify;
@@ -207,6 +208,9 @@ pub enum Op {
     /// `*` Changes the external vaults or a placement rule. From cluster version 5 on.
     #[n(22)]
     ConfigureStorage(#[n(0)] ConfigureStorage),
+    /// Changes or uses the history of a bucket; most changes are `*`. From cluster version 6 on.
+    #[n(77)]
+    History(#[n(0)] Box<HistoryOp>),
     /// Puts that share a proposal. From cluster version 5 on.
     #[n(23)]
     Batch(#[n(0)] Batch),
@@ -246,6 +250,7 @@ impl Op {
             Self::Autopilot(_) | Self::Notify(_) => None,
             Self::ChangeObject(change) => Some((&change.bucket, &change.key)),
             Self::Erase(erase) => Some((&erase.bucket, &erase.key)),
+            Self::History(history) => history.first_key(),
             Self::Batch(batch) => batch.commands().first()?.op.first_key(),
             Self::Transact(transact) => transact.operations.first().map(Operation::key),
             Self::Genesis(_)
@@ -349,6 +354,7 @@ impl Command {
             Op::Notify(notify) => notify.slots(),
             Op::ChangeObject(change) => one(&change.bucket, &change.key),
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
+            Op::History(history) => history.slots(),
             Op::Batch(batch) => SlotSet::of(batch.puts().map(|put| Slot::of(&put.bucket, &put.key)).collect()),
             Op::Transact(transact) if transact.operations.is_empty() && transact.compares.is_empty() => one("", ""),
             Op::Transact(transact) => SlotSet::of(transact.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),

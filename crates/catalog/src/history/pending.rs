@@ -1,0 +1,202 @@
+//! Finds work for the node: keys to settle, rows to prune, ticks that are due and snapshots to seal.
+
+use core::ops::ControlFlow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::history::{Change, HISTORY_KEYS_MAX, Stale};
+use types::limits::LIST_VISITS_MAX;
+use types::state::{ReadError, StateRead, Table};
+use types::{Op, OrderKey, Timestamp};
+
+use super::diff::{self, Diff};
+use super::record;
+use super::view::View;
+use crate::draft::Draft;
+use crate::query::{self, cursor::Cursor};
+use crate::rows::{Base, BucketRow, MarkRow, ObjectRow, Row, SnapshotRow, key};
+
+/// The longest time between two rises of a horizon, in seconds.
+const HORIZON_STEP_S_MAX: u64 = 3600;
+
+/// The `Settle` commands that an operation needs before it can succeed.
+pub fn settles_for(state: &dyn StateRead, op: &Op) -> Result<Vec<Op>, ReadError> {
+    let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (bucket, key) in keys_read(op).into_iter().filter(|(bucket, key)| query::possible(bucket, key)) {
+        named.entry(bucket).or_default().insert(key);
+    }
+    let mut settles = Vec::new();
+    for (bucket, named) in named {
+        let Some(row) = query::bucket(state, bucket)? else { continue };
+        let Some(base) = row.base() else { continue };
+        if matches!(op, Op::PutObject(put) if record::is_blind_overwrite(&row, put)) {
+            continue;
+        }
+        let mut keys = Vec::new();
+        for key in named {
+            if !record::is_marked(state, bucket, key, base)? {
+                keys.push(key.to_owned());
+            }
+        }
+        let settle = |keys: &[String]| Change::Settle { source: base.source.clone(), keys: keys.to_vec() }.of(bucket);
+        settles.extend(keys.chunks(HISTORY_KEYS_MAX).map(settle));
+    }
+    Ok(settles)
+}
+
+/// The keys whose current rows an operation reads.
+fn keys_read(op: &Op) -> Vec<(&str, &str)> {
+    match op {
+        Op::DeleteObjects(delete) => delete.items.iter().map(|item| (&*delete.bucket, &*item.key)).collect(),
+        Op::CopyObject(copy) => vec![(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)],
+        Op::Transact(transact) => transact.keys().collect(),
+        Op::Batch(batch) => batch.puts().map(|put| (&*put.bucket, &*put.key)).collect(),
+        Op::CreateUpload(_) | Op::UploadPart(_) | Op::AbortUpload(_) | Op::Erase(_) | Op::History(_) => Vec::new(),
+        _ => op.first_key().into_iter().collect(),
+    }
+}
+
+/// A page of keys.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeysPage {
+    /// In order; at most [`HISTORY_KEYS_MAX`], and possibly none.
+    pub keys: Vec<String>,
+    /// When there may be more: the key to continue after.
+    pub next: Option<String>,
+}
+
+/// The unsettled keys above `after` whose stored object differs from the inherited one. No command adds to these keys while the
+/// base exists, so after one pass that settles them all the base can be finished.
+pub fn settle_candidates(
+    state: &dyn StateRead,
+    bucket: &str,
+    base: &Base,
+    after: Option<&str>,
+) -> Result<KeysPage, ReadError> {
+    let (stored, source) = (View::live(state, bucket, None), View::at(state, &base.source, base.position));
+    let page = diff::between(&stored, &source, &Diff { bucket, after, max: HISTORY_KEYS_MAX, ..Diff::default() })?;
+    let mut keys = Vec::new();
+    for entry in page.entries {
+        if !record::is_marked(state, bucket, &entry.key, base)? {
+            keys.push(entry.key);
+        }
+    }
+    Ok(KeysPage { keys, next: page.next })
+}
+
+/// Whether [`Change::Tick`] has something to do for a bucket. The horizon rises in steps of a 24th of the window, or hourly.
+pub fn is_tick_due(state: &dyn StateRead, bucket: &str, row: &BucketRow, now: Timestamp) -> Result<bool, ReadError> {
+    let Some(history) = &row.history else { return Ok(false) };
+    if !history.is_configured() && history.base.is_none() {
+        return Ok(!Draft::new(state).any(Table::Catalog, &key::history::past_in(bucket))?);
+    }
+    let is_horizon_due = history.window.as_ref().is_some_and(|window| {
+        let step_s = (window.keep_s / 24).clamp(1, HORIZON_STEP_S_MAX);
+        window.start(now) >= window.horizon.plus_ns(step_s * 1_000_000_000)
+    });
+    Ok(is_horizon_due || history.is_snapshot_due(now))
+}
+
+/// The snapshots whose seal has no proof yet: bucket, name and row.
+pub fn pending_seals(state: &dyn StateRead) -> Result<Vec<(String, String, SnapshotRow)>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(state, key::history::ALL_SEALING, |place, _| {
+        let (bucket, name) = key::history::read_named(place)?;
+        if let Some(row) = super::snapshot(state, &bucket, &name)? {
+            found.push((bucket, name, row));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}
+
+/// Where a search for rows to prune continues. The default is the start.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PruneCursor(Vec<u8>);
+
+/// One step of a search for rows to prune.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PrunePage {
+    /// The command to propose, if rows were found.
+    pub op: Option<Op>,
+    /// Where to continue; `None` at the end.
+    pub next: Option<PruneCursor>,
+}
+
+/// Looks for settle marks and history rows that nothing needs, in all buckets, including deleted ones. A call visits at most
+/// [`LIST_VISITS_MAX`] rows, of one bucket.
+pub fn prune_candidates(state: &dyn StateRead, from: &PruneCursor) -> Result<PrunePage, ReadError> {
+    for all in [key::history::ALL_MARKS, key::history::ALL_PAST] {
+        let mut cursor = Cursor::range(state, from.0.clone().max(all.to_vec()), key::successor(all));
+        let Some((first, _)) = cursor.peek()? else { continue };
+        let end = first.iter().position(|byte| *byte == 0).ok_or_else(|| key::foreign(first))?;
+        let (bucket, in_bucket) = (key::read_named(&first[..end])?, first.slice(..=end));
+        let needs = Needs::of(state, &bucket)?;
+        let (mut stale, mut next) = (Vec::new(), key::successor(&in_bucket));
+        for visits in 1.. {
+            let Some((place, value)) = cursor.pop()?.filter(|(place, _)| place.starts_with(&in_bucket)) else { break };
+            if visits > LIST_VISITS_MAX || stale.len() == HISTORY_KEYS_MAX {
+                next = place.to_vec();
+                break;
+            }
+            if all == key::history::ALL_MARKS {
+                if !needs.mark(&MarkRow::from_value(&value)?) {
+                    stale.push(Stale { key: key::history::read_named(&place)?.1, until: None });
+                }
+                continue;
+            }
+            let (_, object, until) = key::history::read(&place)?;
+            if needs.is_in_window(until) {
+                // So are the later rows of this key.
+                cursor.seek(&key::successor(&key::history::past_of(&bucket, &object)));
+            } else if !needs.row(state, &object, until, &ObjectRow::from_value(&value)?)? {
+                stale.push(Stale { key: object, until: Some(until) });
+            }
+        }
+        let op = (!stale.is_empty()).then(|| Change::Prune(stale).of(&bucket));
+        return Ok(PrunePage { op, next: Some(PruneCursor(next)) });
+    }
+    Ok(PrunePage::default())
+}
+
+/// Decides which history rows and marks a bucket still needs. A deleted bucket needs none.
+pub(crate) struct Needs<'a> {
+    bucket: &'a str,
+    /// Of its snapshots, rising.
+    positions: Vec<OrderKey>,
+    horizon: Option<Timestamp>,
+    base: Option<OrderKey>,
+}
+
+impl<'a> Needs<'a> {
+    pub(crate) fn of(state: &dyn StateRead, bucket: &'a str) -> Result<Self, ReadError> {
+        let history = query::bucket(state, bucket)?.and_then(|row| row.history).unwrap_or_default();
+        let positions = super::snapshots(state, bucket)?.into_iter().map(|(_, row)| row.position).collect();
+        let (horizon, base) = (history.window.map(|window| window.horizon), history.base.map(|base| base.id));
+        Ok(Self { bucket, positions, horizon, base })
+    }
+
+    pub(crate) fn mark(&self, mark: &MarkRow) -> bool {
+        self.base == Some(mark.base)
+    }
+
+    /// Whether the window or a snapshot reads the history row that `until` made.
+    pub(crate) fn row(
+        &self,
+        state: &dyn StateRead,
+        object: &str,
+        until: OrderKey,
+        row: &ObjectRow,
+    ) -> Result<bool, ReadError> {
+        if self.is_in_window(until) {
+            return Ok(true);
+        }
+        // If the last snapshot before the change reads an earlier row of the key, so do all snapshots before that one.
+        let before = &self.positions[..self.positions.partition_point(|position| *position < until)];
+        let Some(last) = before.last().filter(|last| row.order <= **last) else { return Ok(false) };
+        Ok(record::first_after(state, self.bucket, object, *last)?.is_some_and(|(first, _)| first == until))
+    }
+
+    fn is_in_window(&self, until: OrderKey) -> bool {
+        self.horizon.is_some_and(|horizon| until.timestamp > horizon)
+    }
+}

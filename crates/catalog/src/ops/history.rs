@@ -1,0 +1,138 @@
+//! The commands for the history of a bucket: their checks, and `*` the window and the schedule.
+
+mod base;
+mod keys;
+mod seal;
+mod snapshot;
+
+pub(super) use base::{before_bucket_deletion, ensure_no_base};
+pub(super) use keys::erase;
+
+use types::fact::Fact;
+use types::history::{
+    Change, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, Point, SNAPSHOTS_MAX, is_snapshot_name,
+};
+use types::limits::{MEMBERS_MAX, RETAIN_UNTIL_MS_MAX};
+use types::state::Table;
+use types::{OrderKey, Outcome, Refusal};
+
+use crate::check::{self, ensure, is_bucket_name};
+use crate::execute::{Run, Stop};
+use crate::history;
+use crate::rows::{History, Window, key};
+
+/// Checks what needs no state.
+pub(crate) fn check(op: &HistoryOp) -> Result<(), Refusal> {
+    let exists = |bucket: &str| if is_bucket_name(bucket) { Ok(()) } else { Err(Refusal::NoSuchBucket) };
+    let date =
+        |until_ms: u64| ensure(until_ms <= RETAIN_UNTIL_MS_MAX, "a retention ends in the year 9999 at the latest");
+    let is_period = |seconds: u64| (1..=PERIOD_S_MAX).contains(&seconds);
+    if matches!(op.change, Change::Fork { .. }) {
+        check::bucket_name(&op.bucket)?;
+    }
+    exists(&op.bucket)?;
+    if let Some(keys) = op.keys() {
+        ensure((1..=HISTORY_KEYS_MAX).contains(&keys.len()), "the command must name between 1 and 1000 keys")?;
+        keys.into_iter().try_for_each(check::key)?;
+    }
+    match &op.change {
+        Change::Create { name, retain_until_ms } => {
+            ensure(
+                is_snapshot_name(name),
+                "a snapshot name has 1 to 63 lower-case letters and digits, may have single dots or hyphens inside, and is not a time",
+            )?;
+            retain_until_ms.map_or(Ok(()), date)
+        }
+        Change::Retain { until_ms, .. } => date(*until_ms),
+        Change::SetWindow { keep_s, .. } => {
+            ensure(keep_s.is_none_or(is_period), "a history window is between 1 second and 3650 days long")
+        }
+        Change::SetSchedule(Some(schedule)) => {
+            ensure(is_period(schedule.every_s), "the interval of a schedule is between 1 second and 3650 days")?;
+            let keep = usize::try_from(schedule.keep).unwrap_or(usize::MAX);
+            ensure((1..=SNAPSHOTS_MAX).contains(&keep), "a schedule keeps between 1 and 1000 snapshots")
+        }
+        Change::Fork { source, .. } | Change::Settle { source, .. } => exists(source),
+        Change::Attest(attest) => {
+            let is_list = attest.members.len() <= MEMBERS_MAX && attest.members.is_sorted_by(|a, b| a < b);
+            ensure(is_list && attest.members.contains(&attest.member), "the attesting node is not among the members")
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Result<Outcome, Stop> {
+    let bucket = op.bucket.as_str();
+    match &op.change {
+        Change::Create { name, retain_until_ms } => {
+            return snapshot::create(run, bucket, name, *retain_until_ms).map(Outcome::Snapshot);
+        }
+        Change::Tick => return tick(run, bucket),
+        Change::Rollback(to) => return base::roll_back(run, bucket, to).map(Outcome::Snapshot),
+        Change::Fork { source, at } => return base::fork(run, bucket, source, at).map(Outcome::Snapshot),
+        Change::Settle { source, keys } => return keys::settle(run, bucket, source, keys, fact).map(Outcome::Progress),
+        Change::Restore { at, keys } => return keys::restore(run, bucket, at, keys, fact).map(Outcome::Progress),
+        Change::Prune(rows) => return keys::prune(run, bucket, rows).map(Outcome::Progress),
+        Change::Delete { name } => snapshot::delete(run, bucket, name)?,
+        Change::Retain { name, until_ms } => snapshot::retain(run, bucket, name, *until_ms)?,
+        Change::SetWindow { keep_s, may_shorten } => set_window(run, bucket, *keep_s, *may_shorten)?,
+        Change::SetSchedule(schedule) => update(run, bucket, |history| history.schedule = *schedule)?,
+        Change::Detach => base::detach(run, bucket)?,
+        Change::Drop => base::drop_inherited(run, bucket)?,
+        Change::Finish { base } => base::finish(run, bucket, *base)?,
+        Change::Seal { name, salt } => seal::start(run, bucket, name, *salt)?,
+        Change::Attest(attest) => seal::attest(run, bucket, attest, fact)?,
+        Change::Unseal { name } => seal::remove(run, bucket, name)?,
+    }
+    Ok(Outcome::Done)
+}
+
+fn set_window(run: &mut Run<'_>, bucket: &str, keep_s: Option<u64>, may_shorten: bool) -> Result<(), Stop> {
+    let old = super::bucket_row(&run.draft, bucket)?.history.and_then(|history| history.window);
+    if !may_shorten && keep_s < old.as_ref().map(|old| old.keep_s) {
+        return Err(HistoryRefusal::WindowShortened.into());
+    }
+    let window = keep_s.map(|keep_s| match old {
+        Some(old) => Window { keep_s, ..old },
+        None => Window { keep_s, horizon: run.timestamp, gaps: Vec::new() },
+    });
+    update(run, bucket, |history| history.window = window)
+}
+
+fn tick(run: &mut Run<'_>, bucket: &str) -> Result<Outcome, Stop> {
+    let (history, now) = (super::bucket_row(&run.draft, bucket)?.history.unwrap_or_default(), run.timestamp);
+    let Some(schedule) = history.schedule.filter(|_| history.is_snapshot_due(now)) else {
+        return update(run, bucket, |_| {}).map(|()| Outcome::Done);
+    };
+    update(run, bucket, |history| history.scheduled_at = now)?;
+    snapshot::take_scheduled(run, bucket, schedule.keep).map(Outcome::Snapshot)
+}
+
+/// Changes the history in a bucket's row, and raises its horizon. The row loses its history when writes no longer need to look at it.
+fn update(run: &mut Run<'_>, bucket: &str, change: impl FnOnce(&mut History)) -> Result<(), Stop> {
+    let mut row = super::bucket_row(&run.draft, bucket)?;
+    let had_history = row.history.is_some();
+    let mut history = row.history.take().unwrap_or_default();
+    change(&mut history);
+    if let Some(window) = &mut history.window {
+        let horizon = window.horizon.max(window.start(run.timestamp));
+        window.horizon = horizon;
+        window.gaps.retain(|(_, end)| *end > horizon);
+    }
+    let is_needed = history.is_configured()
+        || history.base.is_some()
+        || (had_history && run.draft.any(Table::Catalog, &key::history::past_in(bucket))?);
+    if is_needed && !had_history {
+        // Only administrators may erase from now on, so an erasure that was allowed before has to be checked again.
+        row.access_changed = Some(run.order(0));
+    }
+    row.history = is_needed.then_some(history);
+    run.draft.put_row(key::bucket(bucket), &row);
+    Ok(())
+}
+
+/// The position of a point. A time must be before the command, or later writes could still change what it shows.
+fn position(run: &Run<'_>, bucket: &str, point: &Point) -> Result<OrderKey, Stop> {
+    let position = history::resolve(&run.draft, bucket, point)??;
+    if position < run.order(0) { Ok(position) } else { Err(HistoryRefusal::TimeUnavailable.into()) }
+}

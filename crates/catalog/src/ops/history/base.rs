@@ -1,0 +1,131 @@
+//! `*` Giving a bucket a base, by a rollback or a fork, and taking it away. None of these commands reads an object.
+
+use types::OrderKey;
+use types::command::CreateBucket;
+use types::history::{HistoryRefusal, Origin, Point, Taken};
+
+use super::{snapshot, update};
+use crate::execute::{Run, Stop};
+use crate::ops::bucket_row;
+use crate::rows::{Base, BucketRow, RuleRow, key};
+use crate::{history, query};
+
+/// The most gaps in a window. Beyond that the two oldest are merged, and the time between them is no longer readable.
+const GAPS_MAX: usize = 16;
+
+/// Returns the snapshot that undoes the rollback.
+pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point) -> Result<Taken, Stop> {
+    ensure_no_base(bucket, &bucket_row(&run.draft, bucket)?)?;
+    let base = Base { is_settling: true, ..acquire(run, bucket, to)? };
+    snapshot::ensure_below_limit(run, bucket, Origin::Undo)?;
+    let undo = snapshot::take_unnamed(run, bucket, ("undo", Origin::Undo), base.id)?;
+    update(run, bucket, |history| history.base = Some(base))?;
+    Ok(undo)
+}
+
+/// Returns the snapshot that the fork starts from.
+pub(super) fn fork(run: &mut Run<'_>, bucket: &str, source: &str, at: &Point) -> Result<Taken, Stop> {
+    let from = bucket_row(&run.draft, source)?;
+    let create = CreateBucket {
+        bucket: bucket.to_owned(),
+        region: from.region,
+        ownership: from.ownership,
+        ..CreateBucket::default()
+    };
+    crate::ops::bucket::create(run, &create)?;
+    let row = BucketRow { encrypted: from.encrypted, ..bucket_row(&run.draft, bucket)? };
+    run.draft.put_row(key::bucket(bucket), &row);
+    // Without the source's rule, repair would copy the shared bodies to the default placement.
+    if let (Some(rule), None) = (query::rule(&run.draft, source)?, query::rule(&run.draft, bucket)?) {
+        let mut storage = query::storage(&run.draft)?;
+        storage.generation += 1;
+        run.draft.put_row(key::storage(), &storage);
+        run.draft.put_row(key::rule(bucket), &RuleRow { rule });
+    }
+    if matches!(at, Point::Time(_)) {
+        snapshot::ensure_below_limit(run, source, Origin::Pinned)?;
+    }
+    let base = acquire(run, source, at)?;
+    let taken = Taken { name: base.snapshot.clone(), position: base.position };
+    update(run, bucket, |history| history.base = Some(base))?;
+    Ok(taken)
+}
+
+pub(super) fn detach(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+    let base = Base { is_settling: true, ..of_fork(run, bucket)? };
+    update(run, bucket, |history| history.base = Some(base))
+}
+
+pub(super) fn drop_inherited(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+    let base = of_fork(run, bucket)?;
+    end(run, bucket, &base)
+}
+
+pub(super) fn finish(run: &mut Run<'_>, bucket: &str, id: OrderKey) -> Result<(), Stop> {
+    let row = bucket_row(&run.draft, bucket)?;
+    let base = row.base().filter(|base| base.id == id && base.is_settling).ok_or(HistoryRefusal::NoSuchBase)?;
+    end(run, bucket, base)
+}
+
+/// Refuses to delete a bucket that has snapshots, a window or a schedule. A fork gives up its base: what it inherits stays in the
+/// source. History rows and marks that are left over are pruned later.
+pub(in crate::ops) fn before_bucket_deletion(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+    if row.history.as_ref().is_some_and(|history| history.is_configured()) {
+        return Err(HistoryRefusal::HasHistory.into());
+    }
+    row.base().map_or(Ok(()), |base| end(run, bucket, base))
+}
+
+/// Refuses a command that needs the stored rows of a bucket to be its contents.
+pub(in crate::ops) fn ensure_no_base(bucket: &str, row: &BucketRow) -> Result<(), HistoryRefusal> {
+    match row.base() {
+        None => Ok(()),
+        Some(base) if base.source == bucket => Err(HistoryRefusal::RollingBack),
+        Some(_) => Err(HistoryRefusal::IsFork),
+    }
+}
+
+fn of_fork(run: &Run<'_>, bucket: &str) -> Result<Base, Stop> {
+    let row = bucket_row(&run.draft, bucket)?;
+    Ok(row.base().filter(|base| base.source != bucket).ok_or(HistoryRefusal::NoSuchBase)?.clone())
+}
+
+/// Adds a user to the snapshot at a point. A time is pinned as a snapshot first, unless it already is.
+fn acquire(run: &mut Run<'_>, source: &str, at: &Point) -> Result<Base, Stop> {
+    let position = super::position(run, source, at)?;
+    let name = match at {
+        Point::Snapshot(name) => name.clone(),
+        Point::Time(_) => {
+            match history::snapshots(&run.draft, source)?.into_iter().find(|(_, row)| row.position == position) {
+                Some((name, _)) => name,
+                None => snapshot::take_unnamed(run, source, ("time", Origin::Pinned), position)?.name,
+            }
+        }
+    };
+    let mut row = snapshot::load(run, source, &name)?;
+    row.users += 1;
+    snapshot::store(run, source, &name, &row);
+    Ok(Base { id: run.order(0), source: source.to_owned(), snapshot: name, position, is_settling: false })
+}
+
+/// Removes the base of a bucket, and releases its snapshot.
+fn end(run: &mut Run<'_>, bucket: &str, base: &Base) -> Result<(), Stop> {
+    let now = run.timestamp;
+    update(run, bucket, |history| {
+        history.base = None;
+        if let Some(window) = &mut history.window {
+            window.gaps.push((base.id.timestamp, now));
+            if window.gaps.len() > GAPS_MAX {
+                let (start, _) = window.gaps.remove(0);
+                window.gaps[0].0 = start;
+            }
+        }
+    })?;
+    let mut row = snapshot::load(run, &base.source, &base.snapshot)?;
+    row.users = row.users.saturating_sub(1);
+    snapshot::store(run, &base.source, &base.snapshot, &row);
+    if row.origin == Origin::Pinned && row.users == 0 && !row.is_preserved(now) {
+        snapshot::delete(run, &base.source, &base.snapshot)?;
+    }
+    Ok(())
+}
