@@ -41,6 +41,7 @@ const _: () = assert!(
         && SIDE_LEN_MAX == ::verify::side::SIDE_LEN_MAX
 );
 
+pub use ::verify::snapshot;
 pub use block::{Block, Cut};
 pub use checkpoint::{Checkpoint, SignedCheckpoint};
 pub use entry::Entry;

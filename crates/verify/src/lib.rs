@@ -1,4 +1,4 @@
-//! The verifier of Entangle: whether a receipt, a checkpoint or a proof holds, given nothing but a policy.
+//! The verifier of Entangle: whether a receipt, a checkpoint, a proof or a [`snapshot`] holds, given nothing but a policy.
 //!
 //! Whoever does not want to trust the rest of Entangle reads this crate: it does without `std`, without `unsafe`, without any
 //! other crate of the workspace, and builds for wasm. It reads no file and no clock. No input makes it panic. What it checks is
@@ -24,6 +24,7 @@ pub mod policy;
 pub mod proof;
 pub mod receipt;
 pub mod side;
+pub mod snapshot;
 pub mod tree;
 
 pub use checkpoint::Checkpoint;

@@ -1,6 +1,8 @@
 //! What makes this crate fit for an audit: its size, and that it does its work alone, on what the documents show.
 #![allow(clippy::unwrap_used)]
 
+mod snapshot;
+
 use verify::receipt::Level;
 use verify::{Policy, Receipt};
 
@@ -17,15 +19,27 @@ const SOURCES: [&str; 11] = [
     include_str!("../src/side.rs"),
     include_str!("../src/tree.rs"),
 ];
+/// The check of a receipt uses none of these.
+const SNAPSHOT_SOURCES: [&str; 4] = [
+    include_str!("../src/snapshot.rs"),
+    include_str!("../src/snapshot/content.rs"),
+    include_str!("../src/snapshot/layout.rs"),
+    include_str!("../src/snapshot/leaf.rs"),
+];
 const LINES_MAX: usize = 1_500;
+const SNAPSHOT_LINES_MAX: usize = 450;
 
 #[test]
 fn small_enough_to_audit() {
     let modules = SOURCES[0].lines().filter(|line| line.starts_with("pub mod ")).count();
-    assert_eq!(modules + 1, SOURCES.len(), "every source is counted");
+    assert_eq!(modules, SOURCES.len(), "every source is counted");
+    let modules = SNAPSHOT_SOURCES[0].lines().filter(|line| line.starts_with("mod ")).count();
+    assert_eq!(modules + 1, SNAPSHOT_SOURCES.len(), "every source is counted");
     let is_code = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with("//");
-    let lines: usize = SOURCES.iter().map(|source| source.lines().filter(is_code).count()).sum();
-    assert!(lines < LINES_MAX, "{lines} lines of code");
+    for (sources, lines_max) in [(&SOURCES[..], LINES_MAX), (&SNAPSHOT_SOURCES[..], SNAPSHOT_LINES_MAX)] {
+        let lines: usize = sources.iter().map(|source| source.lines().filter(is_code).count()).sum();
+        assert!(lines <= lines_max, "{lines} lines of code");
+    }
 }
 
 const LEDGER: &str = include_str!("../../../docs/formats/ledger.md");

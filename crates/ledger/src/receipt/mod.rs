@@ -80,8 +80,9 @@ impl Receipt {
         Ok(Verified { entry, level, name, readable, predecessor })
     }
 
-    /// What the verifier reads.
-    fn into_plain(self) -> ::verify::Receipt {
+    /// The same receipt as the crate `verify` takes it.
+    #[must_use]
+    pub fn into_plain(self) -> ::verify::Receipt {
         ::verify::Receipt { proof: self.proof, name: self.name, side: self.side }
     }
 }

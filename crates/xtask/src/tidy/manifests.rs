@@ -5,15 +5,18 @@ use toml::{Table, Value};
 use super::sources::CORES;
 use super::{Finding, Tree};
 
-/// All that a crate without IO may be built from: codecs, hashes, signatures; nothing that opens, spawns, draws or tells time.
-const ALLOWED_IN_CORES: [&str; 18] = [
+/// All that a crate without IO may be built from: codecs, hashes, ciphers, signatures; nothing that opens, spawns, draws or tells time.
+const ALLOWED_IN_CORES: [&str; 21] = [
     "types",
+    "aes",
     "base64",
     "blake3",
     "bytes",
     "crc-fast",
+    "ctr",
     "ed25519-dalek",
     "hex",
+    "hmac",
     "md-5",
     "minicbor",
     "ml-dsa",
