@@ -170,8 +170,36 @@ interface Usage {
   name: string;
   objects: number | null;
   bytes: number | null;
+  retained_bytes?: number | null;
   quota: { bytes: number | null; objects: number | null };
   public?: { list: boolean; read: boolean; write: boolean };
+}
+
+type HistoryPoint = { snapshot: string } | { time_ms: number };
+
+interface Snapshot {
+  name: string;
+  alias: string;
+  time_ms: number;
+  origin: string;
+  retain_until_ms: number | null;
+  seal: { proof: { objects: number; root: string } | null } | null;
+}
+
+interface BucketHistory {
+  bucket: string;
+  snapshots: Snapshot[];
+  window: { keep_s: number; oldest_ms: number } | null;
+  schedule: { every_s: number; keep: number } | null;
+  base: { source: string; snapshot: string; settling: boolean } | null;
+  forks: { bucket: string; snapshot: string }[] | null;
+  retained_bytes: number | null;
+}
+
+interface HistoryChanged {
+  snapshot: string | null;
+  disabled_rules: string[];
+  newer_settings: string[];
 }
 
 interface Placement {

@@ -24,3 +24,5 @@ pub const WATCH_HEARTBEAT: Duration = Duration::from_secs(15);
 pub const WATCH_RETRY: Duration = Duration::from_secs(1);
 /// Bytes of a request that describes an access key or a role.
 pub const IDENTITY_REQUEST_LEN_MAX: usize = 256 * 1024;
+/// Keys in one page of the differences between two snapshots.
+pub const DIFF_PAGE_KEYS_MAX: usize = 1000;

@@ -31,6 +31,8 @@ pub struct Bucket {
     pub objects: Option<u64>,
     /// Their bytes; `null` while the node is counting.
     pub bytes: Option<u64>,
+    /// Bytes that only its snapshots and its window hold; `null` while the node is counting. Since 0.3.0.
+    pub retained_bytes: Option<u64>,
     /// Its limits.
     pub quota: Quota,
     /// What its ACL and its policy allow to anonymous clients. Since 0.3.0.

@@ -24,6 +24,7 @@ pub mod gateway;
 pub mod identity;
 pub mod mesh;
 pub mod objects;
+pub mod snapshots;
 pub mod status;
 pub mod storage;
 pub mod targets;

@@ -17,6 +17,7 @@ mod operate;
 mod request;
 mod s3;
 mod sign;
+mod snapshots;
 mod tls;
 mod typed;
 mod watch;

@@ -346,11 +346,11 @@ impl Api<'_> {
 }
 
 impl Api<'_> {
-    async fn get<T: DeserializeOwned>(self, route: &str) -> Result<Parsed<T>, Error> {
+    pub(crate) async fn get<T: DeserializeOwned>(self, route: &str) -> Result<Parsed<T>, Error> {
         self.call(native(Method::GET, route)).await
     }
 
-    async fn send<T: DeserializeOwned>(
+    pub(crate) async fn send<T: DeserializeOwned>(
         self,
         method: Method,
         route: &str,
@@ -364,7 +364,7 @@ impl Api<'_> {
     }
 }
 
-fn native(method: Method, route: &str) -> Request {
+pub(crate) fn native(method: Method, route: &str) -> Request {
     Request::new(method, format!("{ROOT}/{route}"))
 }
 

@@ -10,6 +10,7 @@ import { changesTab } from "./changes.js";
 import { objectPage } from "./object.js";
 import { objectsTab } from "./objects.js";
 import { settingsTab } from "./settings.js";
+import { snapshotsTab } from "./snapshots.js";
 
 /**
  * @param {View} view
@@ -26,7 +27,8 @@ export function bucketPage(view, bucket) {
     /** @type {{ buckets: Usage[] }} */
     const { buckets } = await get("usage", signal).catch(() => ({ buckets: [] }));
     const usage = buckets.find(({ name }) => name === bucket);
-    if (usage?.objects != null) fill(summary, `${counted(usage.objects, "object")} · ${bytes(usage.bytes)}`);
+    const retained = usage?.retained_bytes ? ` · ${bytes(usage.retained_bytes)} retained` : "";
+    if (usage?.objects != null) fill(summary, `${counted(usage.objects, "object")} · ${bytes(usage.bytes)}${retained}`);
     const settings = h("a", { href: href(`buckets/${bucket}/settings`) }, "Review its access");
     fill(exposure, publicNotice(usage, tab !== "settings" && settings));
     return usage;
@@ -41,6 +43,7 @@ export function bucketPage(view, bucket) {
     ]);
   const content = () => {
     if (tab === "changes") return changesTab(view, bucket);
+    if (tab === "snapshots") return snapshotsTab(view, bucket);
     return tab === "settings"
       ? settingsTab(view, bucket, usage)
       : objectsTab(view, bucket, grantsIn(view.session, bucket));
@@ -48,7 +51,12 @@ export function bucketPage(view, bucket) {
   return [
     heading([h("a", { href: href("buckets"), class: "parent" }, "Buckets"), bucket], summary),
     exposure,
-    tabs("Bucket", [link("Objects", ""), link("Changes", "changes"), link("Settings", "settings")]),
+    tabs("Bucket", [
+      link("Objects", ""),
+      link("Changes", "changes"),
+      link("Snapshots", "snapshots"),
+      link("Settings", "settings"),
+    ]),
     content(),
   ];
 }

@@ -274,7 +274,9 @@ function confirmDeletion(bucket, items) {
   const consequence = [
     items.length === 1 && [h("strong", "", name(items[0]?.key ?? "")), h("br")],
     folders.length > 0 && "Every object in the selected folders is deleted. ",
-    hasVersions ? "Deleted versions cannot be restored. " : "This cannot be undone, unless the bucket keeps versions. ",
+    hasVersions
+      ? "Deleted versions cannot be restored. "
+      : "This cannot be undone, unless the bucket keeps versions or has a snapshot. ",
     progress,
   ];
   const title = `Delete ${what.filter(Boolean).join(" and ")}?`;

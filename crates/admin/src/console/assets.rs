@@ -53,6 +53,8 @@ const FILES: &[(&str, &str)] = embed![
     "pages/proofs.js",
     "pages/settings.js",
     "pages/sign-in.js",
+    "pages/snapshot.js",
+    "pages/snapshots.js",
     "pages/storage.js",
     "pages/targets.js",
 ];

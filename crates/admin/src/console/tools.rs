@@ -7,7 +7,7 @@ use ledger::policy::{WITNESSED, asking};
 use ledger::receipt::{Level, receipt_in};
 use percent_encoding::utf8_percent_encode;
 use s3s::{S3Result, s3_error};
-use s3wire::names::is_bucket_name;
+use s3wire::names::is_readable_name;
 use s3wire::request::PATH_ESCAPES;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ pub(super) fn share(wanted: &Share, login: &Login, region: &str) -> S3Result<Val
     let (_, host) = origin
         .split_once("://")
         .ok_or_else(|| s3_error!(InvalidArgument, "Write the endpoint as https://HOST or http://HOST:PORT."))?;
-    if !is_bucket_name(&wanted.bucket) || wanted.key.is_empty() {
+    if !is_readable_name(&wanted.bucket) || wanted.key.is_empty() {
         return Err(s3_error!(InvalidArgument, "Only objects can be shared."));
     }
     if wanted.key.split('/').any(|segment| matches!(segment, "." | "..")) {

@@ -15,6 +15,7 @@ mod qkd;
 mod receipt;
 mod rights;
 mod roles;
+mod snapshots;
 mod storage;
 mod targets;
 mod transaction;
@@ -92,6 +93,7 @@ enum Route<'a> {
     Log,
     Usage,
     Quota(&'a str),
+    Snapshots(&'a str),
     Members,
     Maintenance,
     Qkd,
@@ -149,6 +151,7 @@ impl<'a> Route<'a> {
                 Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
                 Some(("roles", name)) => Self::Role(name),
                 Some(("quotas", bucket)) => Self::Quota(bucket),
+                Some(("snapshots", path)) => Self::Snapshots(path),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -173,6 +176,7 @@ impl<'a> Route<'a> {
             Self::Log => "NativeLog",
             Self::Usage => "NativeUsage",
             Self::Quota(_) => "NativeQuota",
+            Self::Snapshots(_) => "NativeSnapshots",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup => "NativeBackup",
@@ -191,7 +195,7 @@ impl<'a> Route<'a> {
     fn is_data(self) -> bool {
         self.is_ledger()
             || matches!(self, Self::Policy | Self::Handover(_) | Self::Receipt(_))
-            || matches!(self, Self::Watch | Self::Transaction | Self::Outcome | Self::Usage)
+            || matches!(self, Self::Watch | Self::Transaction | Self::Outcome | Self::Usage | Self::Snapshots(_))
     }
 
     /// The right that the route needs. A new route also needs a row in `frontend`'s `tests/s3/matrix.rs`.
@@ -201,6 +205,7 @@ impl<'a> Route<'a> {
                 Right::Authenticated
             }
             Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
+            Self::Snapshots(_) => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Backup | Self::AccessCheck => Right::Administer,
@@ -223,10 +228,7 @@ impl NativeRoutes {
         let route = Route::of(&path).ok_or_else(no_such_route)?;
         let forwarded = request.extensions.get::<Forwarded>();
         if forwarded.is_some_and(|forwarded| !forwarded.allows_administration) && !route.is_data() {
-            return Err(s3_error!(
-                AccessDenied,
-                "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin."
-            ));
+            return Err(refused_at_gateway());
         }
         // Rare routes with large futures are boxed. Otherwise every request would allocate and copy the largest future.
         match (request.method.clone(), route) {
@@ -300,6 +302,7 @@ impl NativeRoutes {
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
             (_, Route::Autopilot(part)) => Box::pin(self.autopilot(&context, request, part)).await,
+            (_, Route::Snapshots(path)) => Box::pin(self.snapshots(&context, request, path)).await,
             (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }
@@ -346,6 +349,13 @@ impl S3Route for NativeRoutes {
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
         self.respond(request).await
     }
+}
+
+fn refused_at_gateway() -> S3Error {
+    s3_error!(
+        AccessDenied,
+        "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin."
+    )
 }
 
 fn no_such_route() -> S3Error {

@@ -7,7 +7,7 @@ use http::uri::PathAndQuery;
 use http::{Method, Uri};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
-use s3wire::names::is_bucket_name;
+use s3wire::names::is_readable_name;
 use s3wire::request::PATH_ESCAPES;
 
 const PREFIX: &str = "/_entangle/v1/o/";
@@ -28,7 +28,7 @@ pub fn rewrite_object_request(head: &mut Parts, context: &RequestContext) -> S3R
     }
     head.uri = match (head.uri.query(), object.split_once('/')) {
         // The usual case needs no decoding: the rest of the path is already the S3 path.
-        (None, Some((bucket, key))) if is_bucket_name(bucket) && !key.is_empty() => {
+        (None, Some((bucket, key))) if is_readable_name(bucket) && !key.is_empty() => {
             PathAndQuery::try_from(&head.uri.path()[PREFIX.len() - 1..]).map_err(|_| s3_error!(InvalidURI))?.into()
         }
         (query, _) => address(object, query.unwrap_or_default())?,
@@ -53,7 +53,7 @@ fn address(object: &str, query: &str) -> S3Result<Uri> {
             ));
         }
     }
-    if !is_bucket_name(bucket) {
+    if !is_readable_name(bucket) {
         return Err(s3_error!(InvalidBucketName));
     }
     if key.is_empty() {

@@ -7,7 +7,7 @@ use http::StatusCode;
 use ledger::policy::Policy;
 use ledger::receipt::{Proof, Receipt, ReceiptFile};
 use ledger::side;
-use node::WriteError;
+use node::{Inclusion, WriteError};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
 use s3wire::{error, reads};
@@ -75,6 +75,12 @@ impl NativeRoutes {
         if key.is_empty() || inclusion.side.is_empty() || names.is_some_and(|names| names != (bucket.as_str(), key)) {
             return Err(not_in_ledger());
         }
+        self.receipt_file(inclusion)
+    }
+
+    /// The receipt file of an entry, with its side record.
+    pub(super) fn receipt_file(&self, inclusion: Inclusion) -> S3Result<S3Response<Body>> {
+        let node = &self.node;
         let side = node.side_record(&inclusion).map_err(|error| proof(&error))?;
         let mut receipt = Receipt::new(Proof::Included(inclusion.proof));
         receipt.side = Some(side);
@@ -123,7 +129,7 @@ impl NativeRoutes {
     }
 
     /// Waits until the ledger has passed an order key.
-    async fn wait_for(&self, order: OrderKey) -> S3Result<()> {
+    pub(super) async fn wait_for(&self, order: OrderKey) -> S3Result<()> {
         let included = tokio::time::timeout(SEAL_TIMEOUT, self.node.included(order)).await;
         included.map_err(|_| s3_error!(ServiceUnavailable, "The ledger has not reached this order key yet; try again."))
     }

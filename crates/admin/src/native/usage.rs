@@ -56,6 +56,7 @@ impl NativeRoutes {
                 created_ms: 0,
                 objects: Some(0),
                 bytes: Some(0),
+                retained_bytes: Some(0),
                 quota: describe_quota(quota),
                 public: Some(Public::default()),
             },
@@ -71,6 +72,7 @@ impl NativeRoutes {
             created_ms: row.created_ms(),
             objects: usage.map(|usage| usage.objects),
             bytes: usage.map(|usage| usage.bytes),
+            retained_bytes: self.node.retained(name).map(|usage| usage.bytes),
             quota: describe_quota(row.quota),
             public: Some(Public { list: exposure.list, read: exposure.read, write: exposure.write }),
         })

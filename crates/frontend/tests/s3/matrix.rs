@@ -18,6 +18,8 @@ pub(crate) enum Needs {
     /// Any grant in the bucket, whatever its prefix.
     AnyGrant,
     Read,
+    /// The level `read` on the whole bucket.
+    ReadBucket,
     Write,
     /// The level `owner` on the object.
     OwnObject,
@@ -26,7 +28,7 @@ pub(crate) enum Needs {
     Monitor,
     Admin,
 }
-use Needs::{Admin, AnyGrant, Monitor, OwnBucket, OwnObject, Read, Signature, Write};
+use Needs::{Admin, AnyGrant, Monitor, OwnBucket, OwnObject, Read, ReadBucket, Signature, Write};
 
 /// The operation, the request, its body, what it needs, and the actions that a policy must allow.
 pub(crate) type Row = (&'static str, &'static str, &'static str, Needs, &'static str);
@@ -47,6 +49,8 @@ const COPY_IN_TXN: &str =
     r#"{"operations":[{"copy":{"source":{"bucket":"bkt","key":"in/k"},"bucket":"bkt","key":"in/t"}}]}"#;
 const COPY_TAGGED_IN_TXN: &str =
     r#"{"operations":[{"copy":{"source":{"bucket":"bkt","key":"in/tagged"},"bucket":"bkt","key":"in/t"}}]}"#;
+const WHOLE_BUCKET: &str =
+    "ListBucket ListBucketVersions GetObject GetObjectVersion GetObjectTagging GetObjectVersionTagging";
 const RETAIN: &str = "x-amz-object-lock-mode:GOVERNANCE x-amz-object-lock-retain-until-date:2999-01-01T00:00:00Z";
 const DELETE_IN_TXN: &str = r#"{"operations":[{"delete":{"bucket":"bkt","key":"in/t"}}]}"#;
 
@@ -237,6 +241,26 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeRoles", "DELETE $N/roles/none", "", Admin, ""),
     ("NativeLog", "GET $N/log?limit=1", "", Admin, ""),
     ("NativeQuota", "PUT $N/quotas/bkt", "{}", Admin, ""),
+    // The snapshot names are invalid or unknown, so that nothing changes.
+    ("NativeSnapshots", "GET $N/snapshots/bkt", "", ReadBucket, "ListBucketVersions"),
+    ("NativeSnapshots", "POST $N/snapshots/bkt/diff", r#"{"from":{"snapshot":"none"},"prefix":"in/"}"#, Read, "ListBucket ListBucketVersions"),
+    ("NativeSnapshots", "GET $N/snapshots/bkt/receipt?name=none", "", ReadBucket, WHOLE_BUCKET),
+    ("NativeSnapshots", "GET $N/snapshots/bkt/manifest?name=none", "", ReadBucket, WHOLE_BUCKET),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"create":{"name":""}}"#, OwnBucket, "PutBucketVersioning"),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"window":{"keep_s":999999999999}}"#, OwnBucket, "PutBucketVersioning"),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"fork":{"source":"bkt","at":{"snapshot":"none"}}}"#, OwnBucket, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"fork":{"source":"private","at":{"snapshot":"none"}}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"create":{"name":"","retain_until_ms":1}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"delete":{"name":"none"}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"retain":{"name":"none","until_ms":1}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"schedule":{"every_s":0,"keep":0}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"unschedule":{}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"rollback":{"at":{"snapshot":"none"}}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"detach":{}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"drop":{}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"seal":{"name":"none"}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"unseal":{"name":"none"}}"#, Admin, ""),
+    ("NativeSnapshots", "POST $N/snapshots/bkt/restore", r#"{"at":{"snapshot":"none"},"scope":{"key":"in/k"}}"#, Admin, ""),
     // Last, because it ends the sessions.
     ("NativeRotation", "POST $N/rotation", "", Admin, ""),
 ];
@@ -304,8 +328,9 @@ async fn every_kind_of_principal_may_do_what_the_table_says() {
     let key = async |id, rights| add_key(&admin, id, rights).await;
     let temporary = async |role, more: &[(&str, &str)]| session(&admin, assume(&admin, role, more).send().await);
     let everything = iam(&[("Allow", "*", "bkt*")]);
-    let (reading, writing) = (&[Signature, AnyGrant, Read][..], &[Signature, AnyGrant, Read, Write][..]);
-    let owning = &[Signature, AnyGrant, Read, Write, OwnObject, OwnBucket][..];
+    let reading = &[Signature, AnyGrant, Read, ReadBucket][..];
+    let writing = &[Signature, AnyGrant, Read, ReadBucket, Write][..];
+    let owning = &[Signature, AnyGrant, Read, Write, OwnObject, OwnBucket, ReadBucket][..];
     let principals: [(&str, Client, &[Needs]); 15] = [
         ("anonymous", admin.clone(), &[]),
         ("expired", admin.with_credentials("expired", SECRET), &[]),
@@ -321,7 +346,7 @@ async fn every_kind_of_principal_may_do_what_the_table_says() {
         ("temporary administrator, narrowed", temporary("operator", &[("Policy", &everything)]).await, owning),
         ("monitor", key("monitor", json!({ "monitor": true })).await, &[Signature, Monitor]),
         ("no rights", key("nothing", json!({})).await, &[Signature]),
-        ("administrator", admin.clone(), &[Signature, AnyGrant, Read, Write, OwnObject, OwnBucket, Monitor, Admin]),
+        ("administrator", admin.clone(), &[owning, &[Monitor, Admin]].concat()),
     ];
     let mut wrong = Vec::new();
     for row in ROWS {
