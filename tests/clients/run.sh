@@ -34,8 +34,8 @@ clients_for() {
     else
         case $1 in
         http) echo "$sdks mountpoint" ;;
-        cluster) echo "terraform $sdks $applications mountpoint" ;;
-        gateway) echo "$sdks $applications mountpoint" ;;
+        cluster) echo "terraform $sdks $applications mountpoint snapshots" ;;
+        gateway) echo "$sdks $applications mountpoint snapshots" ;;
         nginx) echo "proxied boto3 mc javascript minio-py" ;;
         *) echo "$sdks" ;;
         esac

@@ -9,6 +9,6 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source "$here/nodes.sh"
 
 work_with_cluster
-export S3_NODES="${NODES[*]}" S3_KILL=$work/kill
+export S3_NODES="${NODES[*]}" S3_KILL=$work/kill NODE_BINARY=$cluster_binary
 run_with_kills "$S3_KILL" "${CLIENTS_DIR:-$HOME/.cache/entangle-clients}/tables/bin/python" -B "$here/tables/main.py" "$@"
 stop_cluster

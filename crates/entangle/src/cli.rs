@@ -13,6 +13,7 @@ mod identity;
 mod mesh;
 #[cfg(test)]
 mod reference;
+pub(crate) mod snapshot;
 mod storage;
 mod targets;
 mod witness;
@@ -127,6 +128,9 @@ pub(crate) enum Command {
     /// Show usage, and set quotas and placement
     #[command(subcommand)]
     Bucket(BucketCommand),
+    /// Take snapshots of a bucket, roll it back, fork it, and prove what it held
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Back up a running node or cluster, or a stopped single node
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it

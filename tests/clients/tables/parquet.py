@@ -1,8 +1,11 @@
 """DuckDB on Parquet files through s3fs: the way that needs no extension to be downloaded."""
 
+import os
+import subprocess
+
 import duckdb
 
-from place import equal, files
+from place import equal, files, node
 
 ROWS = 2_000_000
 
@@ -51,3 +54,23 @@ def check_many_files(bucket):
     table = f"read_parquet('s3://{bucket}/days/*/*.parquet', hive_partitioning = true)"
     equal(connection.execute(f"SELECT count(*), min(id), max(id) FROM {table}").fetchone(), (6000, 0, 5999), "all files")
     equal(connection.execute(f"SELECT count(DISTINCT id) FROM {table} WHERE part = 4").fetchone(), (1000,), "one partition")
+
+
+def check_snapshot(bucket):
+    """A table is queried as it was, through the alias of a bucket snapshot."""
+
+    def snapshot(command):
+        arguments = ["snapshot", command, f"s3://{bucket}", "v1", "--endpoint", node(1)]
+        subprocess.run([os.environ["NODE_BINARY"], *arguments], check=True, stdout=subprocess.DEVNULL)
+
+    connection, place = database(0)
+    for name in "ab":
+        connection.execute(f"COPY (SELECT range AS id FROM range(1000)) TO 's3://{bucket}/{name}.parquet' (FORMAT parquet)")
+    snapshot("create")
+    place.rm(f"{bucket}/a.parquet")
+    connection.execute(f"COPY (SELECT 7 AS id) TO 's3://{bucket}/b.parquet' (FORMAT parquet)")
+    connection, _ = database(2)
+    query = "SELECT count(*), sum(id) FROM 's3://{}/*.parquet'"
+    equal(connection.execute(query.format(f"{bucket}--v1-s3alias")).fetchone(), (2000, 999_000), "the snapshot")
+    equal(connection.execute(query.format(bucket)).fetchone(), (1, 7), "the live bucket")
+    snapshot("delete")

@@ -60,7 +60,8 @@ fn describe(buckets: &[Bucket], console: Console) -> String {
         let size = part(bucket.bytes, bucket.quota.bytes, bytes);
         let objects = part(bucket.objects, bucket.quota.objects, count);
         let public = describe_public(bucket.public.unwrap_or_default(), console);
-        (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{public}"))
+        let retained = bucket.retained_bytes.filter(|len| *len > 0).map(|len| format!("  retained: {}", bytes(len)));
+        (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{}{public}", retained.unwrap_or_default()))
     };
     columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())
 }

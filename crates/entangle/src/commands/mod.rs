@@ -32,6 +32,7 @@ mod rights;
 mod roles;
 mod salvage;
 mod serve;
+mod snapshot;
 mod status;
 mod storage;
 mod targets;
@@ -88,6 +89,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Keys(command) => Box::pin(keys::run(&command, console, environment)).await,
         Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
         Command::Bucket(command) => Box::pin(bucket::run(&command, console, environment)).await,
+        Command::Snapshot(command) => Box::pin(snapshot::run(&command, console, environment)).await,
         Command::Ledger(LedgerCommand::Log(args)) => audit::run(&args, environment).await,
         Command::Cluster(ClusterCommand::RotateKeys(args)) => {
             keys::run_rotate_cluster(&args, console, environment).await

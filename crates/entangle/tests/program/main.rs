@@ -33,6 +33,7 @@ mod restore_bucket;
 mod rotation;
 mod salvage;
 mod serving;
+mod snapshots;
 mod tcp_fallback;
 mod watch;
 mod witness;

@@ -3,6 +3,7 @@
 
 mod regions;
 mod scenes;
+mod snapshot;
 mod story;
 mod world;
 

@@ -49,6 +49,7 @@ pub(super) async fn tell(story: &mut Story, world: &mut World) -> anyhow::Result
     autopilot(story, world).await?;
     detour(story, world).await?;
     lost_cloud(story, world).await?;
+    Box::pin(super::snapshot::tell(story, world)).await?;
     receipts(story, world).await?;
     one_ledger(story, world).await
 }

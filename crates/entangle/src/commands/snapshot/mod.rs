@@ -1,0 +1,201 @@
+//! `entangle snapshot`: the commands that send one change, and the arguments that all share.
+
+pub(super) mod export;
+mod inspect;
+mod proof;
+mod undo;
+pub(super) mod verify;
+
+use std::time::Duration;
+
+use api::snapshots::{Changed, History, HistoryChange, Point};
+use client::Parsed;
+use serde_json::json;
+use types::history::is_snapshot_name;
+
+use crate::cli::snapshot::{BucketArgs, CreateArgs, NamedArgs, SealArgs, SnapshotCommand};
+use crate::console::{Console, Report, counted, escaped};
+use crate::exit::{Exit, Failure};
+use crate::remote::Remote;
+use crate::settings::Environment;
+use crate::when;
+
+/// The longest pause between two requests while a command waits for background work.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+pub(super) async fn run(
+    command: &SnapshotCommand,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let (target, change, text) = match command {
+        SnapshotCommand::Create(args) => return create(args, environment).await,
+        SnapshotCommand::List(args) => return inspect::list(args, console, environment).await,
+        SnapshotCommand::Diff(args) => return inspect::diff(args, console, environment).await,
+        SnapshotCommand::Rollback(args) => return undo::rollback(args, console, environment).await,
+        SnapshotCommand::Restore(args) => return undo::restore(args, console, environment).await,
+        SnapshotCommand::Fork(args) => return undo::fork(args, environment).await,
+        SnapshotCommand::Detach(args) => return undo::detach(args, environment).await,
+        SnapshotCommand::Seal(args) => return seal(args, console, environment).await,
+        SnapshotCommand::Export(args) => return Box::pin(export::run(args, console, environment)).await,
+        SnapshotCommand::Verify(args) => return verify::run(args, console, environment),
+        SnapshotCommand::Delete(NamedArgs { target, name }) => {
+            (target, HistoryChange::Delete { name: name.clone() }, format!("Deleted the snapshot {name}."))
+        }
+        SnapshotCommand::Unseal(NamedArgs { target, name }) => {
+            (target, HistoryChange::Unseal { name: name.clone() }, format!("The snapshot {name} is not sealed."))
+        }
+        SnapshotCommand::Retain(args) => {
+            let (NamedArgs { target, name }, until_ms) = (&args.snapshot, when::future("until", &args.until)?);
+            let text = format!("Nobody can delete the snapshot {name} before {}.", when::format(until_ms));
+            (target, HistoryChange::Retain { name: name.clone(), until_ms }, text)
+        }
+        SnapshotCommand::Schedule(args) => match args.every.zip(args.keep) {
+            Some((every, keep)) => {
+                let every_s = every.as_secs();
+                let text = format!("A snapshot is taken every {}, and the newest {keep} are kept.", period(every_s));
+                (&args.target, HistoryChange::Schedule { every_s, keep }, text)
+            }
+            None => (&args.target, HistoryChange::Unschedule {}, "The bucket has no schedule.".to_owned()),
+        },
+        SnapshotCommand::Window(args) => {
+            let keep_s = args.keep.map_or(0, |keep| keep.as_secs());
+            let text = match keep_s {
+                0 => "The bucket has no history window.".to_owned(),
+                _ => format!("From now on, the bucket keeps {} of history.", period(keep_s)),
+            };
+            (&args.target, HistoryChange::Window { keep_s }, text)
+        }
+    };
+    let changed = Bucket::open(target, environment)?.change(&change).await?;
+    Ok(Report::done(changed.into_json(), text))
+}
+
+/// A bucket at a node.
+struct Bucket<'a> {
+    remote: Remote,
+    name: &'a str,
+}
+
+impl<'a> Bucket<'a> {
+    fn open(args: &'a BucketArgs, environment: &Environment) -> Result<Self, Failure> {
+        Ok(Self { remote: Remote::open(&args.remote, environment)?, name: &args.bucket })
+    }
+
+    async fn change(&self, change: &HistoryChange) -> Result<Parsed<Changed>, Failure> {
+        self.remote.request(|api| api.change_history(self.name, change)).await
+    }
+
+    /// Reads the history until `is_done` returns something.
+    async fn wait_for<T>(&self, mut is_done: impl FnMut(History) -> Result<Option<T>, Failure>) -> Result<T, Failure> {
+        let mut pause = Duration::from_millis(20);
+        loop {
+            if let Some(done) = is_done(self.remote.request(|api| api.history(self.name)).await?.into_inner())? {
+                return Ok(done);
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(POLL_INTERVAL_MAX);
+        }
+    }
+}
+
+async fn create(args: &CreateArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let retain_until_ms = args.retain.as_deref().map(|text| when::future("retain", text)).transpose()?;
+    if !is_snapshot_name(&args.name) {
+        return Err(Failure::usage(format!(
+            "{:?} is not a snapshot name; use up to 63 lower-case letters and digits, with single dots or hyphens \
+             between them",
+            args.name
+        ))
+        .into());
+    }
+    let bucket = Bucket::open(&args.target, environment)?;
+    let changed = bucket.change(&HistoryChange::Create { name: args.name.clone(), retain_until_ms }).await?;
+    let alias = escaped(changed.alias.as_deref().unwrap_or_default());
+    let text = format!("Took the snapshot {} of s3://{}. S3 clients read it as s3://{alias}", args.name, bucket.name);
+    Ok(Report::done(changed.into_json(), text))
+}
+
+async fn seal(args: &SealArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let (bucket, name) = (Bucket::open(&args.snapshot.target, environment)?, &args.snapshot.name);
+    bucket.change(&HistoryChange::Seal { name: name.clone() }).await?;
+    if args.no_wait {
+        let text = format!("The members are sealing {name}; `entangle snapshot list` shows when they agree.");
+        return Ok(Report::done(json!({ "bucket": bucket.name, "snapshot": name, "sealed": false }), text));
+    }
+    let members = bucket.remote.request(|api| api.members()).await?.into_inner().members;
+    let proof = bucket.wait_for(|history| {
+        let seal = history.snapshots.into_iter().find(|found| found.name == *name).and_then(|found| found.seal);
+        let seal = seal.ok_or_else(|| Failure::new(Exit::NotFound, format!("{name} was deleted or unsealed")))?;
+        if seal.proof.is_none() && seal.attested_by == members {
+            return Err(Failure::failed(format!(
+                "the members disagree on the contents of {name}; check each with `entangle ledger verify`"
+            )));
+        }
+        Ok(seal.proof)
+    });
+    let proof = proof.await?;
+    let text = format!(
+        "{} {name} of s3://{} holds {}, with the root {}.\nExport it with: entangle snapshot export s3://{1} {name} DIR",
+        console.style.good("Sealed."),
+        bucket.name,
+        counted(proof.objects, "object", "objects"),
+        escaped(&proof.root),
+    );
+    let (objects, root) = (proof.objects, proof.root);
+    let json = json!({ "bucket": bucket.name, "snapshot": name, "sealed": true, "objects": objects, "root": root });
+    Ok(Report::done(json, text))
+}
+
+/// A snapshot name stands for the snapshot, even if it looks like a date or a duration. `@` marks a time.
+fn parse_point(text: &str) -> Result<Point, Failure> {
+    if is_snapshot_name(text) {
+        return Ok(Point::Snapshot(text.to_owned()));
+    }
+    let time = when::past("", text.strip_prefix('@').unwrap_or(text));
+    time.map(Point::TimeMs).map_err(|_| {
+        Failure::usage(format!(
+            "{text:?} is neither a snapshot name nor a time; write a time like 2027-01-31T09:00:00Z, or @15m for 15 \
+             minutes ago"
+        ))
+    })
+}
+
+fn describe_point(point: &Point) -> String {
+    match point {
+        Point::Snapshot(name) => format!("the snapshot {name}"),
+        Point::TimeMs(ms) => when::format(*ms),
+    }
+}
+
+/// The bucket and the rest of `s3://BUCKET[/PREFIX]`.
+fn split_objects(text: &str) -> Result<(&str, &str), Failure> {
+    let rest = text.strip_prefix("s3://").unwrap_or(text);
+    Some(rest.split_once('/').unwrap_or((rest, "")))
+        .filter(|(bucket, _)| !bucket.is_empty())
+        .ok_or_else(|| Failure::usage(format!("{text:?} names no bucket; write it as s3://BUCKET/PREFIX")))
+}
+
+/// Seconds in the largest unit that divides them.
+fn period(seconds: u64) -> String {
+    let units = [(86_400, "d"), (3600, "h"), (60, "m")];
+    let (len, unit) = units.into_iter().find(|(len, _)| seconds.is_multiple_of(*len)).unwrap_or((1, "s"));
+    format!("{}{unit}", seconds / len)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_wins_over_a_time() {
+        for name in ["v1", "15m", "2027-01-31"] {
+            assert_eq!(parse_point(name).unwrap(), Point::Snapshot(name.to_owned()));
+        }
+        assert_eq!(parse_point("1970-01-01T00:00:01.250Z").unwrap(), Point::TimeMs(1250));
+        assert_eq!(parse_point("@1970-01-02").unwrap(), Point::TimeMs(86_400_000));
+        assert!(matches!(parse_point("@15m").unwrap(), Point::TimeMs(ms) if ms < when::now_ms()));
+        assert_eq!(parse_point("V1").unwrap_err().exit, Exit::Usage);
+    }
+}

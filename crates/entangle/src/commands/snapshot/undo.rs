@@ -1,0 +1,97 @@
+//! `entangle snapshot rollback`, `restore`, `fork` and `detach`
+
+use api::snapshots::{HistoryChange, RestoreRequest, Scope};
+use serde_json::json;
+
+use super::{Bucket, describe_point, parse_point, split_objects};
+use crate::cli::snapshot::{DetachArgs, ForkArgs, RestoreArgs, RollbackArgs};
+use crate::console::{Console, Report, counted, escaped};
+use crate::exit::Failure;
+use crate::progress::Progress;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+pub(super) async fn rollback(
+    args: &RollbackArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let (bucket, at) = (Bucket::open(&args.target, environment)?, parse_point(&args.point)?);
+    let (name, point) = (bucket.name, describe_point(&at));
+    if !args.yes && !console.confirm(&format!("Make every object of s3://{name} what it was at {point}?")) {
+        return Err(Failure::usage(format!(
+            "nothing was changed; `entangle snapshot diff` shows what a rollback of s3://{name} would undo, and --yes \
+             confirms it"
+        ))
+        .into());
+    }
+    let changed = bucket.change(&HistoryChange::Rollback { at, keep_lifecycle: args.keep_lifecycle }).await?;
+    let undo = escaped(changed.snapshot.as_deref().unwrap_or_default());
+    let mut text =
+        format!("Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}\n");
+    if !changed.disabled_rules.is_empty() {
+        let rules = escaped(&changed.disabled_rules.join(", "));
+        text.push_str(&format!("Disabled the lifecycle rules that were set since: {rules}\n"));
+    }
+    if !changed.newer_settings.is_empty() {
+        let (warning, settings) = (console.style.bad("Review"), escaped(&changed.newer_settings.join(", ")));
+        text.push_str(&format!("{warning} these settings, which changed since and were not rolled back: {settings}\n"));
+    }
+    if args.wait {
+        wait_until_independent(&bucket).await?;
+    }
+    Ok(Report::done(changed.into_json(), text))
+}
+
+pub(super) async fn restore(args: &RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let (bucket, key) = split_objects(&args.objects)?;
+    let is_prefix = args.recursive || key.is_empty() || key.ends_with('/');
+    let scope = if is_prefix { Scope::Prefix(key.to_owned()) } else { Scope::Key(key.to_owned()) };
+    let mut request = RestoreRequest { at: parse_point(&args.point)?, scope, delete: args.delete, after: None };
+    let remote = Remote::open(&args.remote, environment)?;
+    let (mut written, mut deleted, mut progress) = (0, 0, Progress::new(&console));
+    loop {
+        let page = remote.request(|api| api.restore(bucket, &request)).await.map_err(|mut failure| {
+            if request.after.is_some() {
+                failure.sentence.push_str("; some objects may be restored already, and the same command resumes");
+            }
+            failure
+        })?;
+        (written, deleted) = (written + page.written, deleted + page.deleted);
+        progress.show("restoring", written + deleted, 0, false);
+        request.after = page.into_inner().next;
+        if request.after.is_none() {
+            break;
+        }
+    }
+    let point = describe_point(&request.at);
+    let text = match (written, deleted) {
+        (0, 0) => format!("Nothing had to be restored from {point}."),
+        (_, 0) => format!("Restored {} from {point}.", counted(written, "object", "objects")),
+        _ => format!("Restored {} from {point}, and deleted {deleted}.", counted(written, "object", "objects")),
+    };
+    Ok(Report::done(json!({ "bucket": bucket, "written": written, "deleted": deleted }), text))
+}
+
+pub(super) async fn fork(args: &ForkArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let (source, at) = (&args.source.bucket, parse_point(&args.point)?);
+    let text = format!("Created s3://{} as a fork of s3://{source} at {}.", args.fork, describe_point(&at));
+    let fork = Bucket { remote: Remote::open(&args.source.remote, environment)?, name: &args.fork };
+    Ok(Report::done(fork.change(&HistoryChange::Fork { source: source.clone(), at }).await?.into_json(), text))
+}
+
+pub(super) async fn detach(args: &DetachArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let bucket = Bucket::open(&args.target, environment)?;
+    let changed = bucket.change(&if args.drop { HistoryChange::Drop {} } else { HistoryChange::Detach {} }).await?;
+    let text = if args.no_wait && !args.drop {
+        format!("s3://{} is being detached; `entangle snapshot list` shows when that has finished.", bucket.name)
+    } else {
+        wait_until_independent(&bucket).await?;
+        format!("s3://{} no longer depends on its source.", bucket.name)
+    };
+    Ok(Report::done(changed.into_json(), text))
+}
+
+async fn wait_until_independent(bucket: &Bucket<'_>) -> Result<(), Failure> {
+    bucket.wait_for(|history| Ok(history.base.is_none().then_some(()))).await
+}
