@@ -43,6 +43,7 @@ use types::identity::ClusterRight;
 
 use crate::limits::{CONSOLE_REQUEST_LEN_MAX, SIGN_IN_LEN_MAX};
 use guard::Proof;
+pub(crate) use relay::FromConsole;
 pub use relay::Relay;
 use sessions::Sessions;
 use throttle::Throttle;

@@ -13,6 +13,10 @@ use s3wire::forwarded::Forwarded;
 /// Serves a request as the S3 port does.
 pub type Relay = dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
 
+/// Marks a request that this node's own console has passed on. Unlike a gateway, it cannot have meant another node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FromConsole;
+
 /// Carries a 404 inside a 200. A setting that is absent is a normal result, and browsers log every 404 as an error.
 const STATUS_HEADER: &str = "x-console-status";
 const REQUEST_HEADERS: [&str; 6] =
@@ -77,6 +81,7 @@ async fn pass_on(
     // The console's own host name could be read as a bucket.
     head.headers.insert(header::HOST, HeaderValue::from_static("localhost"));
     head.extensions.insert(Forwarded { offer: None, client: None, is_secure, allows_administration: true });
+    head.extensions.insert(FromConsole);
     head.extensions.insert(signed_in);
     let mut response = service(Request::from_parts(head, body)).await;
     let kept = filtered(response.headers(), |name| RESPONSE_HEADERS.contains(&name));

@@ -38,6 +38,7 @@ use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 use types::Epoch;
 
+use crate::console::FromConsole;
 use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
@@ -293,7 +294,10 @@ impl NativeRoutes {
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
             (Method::GET, Route::Disks) => self.list_disks(),
-            (Method::POST, Route::Disks) => Box::pin(self.change_disk(&context, forwarded.is_some())).await,
+            (Method::POST, Route::Disks) => {
+                let is_forwarded = forwarded.is_some() && request.extensions.get::<FromConsole>().is_none();
+                Box::pin(self.change_disk(&context, is_forwarded)).await
+            }
             (Method::GET, Route::Targets) => self.list_targets(),
             (Method::POST, Route::Targets) => Box::pin(self.change_target(&context)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,

@@ -93,6 +93,16 @@ async fn a_session_has_exactly_the_rights_of_its_key_while_the_key_lasts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_a_disk_reaches_the_node_of_the_console() {
+    let (server, _admin) = Server::with_bucket().await;
+    let browser = Browser::new(&server).sign_in(ADMIN).await;
+    let drain = json!({ "drain": { "path": "/no/such/disk" } });
+    let response = browser.post("/api?/_entangle/v1/disks", drain).await;
+    assert_eq!(response.element("Code"), "NoSuchDisk", "{}", response.text());
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_needs_the_cookie_the_token_and_the_origin() {
     let server = Server::start().await;
     let (browser, other) = (Browser::new(&server).sign_in(ADMIN).await, Browser::new(&server).sign_in(ADMIN).await);
