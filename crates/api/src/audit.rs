@@ -56,6 +56,18 @@ pub struct LogEntry {
     pub etag: Option<String>,
     /// Why the command was refused.
     pub refusal: Option<String>,
+    /// Present if an import made the change. Added in 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub import: Option<LogImport>,
+}
+
+/// The version in the source of an import.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LogImport {
+    /// Its version ID, which may be `null`.
+    pub source_version_id: String,
+    /// Its `Last-Modified`, as the importer stated it.
+    pub modified_ms: u64,
 }
 
 open_enum! {

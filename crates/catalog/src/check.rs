@@ -18,7 +18,7 @@ use types::object::{Body, Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, P
 use types::transaction::{Operation, Transact};
 
 use crate::logic::principal_len_max;
-use crate::{content, lifecycle};
+use crate::{content, import, lifecycle};
 
 type Checked = Result<(), Refusal>;
 
@@ -124,6 +124,7 @@ fn transaction(transact: &Transact) -> Checked {
         let conditions = match operation {
             Operation::Put(request) => {
                 put(request)?;
+                ensure(request.attributes.imported.is_none(), "a transaction cannot import")?;
                 if let Body::Inline(bytes) = &request.body {
                     len += bytes.len();
                 }
@@ -281,11 +282,12 @@ fn metadata(metadata: &Metadata) -> Checked {
 
 fn attributes(attributes: &Attributes) -> Checked {
     tags(&attributes.tags)?;
+    attributes.imported.as_deref().map_or(Ok(()), import::check_imported)?;
     whole_checksum(attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()))?;
     retention(attributes.retention)
 }
 
-fn retention(retention: Option<Retention>) -> Checked {
+pub(crate) fn retention(retention: Option<Retention>) -> Checked {
     let fits = retention.is_none_or(|retention| retention.until_ms <= RETAIN_UNTIL_MS_MAX);
     ensure(fits, "an object is kept until the year 9999 at the latest")
 }
@@ -331,6 +333,7 @@ fn object_change(change: &ObjectChange) -> Checked {
         ObjectChange::Tags(given) => tags(given),
         ObjectChange::Retention { retention: given, .. } => retention(*given),
         ObjectChange::LegalHold(_) | ObjectChange::Acl(_) => Ok(()),
+        ObjectChange::Import(change) => import::check_change(change),
     }
 }
 
@@ -362,6 +365,7 @@ fn copy(copy: &CopyObject) -> Checked {
     key(&copy.source.key)?;
     copy.metadata.as_ref().map_or(Ok(()), metadata)?;
     attributes(&copy.attributes)?;
+    ensure(copy.attributes.imported.is_none(), "a copy cannot import")?;
     ensure(copy.attributes.customer_key.is_none(), "a copy that shares its body cannot have a customer's key")?;
     ensure(
         copy.replaces_tags || copy.attributes.tags.is_empty(),

@@ -24,14 +24,14 @@ pub(crate) fn judge(condition: &Condition, current: Option<&ObjectRow>) -> Resul
     let holds = condition.if_match.as_ref().is_none_or(|tags| matches(tags, row))
         && condition.if_none_match.as_ref().is_none_or(|tags| !matches(tags, row))
         && condition.if_size.is_none_or(|len| len == row.len)
-        && condition.if_modified_at.is_none_or(|secs| secs == row.order.timestamp.unix_secs());
+        && condition.if_modified_at.is_none_or(|secs| secs == row.modified_ms() / 1000);
     if holds { Ok(()) } else { Err(Refusal::PreconditionFailed) }
 }
 
 /// Judges the condition on the source of a copy. An entity tag, where given, outweighs the time of the same
 /// sense (RFC 9110, section 13.2.2).
 pub(crate) fn judge_source(condition: &Condition, source: &ObjectRow) -> Result<(), Refusal> {
-    let modified = source.order.timestamp.unix_secs();
+    let modified = source.modified_ms() / 1000;
     let wanted = match &condition.if_match {
         Some(tags) => matches(tags, source),
         None => condition.if_unmodified_since.is_none_or(|since| modified <= since),

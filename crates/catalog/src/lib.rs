@@ -17,6 +17,7 @@ mod fact;
 mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod import;
 pub mod lifecycle;
 mod lock;
 mod logic;

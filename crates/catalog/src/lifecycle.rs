@@ -84,7 +84,7 @@ pub fn expiry<'r>(lifecycle: &'r Lifecycle, subject: &Subject<'_>) -> Option<Exp
 /// The same for the current version of a key, if it is no delete marker.
 #[must_use]
 pub fn expiry_of_current<'r>(lifecycle: &'r Lifecycle, key: &str, row: &ObjectRow) -> Option<Expiry<'r>> {
-    let stage = Stage::Current { written: row.order.timestamp };
+    let stage = Stage::Current { written: row.modified() };
     expiry(lifecycle, &subject(key, row, stage)).filter(|_| !row.marker)
 }
 

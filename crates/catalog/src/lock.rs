@@ -33,7 +33,8 @@ pub(crate) fn of_new(rule: Option<LockRule>, mut given: Attributes, now: Timesta
         let is_locked = given.retention.is_some() || given.legal_hold.is_some();
         return if is_locked { Err(Refusal::NoObjectLock) } else { Ok(given) };
     };
-    if given.retention.is_none() {
+    // An imported version has exactly the retention that it had in the source.
+    if given.retention.is_none() && given.imported.is_none() {
         given.retention = rule.default.map(|default| Retention {
             mode: default.mode,
             until_ms: now.unix_ms().saturating_add(default.period.days().saturating_mul(DAY_MS)),

@@ -24,6 +24,7 @@ use types::{OrderKey, Outcome, Refusal, Timestamp};
 
 use types::limits::PLACEMENT_AGE_NS_MAX;
 
+pub(crate) use self::object::marker;
 use crate::draft::Draft;
 use crate::execute::{Run, Stop};
 use crate::lock;
@@ -71,7 +72,10 @@ fn bucket_row(draft: &Draft<'_>, name: &str) -> Result<BucketRow, Stop> {
 
 /// The attributes that a new version gets, of those that a client names now.
 fn named_attributes(bucket: &BucketRow, given: &Attributes, now: Timestamp) -> Result<Attributes, Refusal> {
-    lock::is_ahead(given.retention, now)?;
+    // An import keeps a retention that has ended.
+    if given.imported.is_none() {
+        lock::is_ahead(given.retention, now)?;
+    }
     attributes(bucket, given, now)
 }
 

@@ -16,7 +16,7 @@ use types::object::{
 };
 use types::state::ReadError;
 use types::storage::{Rule, VaultSpec, VaultState};
-use types::{OrderKey, ReplicaId};
+use types::{OrderKey, ReplicaId, Timestamp};
 
 pub use key::{BODY_KEY_LEN, body_key};
 
@@ -408,9 +408,12 @@ pub struct ObjectRow {
 }
 
 impl ObjectRow {
-    /// The ETag, without quotes: MD5, with `-N` for an object of `N` parts.
+    /// The ETag, without quotes: MD5, with `-N` for an object of `N` parts. An imported version keeps that of its source.
     #[must_use]
     pub fn etag(&self) -> String {
+        if let Some(etag) = self.attributes.imported.as_ref().and_then(|imported| imported.etag.as_ref()) {
+            return etag.clone();
+        }
         let hash = hex(&self.md5);
         if self.parts == 0 { hash } else { format!("{hash}-{}", self.parts) }
     }
@@ -433,10 +436,24 @@ impl ObjectRow {
         (!self.null).then_some(self.order)
     }
 
-    /// When it was written, in unix milliseconds.
+    /// The ID of an imported version in its source, which may be `null`.
+    #[must_use]
+    pub fn source_version(&self) -> Option<&str> {
+        Some(self.attributes.imported.as_ref()?.origin.version.as_deref().unwrap_or("null"))
+    }
+
+    /// Its `Last-Modified`, in unix milliseconds: when it was written, here or in the source of an import.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
-        self.order.timestamp.unix_ms()
+        let imported = self.attributes.imported.as_ref();
+        imported.map_or_else(|| self.order.timestamp.unix_ms(), |imported| imported.origin.modified_ms)
+    }
+
+    /// The same as a timestamp. Lifecycle rules count from it.
+    pub(crate) fn modified(&self) -> Timestamp {
+        let imported = self.attributes.imported.as_ref();
+        imported
+            .map_or(self.order.timestamp, |imported| Timestamp(imported.origin.modified_ms.saturating_mul(1_000_000)))
     }
 
     /// The key of its inline bytes in [`types::state::Table::Bodies`], if they are there.

@@ -13,6 +13,7 @@ use types::state::{ReadError, Table};
 
 use crate::draft::Draft;
 use crate::execute::Stop;
+use crate::import;
 use crate::lock::Removal;
 use crate::rows::{BodyAt, ObjectRow, PartRow, Row, body_key, key};
 
@@ -62,19 +63,24 @@ pub(crate) fn write(
     let replacement = Removal { now: new.order.timestamp, bypass: false };
     new.null = versioning != Versioning::Enabled;
     new.null_below = None;
+    let mut replaced = None;
     if let Some(current) = current {
         if new.null && current.null {
             replacement.check(&current.attributes)?;
             remove_bytes(draft, &current)?;
+            replaced = Some(current);
         } else {
             let below = if current.null { Some(current.order) } else { current.null_below };
             if let Some(order) = below.filter(|_| new.null) {
-                remove_below(draft, name, order, replacement)?;
+                replaced = remove_below(draft, name, order, replacement)?;
             } else {
                 new.null_below = below;
             }
             demote(draft, name, current);
         }
+    }
+    if let Some(replaced) = replaced.filter(|_| new.attributes.imported.is_none()) {
+        import::note_removal(draft, name, &replaced)?;
     }
     draft.put_row(key::object(name.bucket, name.key), &new);
     Ok(())
@@ -89,7 +95,9 @@ pub(crate) fn remove(
     removal: Removal,
 ) -> Result<(), Stop> {
     if version != current.order {
-        remove_below(draft, name, version, removal)?;
+        if let Some(removed) = remove_below(draft, name, version, removal)? {
+            import::note_removal(draft, name, &removed)?;
+        }
         if current.null_below == Some(version) {
             current.null_below = None;
             draft.put_row(key::object(name.bucket, name.key), &current);
@@ -97,6 +105,7 @@ pub(crate) fn remove(
         return Ok(());
     }
     removal.check(&current.attributes)?;
+    import::note_removal(draft, name, &current)?;
     remove_bytes(draft, &current)?;
     match newest_below(draft, name)? {
         None => draft.delete(Table::Catalog, key::object(name.bucket, name.key)),
@@ -107,6 +116,14 @@ pub(crate) fn remove(
         }
     }
     Ok(())
+}
+
+/// Stores a version whose attributes have changed. `current` names the current version of the key.
+pub(crate) fn replace(draft: &mut Draft<'_>, name: Name<'_>, current: OrderKey, row: &ObjectRow) {
+    let is_current = row.order == current;
+    let place =
+        if is_current { key::object(name.bucket, name.key) } else { key::version(name.bucket, name.key, row.order) };
+    draft.put_row(place, row);
 }
 
 /// Whether the key has more than its current version.
@@ -128,14 +145,20 @@ fn newest_below(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, 
     found.transpose()
 }
 
-fn remove_below(draft: &mut Draft<'_>, name: Name<'_>, order: OrderKey, removal: Removal) -> Result<(), Stop> {
+fn remove_below(
+    draft: &mut Draft<'_>,
+    name: Name<'_>,
+    order: OrderKey,
+    removal: Removal,
+) -> Result<Option<ObjectRow>, Stop> {
     let place = key::version(name.bucket, name.key, order);
-    if let Some(row) = draft.row::<ObjectRow>(&place)? {
+    let found = draft.row::<ObjectRow>(&place)?;
+    if let Some(row) = &found {
         removal.check(&row.attributes)?;
-        remove_bytes(draft, &row)?;
+        remove_bytes(draft, row)?;
         draft.delete(Table::Catalog, place);
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Removes what holds, or refers to, the bytes of a version.

@@ -88,7 +88,8 @@ impl Kind {
             // The ledger keeps only a hash of a long command, and only tags can be that long.
             ChangeKind::Attributes => match change.attribute.unwrap_or("tags") {
                 "tags" if change.removes_tags => UNTAG,
-                "tags" => TAG,
+                // An import replaces the tags and locks together.
+                "tags" | "import" => TAG,
                 "retention" => RETENTION,
                 "legal-hold" => LEGAL_HOLD,
                 _ => ACL,

@@ -79,8 +79,12 @@ pub(crate) fn mode_text(mode: RetentionMode) -> &'static str {
     }
 }
 
-/// Whether a new object will be locked, by its own attributes or by the bucket's default retention.
+/// Whether a new object needs a checksum because it will be locked, by its own attributes or by the bucket's default retention. An
+/// import is checked against the source's ETag instead.
 pub(crate) fn locks(attributes: &Attributes, bucket: &BucketRow) -> bool {
+    if attributes.imported.is_some() {
+        return false;
+    }
     let by_default = bucket.lock.is_some_and(|rule| rule.default.is_some());
     attributes.retention.is_some() || attributes.legal_hold.is_some() || by_default
 }
@@ -108,9 +112,12 @@ pub(crate) fn hold_status(hold: bool) -> ObjectLockLegalHoldStatus {
 }
 
 impl S3Api {
-    /// Adds the ACL and the storage class that a write asks for to the attributes of its object.
+    /// Adds the ACL and the storage class that a write asks for to the attributes of its object. An import brings its own tags and locks.
     pub(crate) fn attributes(&self, call: &mut Call, given: Attributes) -> S3Result<Attributes> {
         let storage_class = storage_class::of_headers(&call.headers)?;
+        let imported = s3wire::import::of_headers(&call.headers)?;
+        call.is_import = imported.is_some();
+        let given = imported.unwrap_or(given);
         Ok(Attributes { acl: self.object_acl(call.take_acl()), storage_class, ..given })
     }
 

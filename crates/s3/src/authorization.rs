@@ -32,6 +32,9 @@ impl S3Api {
     pub(crate) async fn authorize_write(&self, call: &Call) -> S3Result<Vec<AccessVersion>> {
         let permission = call.context.permission()?;
         let mut versions = self.authorizer.identities.versions(&permission.caller)?;
+        if call.is_import {
+            self.authorizer.expect_cluster_right(&call.context, Action::Administer)?;
+        }
         for permission in
             [permission].into_iter().chain(&call.others).filter(|permission| !permission.actions.is_empty())
         {

@@ -23,6 +23,8 @@ pub(crate) struct Call {
     pub(crate) fingerprint: Option<[u8; 32]>,
     /// The second write of a request, which must not reuse the request ID.
     pub(crate) is_follow_up: bool,
+    /// The write makes an imported version, or a part of one. That needs an administrator.
+    pub(crate) is_import: bool,
 }
 
 impl Call {
@@ -45,6 +47,7 @@ impl Call {
             publishes: Publishes::Nothing,
             fingerprint: None,
             is_follow_up: false,
+            is_import: false,
         })
     }
 

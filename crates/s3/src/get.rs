@@ -63,6 +63,8 @@ pub(crate) struct Read<'a> {
     pub(crate) wants_body: bool,
 }
 
+const SOURCE_VERSION: HeaderName = HeaderName::from_static(s3wire::import::SOURCE_VERSION_HEADER);
+
 /// The stored headers that a request can replace in its response, besides `Expires`.
 const OVERRIDDEN: [HeaderName; 5] = [
     header::CONTENT_TYPE,
@@ -170,6 +172,7 @@ impl S3Api {
         headers.etag(&row.etag())?;
         headers.set(header::LAST_MODIFIED, &[&dates::http_bytes(modified)])?;
         headers.set(ORDER_HEADER, &[row.order.to_hex().as_bytes()])?;
+        headers.optional(SOURCE_VERSION, row.source_version())?;
         headers.stored(&row.metadata)?;
         for (name, value) in OVERRIDDEN.into_iter().zip(read.overrides) {
             let invalid = |_| s3_error!(InvalidRequest, "A response-* parameter is not a valid header value.");

@@ -349,6 +349,8 @@ impl S3Api {
         upload: &Attributes,
         is_encrypted: bool,
     ) -> S3Result<()> {
+        // Otherwise anyone who may write could finish an abandoned import with other bytes, and so choose an object's date.
+        call.is_import = upload.imported.is_some();
         call.acl.take_if(|acl| self.object_acl(*acl) == upload.acl);
         if asks_encryption && !is_encrypted {
             return Err(s3_error!(InvalidArgument, "The upload was started without x-amz-server-side-encryption."));

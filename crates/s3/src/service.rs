@@ -8,6 +8,7 @@ use http::{HeaderMap, Uri};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::service::S3ServiceBuilder;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
+use s3wire::forwarded::Forwarded;
 use s3wire::names::BucketNames;
 
 use crate::quota::Growth;
@@ -34,6 +35,8 @@ impl S3Access for AccessCheck {
     async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result<()> {
         let context = request.extensions_mut().get::<Arc<RequestContext>>().cloned();
         let context = context.ok_or_else(|| s3_error!(InternalError, "request without context"))?;
+        let forwarded = request.extensions_mut().get::<Forwarded>().copied();
+        s3wire::import::refuse_through_gateway(request.headers(), forwarded.as_ref())?;
         let (operation, path) = (request.s3_op().name(), request.s3_path());
         refuse_subresources(operation, request.uri())?;
         // So that metrics and the access log name the operation of a refused request too.

@@ -70,6 +70,7 @@ fn is_everyday(name: &str, value: &HeaderValue) -> bool {
         Some("checksum-mode" | "checksum-crc32" | "checksum-crc32c" | "checksum-crc64nvme" | "checksum-sha256") => {
             is_printable(value)
         }
+        Some("entangle-import") => true,
         Some("decoded-content-length") => (1..19).contains(&value.len()) && value.iter().all(u8::is_ascii_digit),
         // `=?` may begin an encoded word.
         Some(rest) if rest.starts_with("meta-") => {
@@ -91,7 +92,10 @@ impl S3Api {
     ) -> Response<Body> {
         let SimpleRequest { operation, bucket, key } = request;
         context.set_operation(operation);
-        let Parts { method, uri, headers, .. } = head;
+        let Parts { method, uri, headers, extensions, .. } = head;
+        if let Err(error) = s3wire::import::refuse_through_gateway(&headers, extensions.get()) {
+            return of_error(error);
+        }
         let routed = RoutedHead {
             operation,
             method: &method,

@@ -11,6 +11,7 @@ pub mod error;
 pub mod error_fields;
 pub mod forwarded;
 pub mod host;
+pub mod import;
 pub mod limits;
 pub mod names;
 pub mod outcome;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::command::VersionSelector;
+use crate::import::{ImportChange, Imported};
 use crate::lifecycle::Lifecycle;
 use crate::notify;
 use crate::object::{Checksum, Salt, cbor_bytes};
@@ -35,6 +36,9 @@ pub struct Attributes {
     /// Present if its bytes are encrypted with a customer's key (SSE-C). From cluster version 5 on.
     #[n(5)]
     pub customer_key: Option<Box<KeyCheck>>,
+    /// Present if it was imported from another store. From cluster version 6 on.
+    #[n(6)]
+    pub imported: Option<Box<Imported>>,
 }
 
 /// The storage class that a client asked for. It is a label: all objects are stored alike.
@@ -188,6 +192,9 @@ pub enum ObjectChange {
     /// Says who may read it.
     #[n(3)]
     Acl(#[n(0)] CannedAcl),
+    /// A step of an import, which names its version itself. From cluster version 6 on.
+    #[n(160)]
+    Import(#[n(0)] Box<ImportChange>),
 }
 
 /// `*` Changes one part of a bucket's configuration.

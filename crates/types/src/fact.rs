@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::OrderKey;
 use crate::attributes::is_default;
+use crate::import::Origin;
 use crate::object::Checksum;
 
 /// What kind of change an entry speaks of. The number is the byte in the entry.
@@ -171,6 +172,9 @@ pub struct FactDetail {
     /// If they are: the checksum of the plain ones, if there is one.
     #[n(16)]
     pub checksum: Option<Checksum>,
+    /// For a change that an import made: the version in the source. From cluster version 6 on.
+    #[n(17)]
+    pub import: Option<Origin>,
 }
 
 /// What a change did to the versions of its key, beyond what the rest of [`FactDetail`] says.

@@ -9,6 +9,7 @@ pub mod command;
 pub mod fact;
 pub mod identity;
 pub mod ids;
+pub mod import;
 pub mod journal;
 pub mod lifecycle;
 pub mod limits;

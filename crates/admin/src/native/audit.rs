@@ -1,6 +1,6 @@
 //! The audit log: ledger entries by bucket, principal and time.
 
-use api::audit::{LogEntry, LogOutcome, LogPage};
+use api::audit::{LogEntry, LogImport, LogOutcome, LogPage};
 use http::{StatusCode, Uri};
 use ledger::Entry;
 use ledger::side::Readable;
@@ -56,6 +56,10 @@ fn describe((index, entry, Readable { bucket, key, detail, .. }): (u64, Entry, R
         length: detail.len,
         etag: detail.etag,
         refusal: detail.refusal,
+        import: detail.import.map(|origin| LogImport {
+            source_version_id: origin.version.unwrap_or_else(|| "null".to_owned()),
+            modified_ms: origin.modified_ms,
+        }),
     }
 }
 

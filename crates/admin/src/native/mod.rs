@@ -6,6 +6,7 @@ mod backup;
 mod check;
 mod disks;
 mod erase;
+mod import;
 mod keys;
 mod members;
 mod objects;
@@ -102,6 +103,7 @@ enum Route<'a> {
     Storage,
     Disks,
     Targets,
+    Import(&'a str),
     Zones,
     Autopilot(&'a str),
     Watch,
@@ -149,6 +151,7 @@ impl<'a> Route<'a> {
                 Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
                 Some(("roles", name)) => Self::Role(name),
                 Some(("quotas", bucket)) => Self::Quota(bucket),
+                Some(("imports", bucket)) => Self::Import(bucket),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -179,6 +182,7 @@ impl<'a> Route<'a> {
             Self::Scrub => "NativeScrub",
             Self::Storage | Self::Disks => "NativeStorage",
             Self::Targets => "NativeTargets",
+            Self::Import(_) => "NativeImport",
             Self::Zones => "NativeZones",
             Self::Autopilot(_) => "NativeAutopilot",
             Self::Watch => "NativeWatch",
@@ -203,7 +207,7 @@ impl<'a> Route<'a> {
             Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
-            Self::Backup | Self::AccessCheck => Right::Administer,
+            Self::Backup | Self::AccessCheck | Self::Import(_) => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -299,6 +303,7 @@ impl NativeRoutes {
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,
+            (_, Route::Import(path)) => Box::pin(self.import(&context, request, path)).await,
             (_, Route::Autopilot(part)) => Box::pin(self.autopilot(&context, request, part)).await,
             (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
             _ => Err(s3_error!(MethodNotAllowed)),

@@ -60,7 +60,7 @@ fn stage(
     (item, expired): (&DeleteItem, &Expired),
     (current, target): (&ObjectRow, &ObjectRow),
 ) -> Result<Stage, Stop> {
-    let written = target.order.timestamp;
+    let written = target.modified();
     if target.order != current.order {
         return noncurrent(draft, name, expired, (current, target));
     }
@@ -87,14 +87,17 @@ fn noncurrent(
     if !falls {
         return Err(refused());
     }
-    let mut newer = 0;
+    // The last one in the list is the next newer version.
+    let (mut newer, mut replaced) = (0, current.modified());
     for order in &expired.newer {
         if *order != current.order {
             let row: Option<ObjectRow> = draft.row(&key::version(name.bucket, name.key, *order))?;
-            newer += usize::from(!row.ok_or_else(refused)?.marker);
+            let row = row.ok_or_else(refused)?;
+            newer += usize::from(!row.marker);
+            replaced = row.modified();
         }
     }
-    Ok(Stage::Noncurrent { replaced: next.timestamp, newer, marker: target.marker })
+    Ok(Stage::Noncurrent { replaced, newer, marker: target.marker })
 }
 
 /// Refuses to drop an upload that the rules let be.

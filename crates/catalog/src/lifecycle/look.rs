@@ -137,6 +137,8 @@ pub struct Walk {
     key: String,
     /// The last version that stays.
     next_newer: Option<OrderKey>,
+    /// When that version was written.
+    replaced: Timestamp,
     /// The newest noncurrent versions that stay and are no delete markers: as many as a rule can ask for.
     newer: Vec<OrderKey>,
     /// The removal of the current version. It comes last: by that version it is told when those below were replaced.
@@ -152,12 +154,12 @@ impl Walk {
         // A delete marker goes by its name, and only if nothing is below it.
         self.top = self.top.take().filter(|item| item.version.is_none());
         let row = &entry.row;
-        let written = row.order.timestamp;
+        let written = row.modified();
         let stage = match (entry.is_latest, self.next_newer) {
             (true, _) if row.marker => Stage::LoneMarker { written },
             (true, _) => Stage::Current { written },
-            (false, Some(next)) => {
-                Stage::Noncurrent { replaced: next.timestamp, newer: self.newer.len(), marker: row.marker }
+            (false, Some(_)) => {
+                Stage::Noncurrent { replaced: self.replaced, newer: self.newer.len(), marker: row.marker }
             }
             // It was the current one when the page before was read, or what was above it is gone. Next time.
             (false, None) => return,
@@ -179,7 +181,7 @@ impl Walk {
             }
             (Some(_), Stage::Noncurrent { .. }) => {}
         }
-        self.next_newer = Some(row.order);
+        (self.next_newer, self.replaced) = (Some(row.order), written);
         let keep_max = usize::try_from(LIFECYCLE_KEEP_MAX).unwrap_or(usize::MAX);
         if !entry.is_latest && !row.marker && self.newer.len() < keep_max {
             self.newer.push(row.order);

@@ -63,6 +63,7 @@ pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket) -> Result<Outcome, St
     crate::notify::set_rules(run, &op.bucket, &[])?;
     super::retained::retain_or_drop(run, &op.bucket, bucket.quota)?;
     run.draft.delete(Table::Catalog, key::bucket(&op.bucket));
+    crate::import::forget_bucket(&mut run.draft, &bucket)?;
     Ok(Outcome::Done)
 }
 

@@ -12,7 +12,7 @@ use crate::execute::{Run, Stop};
 use crate::retry::{self, WindowItem};
 use crate::rows::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow, key};
 use crate::versions::{self, Name};
-use crate::{check, condition, content, fact};
+use crate::{check, condition, content, fact, import};
 
 /// Operation number of a completion, as in the encoding of `Op`.
 const OPERATION: u8 = 9;
@@ -32,12 +32,13 @@ pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) 
     let stored = versions::parts(&run.draft, op.upload)?;
     let chosen = choose(&op.parts, &stored)?;
     let attributes = super::attributes(&bucket, &upload.attributes, run.timestamp)?;
-    let row = ObjectRow { attributes, ..assemble(run, op, &upload, &chosen)? };
+    let mut row = ObjectRow { attributes, ..assemble(run, op, &upload, &chosen)? };
     fact::of_content(fact, &row);
     let name = Name { bucket: &op.bucket, key: &op.key };
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
+    import::admit(&run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
 
     let indexed = |part: &(u16, &PartRow)| IndexedPart {
         number: part.0,
@@ -62,8 +63,9 @@ pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) 
         outcome: outcome.clone(),
     };
     retry::remember_completion(&mut run.draft, completed, marker);
-    fact::tell(fact, run.command, fact::written(bucket.versioning, current.as_ref()));
-    versions::write(&mut run.draft, name, bucket.versioning, current, row)?;
+    let versioning = import::versioning(&bucket, &row);
+    fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
+    versions::write(&mut run.draft, name, versioning, current, row)?;
     Ok(outcome)
 }
 

@@ -7,9 +7,9 @@ use types::state::Table;
 use types::{Outcome, Refusal};
 
 use crate::execute::{Run, Stop};
-use crate::rows::{BucketRow, DocumentRow, LifecycleRow, ObjectRow, key};
+use crate::rows::{BucketRow, DocumentRow, LifecycleRow, key};
 use crate::versions::{self, Name};
-use crate::{fact, lock};
+use crate::{fact, import, lock};
 
 /// Changes a part of a bucket's configuration.
 pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome, Stop> {
@@ -76,9 +76,11 @@ pub(super) fn forget(run: &mut Run<'_>, bucket: &str) {
 /// Changes attributes of a version in its place.
 pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> Result<Outcome, Stop> {
     let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    if let ObjectChange::Import(change) = &op.change {
+        return import::change(run, (op, &bucket), change, fact);
+    }
     let name = Name { bucket: &op.bucket, key: &op.key };
     let current = versions::current(&run.draft, name)?;
-    let is_current = |row: &ObjectRow| current.as_ref().is_some_and(|current| current.order == row.order);
     let mut row = match op.version {
         None => current.clone().filter(|row| !row.marker).ok_or(Refusal::NoSuchKey)?,
         Some(version) => versions::named(&run.draft, name, current.as_ref(), version)?.ok_or(Refusal::NoSuchVersion)?,
@@ -100,12 +102,14 @@ pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> R
             bucket.lock.ok_or(Refusal::NoObjectLock)?;
             row.attributes.legal_hold = Some(*hold);
         }
+        ObjectChange::Import(_) => unreachable!("an import has returned above"),
     }
-    let place =
-        if is_current(&row) { key::object(&op.bucket, &op.key) } else { key::version(&op.bucket, &op.key, row.order) };
+    if let Some(imported) = &mut row.attributes.imported {
+        imported.changed = true;
+    }
+    versions::replace(&mut run.draft, name, current.as_ref().map_or(row.order, |current| current.order), &row);
     let effect = Effect { null: row.null, had_object: current.is_some_and(|row| !row.marker), ..Effect::default() };
     fact::tell(fact, run.command, effect);
-    run.draft.put_row(place, &row);
     Ok(Outcome::Changed(row.selector()))
 }
 

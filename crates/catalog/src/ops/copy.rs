@@ -58,7 +58,6 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
         None => shared(run, order, op, &source)?,
         Some(anew) => written_anew(run, order, op, anew, &source)?,
     };
-    fact::of_content(fact, &content);
     let row = ObjectRow {
         order,
         null: false,
@@ -68,6 +67,7 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
         attributes,
         ..content
     };
+    fact::of_content(fact, &row);
     let mut written = super::object::written(&bucket, &row);
     written.source_version = source.version_id();
     fact::tell(fact, run.command, fact::written(bucket.versioning, current.as_ref()));

@@ -12,7 +12,7 @@ use crate::execute::{Run, Stop};
 use crate::lock::Removal;
 use crate::rows::{BodyAt, BucketRow, ObjectRow};
 use crate::versions::{self, Name};
-use crate::{check, condition, fact, lifecycle};
+use crate::{check, condition, fact, import, lifecycle};
 
 /// Writes an object, at the place of its fact.
 pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
@@ -25,7 +25,7 @@ pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
     encrypted(bucket.encrypted, op.sealed_key.as_ref())?;
     let attributes = super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
     let order = fact.order;
-    let row = ObjectRow {
+    let mut row = ObjectRow {
         order,
         null: false,
         marker: false,
@@ -41,9 +41,10 @@ pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
         encrypted: op.sealed_key.is_some(),
         sealed_key: op.sealed_key.clone(),
     };
-    let written = written(&bucket, &row);
-    fact::tell(fact, run.command, fact::written(bucket.versioning, current.as_ref()));
-    versions::write(&mut run.draft, name, bucket.versioning, current, row)?;
+    import::admit(&run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
+    let (written, versioning) = (written(&bucket, &row), import::versioning(&bucket, &row));
+    fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
+    versions::write(&mut run.draft, name, versioning, current, row)?;
     Ok(written)
 }
 
@@ -55,10 +56,11 @@ pub(super) fn encrypted(needed: bool, key: Option<&SealedKey>) -> Result<(), Ref
 
 /// What the client is told of a row that is about to be written.
 pub(super) fn written(bucket: &BucketRow, row: &ObjectRow) -> Written {
+    let versioning = import::versioning(bucket, row);
     Written {
         order: row.order,
-        version: (bucket.versioning == Versioning::Enabled).then_some(row.order),
-        null_version: bucket.versioning == Versioning::Suspended,
+        version: (versioning == Versioning::Enabled).then_some(row.order),
+        null_version: versioning == Versioning::Suspended,
         etag: row.etag(),
         checksum: row.checksum.clone(),
         modified_ms: row.modified_ms(),
@@ -164,7 +166,8 @@ fn delete_current(
     Ok(DeleteResult { marker: Some(result.order), null_version, ..result })
 }
 
-fn marker(order: OrderKey) -> ObjectRow {
+/// A delete marker.
+pub(crate) fn marker(order: OrderKey) -> ObjectRow {
     ObjectRow {
         order,
         null: false,

@@ -11,6 +11,7 @@ mod encryption;
 mod erasure;
 mod facts;
 mod forwarded;
+mod imports;
 mod lifecycle;
 mod listing;
 mod locks;

@@ -50,5 +50,6 @@ fn line(entry: &LogEntry) -> String {
     let target = if bucket.is_empty() { key } else { format!("s3://{bucket}/{key}") };
     let principal = if entry.principal.is_empty() { "the cluster".to_owned() } else { escaped(&entry.principal) };
     let outcome = if entry.outcome == LogOutcome::Applied { String::new() } else { format!("  ({})", entry.outcome) };
-    format!("{}  {:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms), escaped(&entry.kind))
+    let kind = format!("{}{}", if entry.import.is_some() { "import " } else { "" }, escaped(&entry.kind));
+    format!("{}  {kind:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms))
 }

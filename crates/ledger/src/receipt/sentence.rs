@@ -74,7 +74,17 @@ impl Verified {
             FactOutcome::Refused => " was refused; this",
             FactOutcome::Replayed => " was a retry of an earlier call; this",
         };
-        format!("{action}{}{outcome}", self.content())
+        format!("{action}{}{}{outcome}", self.import(), self.content())
+    }
+
+    /// The version in the source, if an import made the change and that is disclosed.
+    fn import(&self) -> String {
+        let Some(origin) = self.readable.as_ref().and_then(|readable| readable.detail.import.as_ref()) else {
+            return String::new();
+        };
+        let date = Utc(Timestamp(origin.modified_ms.saturating_mul(1_000_000)));
+        let version = Printable(origin.version.as_deref().unwrap_or("null"));
+        format!(" by an import of the source's version {version}, which the importer dated {date},")
     }
 
     /// Length and content digest, if disclosed.

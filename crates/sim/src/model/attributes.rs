@@ -93,6 +93,7 @@ fn change(attributes: &mut Attributes, change: &ObjectChange, has_lock: bool, no
     match change {
         ObjectChange::Tags(tags) => attributes.tags.clone_from(tags),
         ObjectChange::Acl(acl) => attributes.acl = of_object(*acl),
+        ObjectChange::Import(_) => unreachable!("the workload imports nothing"),
         _ if !has_lock => return Err(Refusal::NoObjectLock),
         ObjectChange::LegalHold(hold) => attributes.legal_hold = Some(*hold),
         ObjectChange::Retention { retention, bypass } => {

@@ -159,5 +159,6 @@ fn attribute(change: &ObjectChange) -> &'static str {
         ObjectChange::Retention { .. } => "retention",
         ObjectChange::LegalHold(_) => "legal-hold",
         ObjectChange::Acl(_) => "acl",
+        ObjectChange::Import(_) => "import",
     }
 }
