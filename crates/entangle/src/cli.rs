@@ -10,6 +10,7 @@ mod erase;
 mod evidence;
 mod gateway;
 mod identity;
+mod import;
 mod mesh;
 #[cfg(test)]
 mod reference;
@@ -22,6 +23,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
+pub(crate) use self::import::{CompareMode, ImportArgs};
 pub(crate) use backup::{BackupArgs, BucketRestoreArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
@@ -127,6 +129,8 @@ pub(crate) enum Command {
     /// Show usage, and set quotas and placement
     #[command(subcommand)]
     Bucket(BucketCommand),
+    /// Copy buckets, versions and users from MinIO or another S3 store
+    Import(Box<ImportArgs>),
     /// Back up a running node or cluster, or a stopped single node
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it

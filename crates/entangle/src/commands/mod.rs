@@ -14,6 +14,7 @@ mod erase;
 mod evidence;
 mod folder;
 mod gateway;
+mod import;
 mod join;
 mod keys;
 mod kme;
@@ -92,6 +93,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::RotateKeys(args)) => {
             keys::run_rotate_cluster(&args, console, environment).await
         }
+        Command::Import(args) => Box::pin(import::run(&args, console, environment)).await,
         Command::Backup(args) => Box::pin(backup::run_backup(args, console, environment)).await,
         Command::Restore(args) => Box::pin(backup::run_restore(args, console)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,

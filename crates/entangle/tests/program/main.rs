@@ -22,6 +22,7 @@ mod folders;
 mod gateways;
 mod guide;
 mod identity;
+mod import;
 mod inputs;
 mod keys;
 mod links;

@@ -213,7 +213,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeStorage", "GET $N/disks", "", Monitor, ""),
     ("NativeStorage", "POST $N/disks", "{}", Admin, ""),
     ("NativeStorage", "POST $N/storage", "{}", Admin, ""),
-    ("NativeImport", "GET $N/imports/no-such-bucket/none", "", Admin, ""),
+    ("NativeImport", "GET $N/imports/no-such-bucket", "", Admin, ""),
     ("NativeTargets", "GET $N/targets", "", Monitor, ""),
     ("NativeTargets", "POST $N/targets", "{}", Admin, ""),
     ("NativeAutopilot", "GET $N/autopilot", "", Admin, ""),

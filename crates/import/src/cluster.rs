@@ -1,0 +1,86 @@
+//! The cluster's routes for imports.
+
+use api::import::{Change, Changed, KeyState, Lookup, Page, Uploads};
+use client::{Error, Request};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Method};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::Target;
+use crate::job::Job;
+use crate::store::{Fault, get};
+
+const ROUTE: &str = "/_entangle/v1/imports";
+
+/// Fails unless the key is an administrator's and the cluster can import.
+pub(crate) async fn probe(target: &Target) -> Result<(), Error> {
+    // No bucket can have this name.
+    match target.document(&format!("{ROUTE}/-"), &[]).await {
+        Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => Ok(()),
+        result => result.map(drop),
+    }
+}
+
+/// The states of the first of `keys`: at least one, in their order.
+pub(crate) async fn look_up(job: &Job, keys: Vec<String>) -> Result<Vec<KeyState>, Fault> {
+    if !job.prepared.exists {
+        return Ok(keys.into_iter().map(|key| KeyState { key, ..KeyState::default() }).collect());
+    }
+    let lookup = Lookup { keys };
+    let page: Page = call(job, post(job, "/lookup", &lookup)?).await.map_err(Fault::Target)?;
+    let matches = page.keys.iter().zip(&lookup.keys).all(|(state, key)| state.key == *key);
+    if !matches || !(1..=lookup.keys.len()).contains(&page.keys.len()) {
+        return Err(Fault::Target(Error::Unexpected("a lookup returned other keys".to_owned())));
+    }
+    Ok(page.keys)
+}
+
+/// The state of one key.
+pub(crate) async fn state(job: &Job, key: &str) -> Result<KeyState, Fault> {
+    Ok(look_up(job, vec![key.to_owned()]).await?.swap_remove(0))
+}
+
+/// A page of the keys that have imported versions.
+pub(crate) async fn imported(job: &Job, after: &str) -> Result<Page, Fault> {
+    call(job, get(&format!("{ROUTE}/{}", job.bucket), &[("after", after)])).await.map_err(Fault::Target)
+}
+
+/// Makes a change, and returns its order key.
+pub(crate) async fn change(job: &Job, change: &Change) -> Result<String, Fault> {
+    let changed: Changed = call(job, post(job, "", change)?).await.map_err(Fault::of_write)?;
+    Ok(changed.order)
+}
+
+/// Aborts the multipart uploads that an interrupted run has left.
+pub(crate) async fn abort_leftovers(job: &Job) -> Result<(), Fault> {
+    loop {
+        let request = get(&format!("{ROUTE}/{}/uploads", job.bucket), &[]);
+        let Uploads { uploads } = call(job, request).await.map_err(Fault::Target)?;
+        if uploads.is_empty() {
+            return Ok(());
+        }
+        for upload in uploads {
+            abort(job, &upload.key, &upload.upload_id).await.map_err(Fault::Target)?;
+        }
+    }
+}
+
+/// Aborts a multipart upload, unless it is gone already.
+pub(crate) async fn abort(job: &Job, key: &str, upload: &str) -> Result<(), Error> {
+    match job.import.target.send(Request::new(Method::DELETE, job.path(key)).query("uploadId", upload)).await {
+        Err(Error::Refused(refused)) if refused.code == "NoSuchUpload" => Ok(()),
+        result => result.map(drop),
+    }
+}
+
+fn post(job: &Job, route: &str, body: &impl Serialize) -> Result<Request, Fault> {
+    let body = serde_json::to_vec(body).map_err(|error| Fault::Target(Error::Malformed(error.to_string())))?;
+    let request = Request::new(Method::POST, format!("{ROUTE}/{}{route}", job.bucket));
+    Ok(request.header(CONTENT_TYPE, HeaderValue::from_static("application/json")).body(body))
+}
+
+async fn call<T: DeserializeOwned>(job: &Job, request: Request) -> Result<T, Error> {
+    let body = job.import.target.send(request).await?;
+    serde_json::from_slice(&body).map_err(|error| Error::Unexpected(error.to_string()))
+}

@@ -1,0 +1,152 @@
+//! Copies a version in parts: those that it has in the source, or ranges if it is too large for one PUT.
+
+use std::fmt::Write as _;
+use std::ops::Range;
+
+use client::{Error, Request};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::header::RANGE;
+use http::{HeaderMap, HeaderValue, Method};
+use types::limits::PARTS_MAX;
+
+use super::{RESPONSE_LEN_MAX, Transfer, order_of};
+use crate::cluster;
+use crate::details::text;
+use crate::store::{Fault, retry};
+use crate::xml::Element;
+
+/// The least length of a part that the import chooses itself.
+const RANGE_LEN_MIN: u64 = 64 << 20;
+
+/// Where the parts come from.
+#[derive(Clone, Copy)]
+enum Layout {
+    /// The source's parts, by their numbers.
+    Numbered(u16),
+    /// Ranges of this length.
+    Ranges(u64),
+}
+
+/// `parts` is the number in the source's ETag, if the layout is to be kept.
+pub(super) async fn copy(copy: Transfer<'_>, parts: Option<u16>) -> Result<String, Fault> {
+    let size = copy.listed.size;
+    let headers = retry(|| copy.head(copy.read())).await?;
+    let layout = match parts {
+        Some(1) => Layout::Ranges(size.max(1)),
+        Some(parts) if parts <= PARTS_MAX => Layout::Numbered(parts),
+        _ => Layout::Ranges(size.div_ceil(u64::from(PARTS_MAX)).max(RANGE_LEN_MIN)),
+    };
+    let mut start = copy.write(Method::POST, &headers, parts.is_some()).await?.query("uploads", "");
+    if let Some((_, algorithm, value)) = copy.checksum(&headers) {
+        // The cluster computes the checksum again, from the parts.
+        let is_composite = value.as_bytes().contains(&b'-') || algorithm.starts_with("SHA");
+        let kind = if is_composite && algorithm != "CRC64NVME" { "COMPOSITE" } else { "FULL_OBJECT" };
+        start.headers.insert("x-amz-checksum-algorithm", HeaderValue::from_static(algorithm));
+        start.headers.insert("x-amz-checksum-type", HeaderValue::from_static(kind));
+    }
+    let started = copy.job.import.target.send(start).await.map_err(Fault::of_write)?;
+    let id = Element::parse(&started)?.required("UploadId")?.to_owned();
+    let result = Upload { copy, id: &id, layout }.run().await;
+    if result.is_ok() {
+        copy.report_changes(&headers);
+    } else {
+        // If this fails too, the next run aborts the upload.
+        let _ = cluster::abort(copy.job, copy.key, &id).await;
+    }
+    result
+}
+
+#[derive(Clone, Copy)]
+struct Upload<'a> {
+    copy: Transfer<'a>,
+    id: &'a str,
+    layout: Layout,
+}
+
+impl Upload<'_> {
+    async fn run(self) -> Result<String, Fault> {
+        let (size, import) = (self.copy.listed.size, &self.copy.job.import);
+        let count = match self.layout {
+            Layout::Numbered(parts) => u64::from(parts),
+            Layout::Ranges(len) => size.div_ceil(len).max(1),
+        };
+        let parts = stream::iter(1..=count)
+            .map(|number| self.part(number))
+            .buffer_unordered(import.options.parallel.div_ceil(4));
+        let mut parts: Vec<(u64, Range<u64>, String)> = parts.try_collect().await?;
+        parts.sort_unstable_by_key(|(number, ..)| *number);
+        let (mut document, mut end) = ("<CompleteMultipartUpload>".to_owned(), 0);
+        for (number, bytes, etag) in parts {
+            // An ETag that cannot be computed would not reveal a gap or an overlap.
+            if bytes.start != end {
+                return Err(Fault::Unverified);
+            }
+            end = bytes.end;
+            let _ = write!(document, "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+        }
+        if end != size {
+            return Err(Fault::Unverified);
+        }
+        let request = self.request(Method::POST).body(document + "</CompleteMultipartUpload>");
+        retry(|| self.complete(request.clone())).await
+    }
+
+    /// Copies a part. Returns its number, its place in the object and its ETag.
+    async fn part(self, number: u64) -> Result<(u64, Range<u64>, String), Fault> {
+        let _stream = self.copy.job.import.streams.acquire().await;
+        retry(|| self.try_part(number)).await
+    }
+
+    async fn try_part(self, number: u64) -> Result<(u64, Range<u64>, String), Fault> {
+        let (copy, size) = (self.copy, self.copy.listed.size);
+        let (body, bytes) = match self.layout {
+            Layout::Numbered(_) => {
+                let body =
+                    copy.open(copy.read().query("partNumber", number.to_string())).await.map_err(no_such_part)?;
+                let bytes = content_range(&body.headers).ok_or(Fault::Unverified)?;
+                (body, bytes)
+            }
+            Layout::Ranges(len) if len >= size => (copy.open(copy.read()).await?, 0..size),
+            Layout::Ranges(len) => {
+                let bytes = (number - 1) * len..(number * len).min(size);
+                let range = HeaderValue::try_from(format!("bytes={}-{}", bytes.start, bytes.end - 1));
+                let range = range.map_err(|error| Fault::Source(Error::Malformed(error.to_string())))?;
+                let body = copy.open(copy.read().header(RANGE, range)).await?;
+                if content_range(&body.headers).as_ref() != Some(&bytes) {
+                    return Err(Fault::malformed("it returned another range than the requested one"));
+                }
+                (body, bytes)
+            }
+        };
+        let request = self.request(Method::PUT).query("partNumber", number.to_string());
+        let written = copy.relay(body, bytes.end - bytes.start, request).await?;
+        Ok((number, bytes, text(&written, "etag").unwrap_or_default().to_owned()))
+    }
+
+    async fn complete(self, request: Request) -> Result<String, Fault> {
+        let response = self.copy.job.import.target.client().send_ok(request).await.map_err(Fault::of_write)?;
+        let order = order_of(&response.headers);
+        response.bytes(RESPONSE_LEN_MAX).await.map_err(Fault::Target)?;
+        // A slow completion sends its headers early and its result late. The key's state tells how it ended.
+        order.map_err(|_| Fault::Changed)
+    }
+
+    fn request(self, method: Method) -> Request {
+        Request::new(method, self.copy.job.path(self.copy.key)).query("uploadId", self.id)
+    }
+}
+
+/// A store may not serve parts at all, or the numbers of the parts may have gaps.
+fn no_such_part(fault: Fault) -> Fault {
+    match &fault {
+        Fault::Source(Error::Refused(refused)) if matches!(refused.status, 400 | 416 | 501) => Fault::Unverified,
+        Fault::Unsupported(..) => Fault::Unverified,
+        _ => fault,
+    }
+}
+
+fn content_range(headers: &HeaderMap) -> Option<Range<u64>> {
+    let (first, rest) = text(headers, "content-range")?.strip_prefix("bytes ")?.split_once('-')?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, rest.split_once('/')?.0.parse().ok()?);
+    (first <= last).then_some(first..last.checked_add(1)?)
+}

@@ -1,0 +1,37 @@
+//! Copies buckets, object versions and users from another S3 store into Entangle. `docs/migrate.md` is the manual.
+//!
+//! An import keeps no state of its own. Every imported version records its origin in the cluster, so each run compares the source's
+//! listing with those records and does what is missing. The cluster checks again, at execution, that no local write is affected.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `run` | the order of the steps, and the report |
+//! | `walk` | pairs each key of the source with its state in the cluster, and runs tasks on the pairs |
+//! | `listing`, `cluster` | the two sides of those pairs |
+//! | `plan` | what a pair needs; no IO |
+//! | `sync`, `compare` | the tasks of the two passes |
+//! | `copy`, `details` | the transfer of one version; its headers, tags and locks |
+//! | `settings`, [`identities`] | bucket settings; MinIO's users |
+//! | `minio_policy` | the translation of MinIO's policies, for both |
+
+mod cluster;
+mod compare;
+mod copy;
+mod details;
+mod findings;
+pub mod identities;
+mod job;
+mod listing;
+mod minio_policy;
+mod plan;
+mod run;
+mod settings;
+mod store;
+mod sync;
+mod walk;
+mod xml;
+
+pub use findings::{EXAMPLES_MAX, Finding, Findings, Severity, Summary};
+pub use job::{Comparison, Counts, Import, Mapping, MappingObserver, Options, Phase, Progress};
+pub use run::{BucketReport, ImportError, Report, run};
+pub use store::{Source, Target};

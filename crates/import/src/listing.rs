@@ -1,0 +1,249 @@
+//! Lists a bucket of the source, page by page, as keys with their versions.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use api::import::KEY_VERSIONS_MAX;
+
+use crate::Source;
+use crate::details::{self, Locks, Tags};
+use crate::store::Fault;
+use crate::xml::Element;
+
+/// The ID of a version that was written without versioning.
+pub(crate) const NULL: &str = "null";
+
+/// A version or delete marker, as the source lists it.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Listed {
+    pub(crate) id: String,
+    pub(crate) marker: bool,
+    pub(crate) is_latest: bool,
+    pub(crate) modified_ms: u64,
+    pub(crate) size: u64,
+    /// Without quotes; empty for a delete marker.
+    pub(crate) etag: String,
+    /// `None` if the listing does not tell.
+    pub(crate) tags: Option<Tags>,
+    /// `None` if the listing does not tell. Only MinIO's does.
+    pub(crate) locks: Option<Locks>,
+}
+
+/// A key of the source.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct SourceKey {
+    pub(crate) key: String,
+    /// Newest first. One more than [`KEY_VERSIONS_MAX`] at most.
+    pub(crate) versions: Vec<Listed>,
+    /// A page ended in this key. If the version at that end is deleted meanwhile, some stores skip the older ones.
+    pub(crate) is_split: bool,
+}
+
+/// Where the next page starts.
+#[derive(Clone, PartialEq, Debug, Default)]
+struct Marker {
+    /// The key marker, or the continuation token.
+    key: String,
+    version: Option<String>,
+}
+
+/// A listing in progress.
+pub(crate) struct Listing<'a> {
+    source: &'a Source,
+    bucket: &'a str,
+    versioned: bool,
+    /// Only this key is wanted.
+    only: Option<&'a str>,
+    /// `None` after the last page.
+    next: Option<Marker>,
+    /// The key in which the last page ended.
+    open: Option<SourceKey>,
+}
+
+impl<'a> Listing<'a> {
+    /// A bucket that never had versioning is listed with ListObjectsV2, which every store has.
+    pub(crate) fn new(source: &'a Source, bucket: &'a str, versioned: bool) -> Self {
+        Self { source, bucket, versioned, only: None, next: Some(Marker::default()), open: None }
+    }
+
+    /// Lists one key anew. It has no versions if the source does not have it.
+    pub(crate) async fn key(mut self, key: &'a str) -> Result<SourceKey, Fault> {
+        self.only = Some(key);
+        while let Some(keys) = self.page().await? {
+            // A key sorts before all that it is a prefix of.
+            let is_past = !keys.is_empty() || self.open.as_ref().is_some_and(|open| open.key != key);
+            if let Some(found) = keys.into_iter().find(|found| found.key == key) {
+                return Ok(SourceKey { is_split: false, ..found });
+            }
+            if is_past {
+                break;
+            }
+        }
+        Ok(SourceKey { key: key.to_owned(), ..SourceKey::default() })
+    }
+
+    /// The complete keys of the next page, in byte order. `None` only once the source has said that the listing is complete.
+    pub(crate) async fn page(&mut self) -> Result<Option<Vec<SourceKey>>, Fault> {
+        let Some(marker) = self.next.clone() else { return Ok(None) };
+        // `metadata` is MinIO's extension, which saves a request for each version. Other stores ignore it.
+        let mut query = vec![("encoding-type", "url"), ("metadata", "true")];
+        query.push(if self.versioned { ("versions", "") } else { ("list-type", "2") });
+        if !marker.key.is_empty() {
+            query.push((if self.versioned { "key-marker" } else { "continuation-token" }, marker.key.as_str()));
+        }
+        query.extend(marker.version.as_deref().map(|version| ("version-id-marker", version)));
+        if let Some(key) = self.only {
+            query.extend([("prefix", key), ("delimiter", "/")]);
+        }
+        let body = self.source.document(&format!("/{}", self.bucket), &query).await.map_err(Fault::Source)?;
+        let (keys, open, next) = read_page(&body, self.versioned, self.open.take())?;
+        if next.as_ref() == Some(&marker) {
+            return Err(Fault::malformed("the listing does not advance"));
+        }
+        (self.open, self.next) = (open, next);
+        Ok(Some(keys))
+    }
+}
+
+/// The complete keys of a page, the key that may continue on the next page, and where that page starts.
+type Page = (Vec<SourceKey>, Option<SourceKey>, Option<Marker>);
+
+fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Page, Fault> {
+    let root = Element::parse(body)?;
+    let is_encoded = root.value("EncodingType") == Some("url");
+    let name = |text: &str| if is_encoded { details::url_decoded(text) } else { Ok(text.to_owned()) };
+    let next = match root.required("IsTruncated")? {
+        "false" => None,
+        _ if versioned => Some(Marker {
+            key: name(root.required("NextKeyMarker")?)?,
+            version: root.value("NextVersionIdMarker").map(str::to_owned),
+        }),
+        _ => Some(Marker { key: root.required("NextContinuationToken")?.to_owned(), version: None }),
+    };
+    let mut keys: BTreeMap<String, SourceKey> = open.into_iter().map(|open| (open.key.clone(), open)).collect();
+    for entry in root.children.iter().filter(|entry| matches!(&*entry.name, "Version" | "DeleteMarker" | "Contents")) {
+        let key = name(entry.required("Key")?)?;
+        let versions = &mut keys.entry(key.clone()).or_insert(SourceKey { key, ..SourceKey::default() }).versions;
+        if versions.len() <= KEY_VERSIONS_MAX {
+            versions.push(read_entry(entry)?);
+        }
+    }
+    let open = next.as_ref().filter(|_| versioned).and_then(|next| {
+        // MinIO appends its own position to the key.
+        let named = next.key.rsplit_once("[minio_cache:").map_or(next.key.as_str(), |(key, _)| key);
+        keys.remove(named).or_else(|| keys.pop_last().map(|(_, last)| last))
+    });
+    let keys = keys.into_values().map(|key| SourceKey { versions: newest_first(key.versions), ..key }).collect();
+    Ok((keys, open.map(|open| SourceKey { is_split: true, ..open }), next))
+}
+
+fn read_entry(entry: &Element) -> Result<Listed, Fault> {
+    let marker = entry.name == "DeleteMarker";
+    let mut listed = Listed {
+        id: entry.value("VersionId").unwrap_or(NULL).to_owned(),
+        marker,
+        is_latest: entry.value("IsLatest") != Some("false"),
+        modified_ms: details::date_ms(entry.required("LastModified")?)?,
+        ..Listed::default()
+    };
+    if marker {
+        return Ok(listed);
+    }
+    listed.size = entry.required("Size")?.parse().map_err(|_| Fault::malformed("a size is not a number"))?;
+    entry.value("ETag").unwrap_or_default().trim_matches('"').clone_into(&mut listed.etag);
+    let metadata = |name: &str| entry.child("UserMetadata")?.value(name);
+    let is_minio = entry.child("Internal").is_some();
+    if is_minio || metadata("content-type").is_some() {
+        listed.tags = Some(details::tags_of_query(entry.value("UserTags").unwrap_or_default())?);
+    }
+    if is_minio {
+        listed.locks = Some(Locks::read(metadata)?);
+    }
+    Ok(listed)
+}
+
+/// Some stores list a page's versions and its delete markers apart. Each kind is in order, so the two are merged.
+fn newest_first(listed: Vec<Listed>) -> Vec<Listed> {
+    let mut merged = Vec::with_capacity(listed.len());
+    let (markers, objects): (Vec<_>, Vec<_>) = listed.into_iter().enumerate().partition(|(_, entry)| entry.marker);
+    let (mut markers, mut objects) = (markers.into_iter().peekable(), objects.into_iter().peekable());
+    loop {
+        let takes_marker = match (markers.peek(), objects.peek()) {
+            (Some((at, marker)), Some((other, object))) => age(marker, object).then(at.cmp(other)).is_lt(),
+            (marker, _) => marker.is_some(),
+        };
+        let Some((_, entry)) = (if takes_marker { markers.next() } else { objects.next() }) else { return merged };
+        merged.push(entry);
+    }
+}
+
+/// `Less` if `a` is newer. Dates may have whole seconds only, but the IDs of some stores begin with nanoseconds.
+fn age(a: &Listed, b: &Listed) -> Ordering {
+    let by_id = id_time(&a.id).zip(id_time(&b.id)).map_or(Ordering::Equal, |(a, b)| b.cmp(&a));
+    b.is_latest.cmp(&a.is_latest).then(b.modified_ms.cmp(&a.modified_ms)).then(by_id)
+}
+
+/// The time in a version ID of Entangle (56 hex digits) or SeaweedFS (32), whose newer IDs count down.
+fn id_time(id: &str) -> Option<i64> {
+    let is_known = matches!(id.len(), 32 | 56) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let time = i64::from_str_radix(id.get(..16).filter(|_| is_known)?, 16).ok()?;
+    Some(time.min(i64::MAX - time))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn entry(kind: &str, key: &str, id: &str, second: u8) -> String {
+        format!(
+            "<{kind}><Key>{key}</Key><VersionId>{id}</VersionId><IsLatest>false</IsLatest><Size>1</Size>\
+             <ETag>&quot;e&#34;</ETag><LastModified>2020-01-01T00:00:0{second}Z</LastModified></{kind}>"
+        )
+    }
+
+    fn page(head: &str, entries: &[String], open: Option<SourceKey>) -> Result<Page, Fault> {
+        let body = format!("<ListVersionsResult>{head}{}</ListVersionsResult>", entries.concat());
+        read_page(body.as_bytes(), true, open)
+    }
+
+    fn ids(key: &SourceKey) -> Vec<&str> {
+        key.versions.iter().map(|version| version.id.as_str()).collect()
+    }
+
+    #[test]
+    fn a_key_continues_on_the_next_page_with_its_markers_in_place() {
+        let head = "<IsTruncated>true</IsTruncated><EncodingType>url</EncodingType>\
+                    <NextKeyMarker>b+%2B%5Bminio_cache%3Av2%5D</NextKeyMarker>";
+        let first = [entry("Version", "a", "a1", 1), entry("Version", "b+%2B", "b4", 4)];
+        let (keys, open, next) = page(head, &first, None).unwrap();
+        assert_eq!((keys.len(), keys[0].versions[0].etag.as_str()), (1, "e"));
+        assert_eq!(next.unwrap().key, "b +[minio_cache:v2]");
+        let second =
+            [entry("Version", "b +", "b3", 3), entry("Version", "b +", "b1", 1), entry("DeleteMarker", "b +", "b2", 2)];
+        let (keys, open, next) = page("<IsTruncated>false</IsTruncated>", &second, open).unwrap();
+        assert_eq!((ids(&keys[0]), keys[0].is_split), (vec!["b4", "b3", "b2", "b1"], true));
+        assert_eq!((open, next), (None, None));
+    }
+
+    #[test]
+    fn equal_dates_are_ordered_by_id_or_else_by_the_document() {
+        let id = |time: i64| format!("{:016x}{}", i64::MAX - time, "0".repeat(16));
+        let (old, new) = (id(1), id(2));
+        let complete = "<IsTruncated>false</IsTruncated>";
+        let (keys, ..) =
+            page(complete, &[entry("Version", "k", &old, 1), entry("DeleteMarker", "k", &new, 1)], None).unwrap();
+        assert_eq!(ids(&keys[0]), [new.as_str(), old.as_str()]);
+        let (keys, ..) =
+            page(complete, &[entry("Version", "k", "v", 1), entry("DeleteMarker", "k", "m", 1)], None).unwrap();
+        assert_eq!(ids(&keys[0]), ["v", "m"]);
+    }
+
+    #[test]
+    fn a_listing_that_is_not_plainly_complete_is_an_error() {
+        assert!(page("", &[], None).is_err());
+        assert!(page("<IsTruncated>true</IsTruncated>", &[], None).is_err());
+        assert!(read_page(b"<ListVersionsResult><IsTruncated>false</IsTruncated>", true, None).is_err());
+        assert!(read_page(b"<html><body>Welcome</body></html>", false, None).is_err());
+    }
+}

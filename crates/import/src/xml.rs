@@ -1,0 +1,80 @@
+//! Reads the source's XML responses into a tree. Text is kept exactly, because keys and tags may begin or end with spaces.
+
+use quick_xml::Reader;
+use quick_xml::escape::resolve_predefined_entity;
+use quick_xml::events::{BytesStart, Event};
+
+use crate::store::Fault;
+
+const DEPTH_MAX: usize = 16;
+
+/// An element without its attributes.
+#[derive(Debug, Default)]
+pub(crate) struct Element {
+    pub(crate) name: String,
+    pub(crate) text: String,
+    pub(crate) children: Vec<Self>,
+}
+
+impl Element {
+    /// The root of a document. A document that is cut short is an error.
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Fault> {
+        let invalid = |error: &dyn std::fmt::Display| Fault::malformed(format!("invalid XML: {error}"));
+        let mut reader = Reader::from_str(std::str::from_utf8(bytes).map_err(|error| invalid(&error))?);
+        reader.config_mut().expand_empty_elements = true;
+        let mut open: Vec<Self> = Vec::new();
+        loop {
+            let text = match reader.read_event().map_err(|error| invalid(&error))? {
+                Event::Start(_) if open.len() == DEPTH_MAX => return Err(invalid(&"it is nested too deeply")),
+                Event::Start(start) => {
+                    open.push(Self::named(&start));
+                    continue;
+                }
+                Event::End(_) => match (open.pop(), open.last_mut()) {
+                    (Some(element), Some(parent)) => {
+                        parent.children.push(element);
+                        continue;
+                    }
+                    (root, _) => return root.ok_or_else(|| invalid(&"it has no root")),
+                },
+                Event::Text(text) => text.decode().map_err(|error| invalid(&error))?,
+                Event::CData(text) => text.decode().map_err(|error| invalid(&error))?,
+                Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(|error| invalid(&error))? {
+                    Some(character) => character.to_string().into(),
+                    None => resolve_predefined_entity(&String::from_utf8_lossy(&reference))
+                        .ok_or_else(|| invalid(&"it has an unknown entity"))?
+                        .into(),
+                },
+                Event::Eof => return Err(invalid(&"it ends early")),
+                _ => continue,
+            };
+            if let Some(element) = open.last_mut() {
+                element.text.push_str(&text);
+            }
+        }
+    }
+
+    /// The first child of this name.
+    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        self.children.iter().find(|child| child.name.eq_ignore_ascii_case(name))
+    }
+
+    /// The text of the first child of this name, unless it is empty.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.child(name).map(|child| child.text.as_str()).filter(|text| !text.is_empty())
+    }
+
+    /// The same, for a child that must be there.
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Fault> {
+        self.value(name).ok_or_else(|| Fault::malformed(format!("<{}> has no <{name}>", self.name)))
+    }
+
+    /// The children of the first child of this name.
+    pub(crate) fn items(&self, name: &str) -> &[Self] {
+        self.child(name).map_or(&[], |list| list.children.as_slice())
+    }
+
+    fn named(start: &BytesStart<'_>) -> Self {
+        Self { name: String::from_utf8_lossy(start.local_name().as_ref()).into_owned(), ..Self::default() }
+    }
+}
