@@ -88,6 +88,9 @@ pub struct NewKey {
     /// Fails with [`ACCESS_KEY_EXISTS`] instead of replacing a key. Since 0.3.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub if_absent: bool,
+    /// Disables the key. Since 0.3.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
 }
 
 /// The body of `PUT keys/ID`: the attributes to change.

@@ -69,6 +69,7 @@ impl NativeRoutes {
             });
             (key.sealed, key.previous, key.expires_ms) = (sealed.clone(), None, new.expires_ms.or(key.expires_ms));
             key.rights = rights.clone().unwrap_or(key.rights);
+            key.disabled |= new.disabled;
             if !new.description.is_empty() {
                 key.description.clone_from(&new.description);
             }

@@ -58,6 +58,7 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         rights: rights::of_flags(&args.rights)?,
         expires_ms: args.expires.as_deref().map(expiry).transpose()?,
         if_absent: args.if_absent,
+        disabled: false,
     };
     let remote = Remote::open(&args.remote, environment)?;
     if let Some(id) = request.access_key.as_deref().filter(|_| !args.yes && !args.if_absent && console.can_ask()) {
