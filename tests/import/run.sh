@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# `entangle import` from a real MinIO and a real SeaweedFS. Needs micromamba and Python 3.11.
+# Usage: tests/import/run.sh [CHECK...], or tests/import/run.sh speed for a benchmark beside rclone and mc.
+#
+#   settings    lifecycle rules and quotas wait for the switch-over; changed settings are kept
+#   identities  each key of MinIO's export may do what it could there, and no more
+#   minio       an import under writes is killed twice; compare.py then finds no difference
+#   memory      the peak memory of the import for a small and a large bucket
+#   seaweedfs   the same comparison after an import from SeaweedFS
+#
+# NODE_BINARY names the binary; the default is that of `cargo build --release`. IMPORT_KEYS sets the keys in MinIO (2000).
+# IMPORT_MINIO_DIR keeps MinIO's data there, so that only the first run fills it.
+set -euo pipefail
+here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
+NODE_BINARY=$(realpath -m "${NODE_BINARY:-${CARGO_TARGET_DIR:-$here/../../target}/release/entangle}")
+tools=${IMPORT_TOOLS_DIR:-$HOME/.cache/entangle-import}/env
+if [[ ! -x $tools/bin/weed ]]; then
+    micromamba create --yes --quiet --prefix "$tools" --channel conda-forge minio-server minio-client seaweedfs rclone </dev/null
+fi
+export NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/bin:$PATH
+unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
+if [[ ${1:-} == speed ]]; then exec python3 -B "$here/speed.py"; fi
+exec python3 -B "$here/checks.py" "$@"
