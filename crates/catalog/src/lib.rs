@@ -18,6 +18,7 @@ mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod history;
+pub mod import;
 pub mod lifecycle;
 mod lock;
 mod logic;

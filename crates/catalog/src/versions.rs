@@ -15,6 +15,7 @@ use types::state::{ReadError, Table};
 use crate::draft::Draft;
 use crate::execute::Stop;
 use crate::history::record;
+use crate::import;
 use crate::lock::Removal;
 use crate::rows::{BodyAt, BucketRow, History, ObjectRow, PartRow, Row, body_key, key};
 
@@ -81,20 +82,25 @@ pub(crate) fn write(
     let replacement = Removal { now: new.order.timestamp, bypass: false };
     new.null = versioning != Versioning::Enabled;
     new.null_below = None;
+    let mut replaced = None;
     if let Some(current) = current {
         record::change(draft, name, &current)?;
         if new.null && current.null {
             replacement.check(&current.attributes)?;
             retire(draft, name, &current)?;
+            replaced = Some(current);
         } else {
             let below = if current.null { Some(current.order) } else { current.null_below };
             if let Some(order) = below.filter(|_| new.null) {
-                remove_below(draft, name, order, replacement)?;
+                replaced = remove_below(draft, name, order, replacement)?;
             } else {
                 new.null_below = below;
             }
             demote(draft, name, current);
         }
+    }
+    if let Some(replaced) = replaced.filter(|_| new.attributes.imported.is_none()) {
+        import::note_removal(draft, name, &replaced)?;
     }
     draft.put_row(key::object(name.bucket, name.key), &new);
     Ok(())
@@ -109,7 +115,9 @@ pub(crate) fn remove(
     removal: Removal,
 ) -> Result<(), Stop> {
     if version != current.order {
-        remove_below(draft, name, version, removal)?;
+        if let Some(removed) = remove_below(draft, name, version, removal)? {
+            import::note_removal(draft, name, &removed)?;
+        }
         if current.null_below == Some(version) {
             current.null_below = None;
             draft.put_row(key::object(name.bucket, name.key), &current);
@@ -117,6 +125,7 @@ pub(crate) fn remove(
         return Ok(());
     }
     removal.check(&current.attributes)?;
+    import::note_removal(draft, name, &current)?;
     record::change(draft, name, &current)?;
     retire(draft, name, &current)?;
     match newest_below(draft, name)? {
@@ -128,6 +137,14 @@ pub(crate) fn remove(
         }
     }
     Ok(())
+}
+
+/// Stores a version whose attributes have changed. `current` names the current version of the key.
+pub(crate) fn replace(draft: &mut Draft<'_>, name: Name<'_>, current: OrderKey, row: &ObjectRow) {
+    let is_current = row.order == current;
+    let place =
+        if is_current { key::object(name.bucket, name.key) } else { key::version(name.bucket, name.key, row.order) };
+    draft.put_row(place, row);
 }
 
 /// Whether the key has more than its current version.
@@ -149,14 +166,20 @@ fn newest_below(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, 
     found.transpose()
 }
 
-fn remove_below(draft: &mut Draft<'_>, name: Name<'_>, order: OrderKey, removal: Removal) -> Result<(), Stop> {
+fn remove_below(
+    draft: &mut Draft<'_>,
+    name: Name<'_>,
+    order: OrderKey,
+    removal: Removal,
+) -> Result<Option<ObjectRow>, Stop> {
     let place = key::version(name.bucket, name.key, order);
-    if let Some(row) = draft.row::<ObjectRow>(&place)? {
+    let found = draft.row::<ObjectRow>(&place)?;
+    if let Some(row) = &found {
         removal.check(&row.attributes)?;
-        retire(draft, name, &row)?;
+        retire(draft, name, row)?;
         draft.delete(Table::Catalog, place);
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Removes the bytes of a version that goes, unless history rows need them.

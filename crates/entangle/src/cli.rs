@@ -10,6 +10,7 @@ mod erase;
 mod evidence;
 mod gateway;
 mod identity;
+mod import;
 mod mesh;
 #[cfg(test)]
 mod reference;
@@ -23,6 +24,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
+pub(crate) use self::import::{CompareMode, ImportArgs};
 pub(crate) use backup::{BackupArgs, BucketRestoreArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
@@ -131,6 +133,8 @@ pub(crate) enum Command {
     /// Take snapshots of a bucket, roll it back, fork it, and prove what it held
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Copy buckets, versions and users from MinIO or another S3 store
+    Import(Box<ImportArgs>),
     /// Back up a running node or cluster, or a stopped single node
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it

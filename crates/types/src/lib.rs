@@ -10,6 +10,7 @@ pub mod fact;
 pub mod history;
 pub mod identity;
 pub mod ids;
+pub mod import;
 pub mod journal;
 pub mod lifecycle;
 pub mod limits;

@@ -96,7 +96,8 @@ pub(crate) fn mark_settled(draft: &mut Draft<'_>, name: Name<'_>) {
 
 /// Whether a put neither depends on the inherited object nor keeps it as a version, so that it can settle its key itself.
 pub(crate) fn is_blind_overwrite(bucket: &BucketRow, put: &PutObject) -> bool {
-    bucket.base().is_some() && bucket.versioning == Versioning::Off && put.condition == Condition::default()
+    let is_blind = || put.condition == Condition::default() && put.attributes.imported.is_none();
+    bucket.base().is_some() && bucket.versioning == Versioning::Off && is_blind()
 }
 
 fn base_of(name: Name<'_>) -> Option<&Base> {

@@ -12,6 +12,7 @@ mod erasure;
 mod facts;
 mod forks;
 mod forwarded;
+mod imports;
 mod lifecycle;
 mod listing;
 mod locks;

@@ -14,7 +14,7 @@ use crate::history::{self, Needs, record};
 use crate::ops::{bucket_row, copy, object};
 use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Row, key};
 use crate::versions::{self, Name};
-use crate::{fact, lock, query};
+use crate::{fact, import, lock, query};
 
 /// A command takes no further key once it has changed this many rows. One key can add 40,000.
 const ROWS_MAX: usize = COMMAND_ROWS_MAX / 2;
@@ -177,7 +177,8 @@ impl<'a> Copier<'a> {
             self.copied_len += old.len.min(INLINE_BODY_LEN_MAX as u64);
         }
         let body = copy::share(&mut run.draft, &old, told.order)?;
-        let attributes = lock::of_new(self.row.lock, old.attributes.clone(), run.timestamp)?;
+        let mut attributes = lock::of_new(self.row.lock, old.attributes.clone(), run.timestamp)?;
+        attributes.imported = attributes.imported.and_then(|imported| import::restored(imported, run.timestamp));
         let new = ObjectRow { order: told.order, body, attributes, ..old };
         self.progress.written += 1;
         versions::write(&mut run.draft, name, self.row.versioning, current, new)
