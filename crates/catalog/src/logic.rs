@@ -51,6 +51,8 @@ pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
 pub const LOGIC_WITH_PACKED_ROWS: u32 = 5;
+/// The version whose builds store the usage of buckets beside the ledger rows of the state.
+pub const LOGIC_WITH_STORED_USAGE: u32 = 6;
 /// The version that takes nodes in for join tokens.
 pub const LOGIC_WITH_TOKENS: u32 = 2;
 /// The version in which a joining node may take over the name of another.

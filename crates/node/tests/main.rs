@@ -42,6 +42,7 @@ mod shards_on_disks;
 mod storage;
 mod tamper;
 mod transactions;
+mod usage;
 mod vault_links;
 mod vault_markers;
 mod vault_upkeep;

@@ -73,7 +73,6 @@ impl StateStore {
     ) -> (RwLockWriteGuard<'_, ()>, Arc<FjallState>) {
         let replacing = self.replacing.write();
         let old = self.stored.swap(state);
-        self.overlay.usage().reset();
         *self.folder.lock() = folder;
         (replacing, old)
     }

@@ -1,4 +1,4 @@
-//! Counts the objects of all buckets, after a start and whenever the stored state was replaced.
+//! Counts the objects of all buckets in a state without stored usage: that of an earlier release, a backup or another member.
 
 use std::ops::ControlFlow;
 use std::time::Duration;

@@ -47,6 +47,9 @@ pub struct SealMarker {
     /// Commands sealed since the genesis.
     #[n(4)]
     pub commands: u64,
+    /// Whether the state has valid rows of bucket usage.
+    #[n(5)]
+    pub has_usage: Option<bool>,
 }
 
 impl SealMarker {
@@ -129,6 +132,7 @@ pub struct Sealer<S: ?Sized> {
     rows_from: u64,
     commands: u64,
     packs_rows: bool,
+    stores_usage: bool,
     /// The ledger rows that were written since the last checkpoint.
     rows: Vec<rows::Key>,
     /// Rows whose entries are durable in the files; removed with the next batch.
@@ -179,6 +183,7 @@ impl<S: State + ?Sized> Sealer<S> {
             rows_from: 0,
             commands: 0,
             packs_rows: false,
+            stores_usage: false,
             rows: Vec::new(),
             stale_rows: Vec::new(),
             stale_retries: Vec::new(),
@@ -198,6 +203,11 @@ impl<S: State + ?Sized> Sealer<S> {
             sealer.cut = marker.cut;
             sealer.rows_from = marker.rows_from;
             sealer.commands = marker.commands;
+            if marker.has_usage == Some(true)
+                && let Err(error) = sealer.overlay.usage().load(sealer.state.as_ref())
+            {
+                tracing::warn!(%error, "the stored usage of buckets cannot be read; counting all objects instead");
+            }
         }
         match (sealer.ledger, sealer.commands > 0, sealer.frontier.size() > 0) {
             (true, true, false) => return Err(SealError::Mixed("has none and so holds no evidence")),
@@ -229,6 +239,11 @@ impl<S: State + ?Sized> Sealer<S> {
     /// Whether ledger rows may hold several entries from now on. Builds before cluster version 5 cannot read such rows.
     pub fn set_packs_rows(&mut self, packs_rows: bool) {
         self.packs_rows = packs_rows;
+    }
+
+    /// Whether the usage of buckets may be stored from now on. Builds before cluster version 6 do not know its rows.
+    pub(crate) fn set_stores_usage(&mut self, stores_usage: bool) {
+        self.stores_usage = stores_usage;
     }
 
     /// Seals a block: state, rows of the new entries and marker in one batch, then the log's files, then the
@@ -270,6 +285,7 @@ impl<S: State + ?Sized> Sealer<S> {
             value: None,
         }));
         writes.extend(self.stale_retries.drain(..).map(|key| Write { table: Table::Retry, key, value: None }));
+        writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);
@@ -356,6 +372,7 @@ impl<S: State + ?Sized> Sealer<S> {
             digest: self.digest.to_bytes().to_vec(),
             rows_from: self.rows_from,
             commands: self.commands,
+            has_usage: self.overlay.usage().is_stored().then_some(true),
         }
     }
 
@@ -481,8 +498,14 @@ mod tests {
         assert_eq!(Head::from_bytes(&bytes), Some(head(10_000_000, 3, 7)));
         assert_eq!(Head::from_bytes(&bytes[1..]), None);
 
-        let marker =
-            SealMarker { cut: Timestamp(10_000_000), frontier: vec![1, 2], digest: vec![3], rows_from: 4, commands: 5 };
+        let marker = SealMarker {
+            cut: Timestamp(10_000_000),
+            frontier: vec![1, 2],
+            digest: vec![3],
+            rows_from: 4,
+            commands: 5,
+            has_usage: None,
+        };
         let bytes = marker.to_bytes();
         assert_eq!(bytes, [1, 0x85, 0x1a, 0x00, 0x98, 0x96, 0x80, 0x42, 1, 2, 0x41, 3, 4, 5]);
         assert_eq!(SealMarker::from_bytes(&bytes).unwrap(), marker);

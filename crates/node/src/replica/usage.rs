@@ -1,8 +1,11 @@
 //! Objects and bytes per bucket, in the stored state of this node.
 //!
-//! The totals are in memory only. A job counts a snapshot once (`jobs/usage.rs`), and the sealer adds every change after it.
+//! The sealer adds every change to the totals, and stores them with it (`stored.rs`). A state without stored totals is
+//! counted once (`jobs/usage.rs`).
 
-use std::collections::BTreeMap;
+pub(crate) mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -16,11 +19,15 @@ pub struct Usage {
 }
 
 /// Totals by bucket. Sums wrap, because a removal can be recorded before the count that includes the object.
+/// The set names the buckets that have changed since the sealer's last batch.
 #[derive(Default)]
-pub(crate) struct Totals(BTreeMap<String, Usage>);
+pub(crate) struct Totals(BTreeMap<String, Usage>, BTreeSet<String>);
 
 impl Totals {
     pub(crate) fn add(&mut self, bucket: &str, Usage { objects, bytes }: Usage) {
+        if !self.1.contains(bucket) {
+            self.1.insert(bucket.to_owned());
+        }
         let Some(total) = self.0.get_mut(bucket) else {
             self.0.insert(bucket.to_owned(), Usage { objects, bytes });
             return;
@@ -44,6 +51,8 @@ struct State {
     /// Rises whenever the totals are discarded, so that a count of an earlier state is not added to them.
     round: u64,
     is_counted: bool,
+    /// The rows in the stored state are the totals as of the sealer's last batch.
+    is_stored: bool,
     totals: Totals,
 }
 

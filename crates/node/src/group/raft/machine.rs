@@ -181,6 +181,7 @@ impl Machine {
         let group = self.group.clone();
         // Nobody reads between the old state and the new one.
         let (exchange, _) = group.state.replace(state, StateFolder::clone(&folder));
+        group.state.overlay.usage().reset();
         group.state.overlay.clear();
         self.unsealed.clear();
         if membership.epoch > group.members.current().epoch {

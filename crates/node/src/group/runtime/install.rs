@@ -42,6 +42,7 @@ impl Loop {
         let group = self.group.clone();
         // Readers wait until the commands above the snapshot are executed again, or they would see the state go back.
         let (replacing, _) = group.state.replace(state.clone(), StateFolder::clone(&folder));
+        group.state.overlay.usage().reset();
         self.executor.install(state, cut);
         self.driver.handle_installed(clock::now(), &Stored { cut, membership });
         self.drain(None)?;

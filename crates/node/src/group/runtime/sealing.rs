@@ -217,7 +217,11 @@ impl Sealing {
     }
 
     fn seal(&mut self, blocks: &[Block], since: &mut Since) -> Result<(), StopReason> {
-        self.sealer.set_packs_rows(self.group.members.current().logic >= catalog::LOGIC_WITH_PACKED_ROWS);
+        let membership = self.group.members.current();
+        self.sealer.set_packs_rows(membership.logic >= catalog::LOGIC_WITH_PACKED_ROWS);
+        // A single node uses the newest version of its build, whatever its epoch says.
+        let is_alone = membership.members == [self.group.identity.replica];
+        self.sealer.set_stores_usage(is_alone || membership.logic >= catalog::LOGIC_WITH_STORED_USAGE);
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
         if blocks.len() > 1 {
             tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");

@@ -194,7 +194,8 @@ impl Fetcher {
         staged.cut = marker.cut;
         from.take_entries(staged, frontier.size()).await?;
         let (state, digest) = (staged.state.clone(), marker.digest.clone());
-        let here = SealMarker { rows_from: staged.entries_from, ..marker };
+        // The rows of usage are not transferred.
+        let here = SealMarker { rows_from: staged.entries_from, has_usage: None, ..marker };
         let finish = move || {
             let mut found = StateDigest::new();
             let scanned = state.scan(Table::Catalog, b"", b"", &mut |key, value| {

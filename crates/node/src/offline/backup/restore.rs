@@ -171,6 +171,7 @@ impl Target {
             digest: self.digest.to_bytes().to_vec(),
             rows_from: head.size,
             commands,
+            has_usage: None,
         };
         let batch = StateBatch { writes: Vec::new(), applied: marker.to_bytes() };
         let sealed = self.state.apply(batch).and_then(|()| self.state.sync());

@@ -33,14 +33,18 @@ pub(super) fn check(sources: &Sources, found: &mut Found, progress: Report<'_>) 
             found.finding(place(Table::Retry, key), "it cannot be decoded");
         }
     });
+    // These are derived from the catalog, and a state that is rebuilt from the journal has none.
+    let mut usage_rows = 0;
     scan(state, Table::Ledger, found, &mut phase, |found, key, value| {
-        if let Some(log) = &sources.log
+        if crate::replica::usage::stored::decode(key, value).is_some() {
+            usage_rows += 1;
+        } else if let Some(log) = &sources.log
             && let Err(what) = check_ledger_row(log, key, value)
         {
             found.finding(place(Table::Ledger, key), what);
         }
     });
-    found.report.rows = phase.done();
+    found.report.rows = phase.done().saturating_sub(usage_rows);
     if let Err(error) = check_catalog(state) {
         found.finding("state, table catalog", error);
     }
