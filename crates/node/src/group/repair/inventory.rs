@@ -1,4 +1,5 @@
 //! Joins the bodies in the catalog with the listings of members and vaults, for a range of placement IDs that fits in memory.
+//! All inventories of a pass come from one scan of the catalog.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, RangeInclusive};
@@ -14,6 +15,7 @@ use types::state::{ReadError, StateRead};
 use types::{ReplicaId, Timestamp};
 
 use super::pieces::Search;
+use super::spool::{BUFFERED_LEN_MAX, Spool};
 use super::{Findings, PassError, Purpose, peers};
 use crate::blobs::shards::layout::{Layout, Roster, are_enough};
 use crate::blobs::shards::{Shard, format};
@@ -97,7 +99,7 @@ pub(super) struct Inventory {
     pub(super) last: u8,
     pub(super) membership: Arc<Membership>,
     pub(super) vaults: Arc<Vaults>,
-    /// The catalog was read after this instant, when its rules had been known for `rules_age`.
+    /// The references were read after this instant. The rules were read no earlier, and had been known for `rules_age`.
     pub(super) taken_at: Timestamp,
     pub(super) rules_age: Duration,
     /// The members that should hold shards, and whether they have been the same for the grace period.
@@ -112,14 +114,23 @@ pub(super) struct Inventory {
 
 pub(super) type Bodies = BTreeMap<PlacementId, Tracked>;
 
+/// A scan of the catalog, which began after `taken_at`.
+#[derive(Clone)]
+pub(super) struct Scan {
+    spool: Arc<Spool>,
+    taken_at: Timestamp,
+}
+
 impl Inventory {
+    /// Covers the beginning of `range`. `scanned` is the scan of the pass, and is replaced if it does not reach that far.
     pub(super) async fn take(
         group: &Group,
         purpose: &Purpose,
         range: RangeInclusive<u8>,
+        scanned: &mut Option<Scan>,
         findings: &Mutex<Findings>,
     ) -> Result<Self, PassError> {
-        let taken_at = group.host.cluster_clock.now();
+        let now = group.host.cluster_clock.now();
         group.reads.catch_up_everywhere().await?;
         let (membership, view) = (group.members.current(), group.state.view());
         let vaults = group.blobs.vaults_in(&view)?;
@@ -131,10 +142,25 @@ impl Inventory {
             _ => group.blobs.roster(&view, &membership)?,
         };
         let grace_ns = u64::try_from(group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
-        let is_roster_settled = roster.since.plus_ns(grace_ns) < taken_at;
+        let is_roster_settled = roster.since.plus_ns(grace_ns) < now;
         let (host, first, is_change) = (group.host.clone(), *range.start(), matches!(purpose, Purpose::Members(..)));
         let targets = Targets { vaults: vaults.clone(), roster: roster.clone(), is_change };
-        let (mut bodies, last) = blocking(move || scan(&host, &view, &targets, range)).await??;
+        let earlier = scanned.take().filter(|scan| scan.spool.covers(first));
+        let read = move || {
+            let is_earlier = earlier.is_some();
+            let scan = match earlier {
+                Some(scan) => scan,
+                None => Scan { spool: Arc::new(scan_catalog(&host, &view, range)?), taken_at: now },
+            };
+            let (mut bodies, last) = load(&scan.spool, &view, &targets, first)?;
+            if is_earlier {
+                // Repair would write pieces of a body that was deleted since the scan, and nothing would collect them.
+                bodies.retain(|body, _| query::body_referenced(&view, *body).unwrap_or(true));
+            }
+            Ok::<_, PassError>((scan, bodies, last))
+        };
+        let (scan, mut bodies, last) = blocking(read).await??;
+        let taken_at = scanned.insert(scan).taken_at;
         if let Purpose::Scrub(Some((bucket, prefix))) = purpose {
             bodies.retain(|_, body| {
                 body.owners.retain(|owner| owner.bucket == *bucket && owner.key.starts_with(prefix));
@@ -174,7 +200,9 @@ impl Inventory {
                 Err(error) => findings.lock().problem(&format_args!("member {member}: {error}")),
             }
         }
-        let (mut bodies, suspects) = shared.into_inner();
+        let (mut bodies, mut suspects) = shared.into_inner();
+        // A body that is newer than the scan is not checked, so it must stay suspect for the next pass.
+        suspects.retain(|(body, _)| bodies.contains_key(body) || !is_referenced(group, *body));
         let search = Search { group, purpose, vaults: &vaults, range: first..=last, findings };
         let listed_vaults = Box::pin(search.run(&mut bodies, &suspects)).await;
         Ok(Self {
@@ -192,6 +220,11 @@ impl Inventory {
             suspects,
         })
     }
+}
+
+/// Whether the catalog refers to a body now, or cannot tell.
+pub(super) fn is_referenced(group: &Group, body: PlacementId) -> bool {
+    group.state.read(|rows| query::body_referenced(rows, body)).unwrap_or(true)
 }
 
 /// What the rules of buckets are applied to.
@@ -218,68 +251,53 @@ impl Targets {
     }
 }
 
-fn scan(
-    host: &Host,
-    view: &dyn StateRead,
-    targets: &Targets,
-    range: RangeInclusive<u8>,
-) -> Result<(Bodies, u8), PassError> {
-    let (first, mut last) = range.into_inner();
-    let (mut bodies, mut entries) = (Bodies::new(), 0);
-    let mut of_buckets: HashMap<String, Target> = HashMap::new();
-    let mut failed: Option<ReadError> = None;
+fn scan_catalog(host: &Host, view: &dyn StateRead, range: RangeInclusive<u8>) -> Result<Spool, PassError> {
+    let mut spool = Spool::new(range, BUFFERED_LEN_MAX);
     query::each_body(view, |owner, placement| {
         if host.running().is_err() {
             return ControlFlow::Break(());
         }
-        if !(first..=last).contains(&placement.id.0[0]) {
-            return ControlFlow::Continue(());
-        }
-        if !of_buckets.contains_key(&owner.bucket) {
-            match targets.of(view, &owner.bucket) {
-                Ok(target) => drop(of_buckets.insert(owner.bucket.clone(), target)),
-                Err(error) => {
-                    failed = Some(error);
-                    return ControlFlow::Break(());
-                }
-            }
-        }
-        let body = bodies.entry(placement.id).or_insert_with(|| {
-            entries += placement.chunks.len();
-            let found = vec![Found::default(); placement.chunks.len()];
-            Tracked {
-                placement,
-                owners: Vec::new(),
-                stripes: Vec::new(),
-                layouts: Vec::new(),
-                is_for_members: false,
-                found,
-            }
-        });
-        body.owners.push(owner.clone());
-        entries += 1;
-        match &of_buckets[&owner.bucket] {
-            Target::Copies => body.is_for_members = true,
-            Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
-            Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
-                body.stripes.push(stripe.clone());
-            }
-            Target::Shards(_) | Target::Vaults(_) => {}
-        }
-        while entries > ENTRIES_MAX && last > first {
-            let mut start = [0; 16];
-            start[0] = last;
-            entries -= bodies
-                .split_off(&PlacementId(start))
-                .values()
-                .map(|body| body.found.len() + body.owners.len())
-                .sum::<usize>();
-            last -= 1;
-        }
+        spool.push(owner, &placement, || host.has_space().is_ok().then_some(host.config.data.as_path()));
         ControlFlow::Continue(())
     })?;
     host.running()?;
-    failed.map_or(Ok((bodies, last)), |error| Err(error.into()))
+    Ok(spool)
+}
+
+/// The bodies from the first byte `first` on that fit in memory, and the last first byte among them. A body that the scan has
+/// visited several times is tracked once.
+fn load(spool: &Spool, view: &dyn StateRead, targets: &Targets, first: u8) -> Result<(Bodies, u8), ReadError> {
+    let (mut bodies, mut of_buckets) = (Bodies::new(), HashMap::<String, Target>::new());
+    let range = spool.range_from(first, ENTRIES_MAX);
+    for prefix in range.clone() {
+        spool.read(prefix, |owner, placement| {
+            if !of_buckets.contains_key(&owner.bucket) {
+                of_buckets.insert(owner.bucket.clone(), targets.of(view, &owner.bucket)?);
+            }
+            let body = bodies.entry(placement.id).or_insert_with(|| {
+                let found = vec![Found::default(); placement.chunks.len()];
+                Tracked {
+                    placement,
+                    owners: Vec::new(),
+                    stripes: Vec::new(),
+                    layouts: Vec::new(),
+                    is_for_members: false,
+                    found,
+                }
+            });
+            match &of_buckets[&owner.bucket] {
+                Target::Copies => body.is_for_members = true,
+                Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
+                Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
+                    body.stripes.push(stripe.clone());
+                }
+                Target::Shards(_) | Target::Vaults(_) => {}
+            }
+            body.owners.push(owner);
+            Ok(())
+        })?;
+    }
+    Ok((bodies, *range.end()))
 }
 
 type Shared = Mutex<(Bodies, BTreeSet<(PlacementId, u32)>)>;

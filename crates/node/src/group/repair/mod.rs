@@ -11,6 +11,7 @@ mod pieces;
 pub(crate) mod reports;
 mod retire;
 mod shards;
+mod spool;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -223,8 +224,9 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
         Purpose::Members(..) | Purpose::Without(_) => Reports::default(),
     };
+    let mut scan = None;
     loop {
-        let inventory = Inventory::take(group, purpose, first..=last, findings).await?;
+        let inventory = Inventory::take(group, purpose, first..=last, &mut scan, findings).await?;
         let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
         let mut bodies = inventory.bodies.values();
         loop {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use store::external::Listing;
 use types::object::PlacementId;
 
-use super::inventory::{Bodies, Tracked};
+use super::inventory::{Bodies, Tracked, is_referenced};
 use super::{Findings, Purpose};
 use crate::blobs::listings;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults, stored_len};
@@ -71,7 +71,12 @@ impl Search<'_> {
         let works = |name: &str| self.vaults.named(name).map(|vault| vault.trouble().is_none());
         let mut wanted = survey.lock().take(&self.range, works);
         suspects.iter().for_each(|(body, _)| wanted.insert(*body));
-        wanted.bodies.retain(|body| bodies.contains_key(body));
+        // A body that is newer than the scan of the catalog waits for the next pass.
+        for body in wanted.bodies.extract_if(.., |body| !bodies.contains_key(body)) {
+            if is_referenced(self.group, body) {
+                survey.lock().unsettled.insert(body);
+            }
+        }
         // Such a body is on its way between the members and the vaults, or it has no copy on the members that respond.
         let is_moving = |body: &&Tracked| {
             let is_for_members = body.is_for_members || !body.layouts.is_empty();
