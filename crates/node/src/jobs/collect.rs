@@ -5,10 +5,11 @@
 //! ended.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use catalog::query;
 use parking_lot::Mutex;
+use store::vault::{Swept, VaultError};
 use types::limits::COLLECT_AFTER_NS;
 use types::{Op, Timestamp};
 
@@ -20,26 +21,33 @@ use crate::group::write::accept::{Wait, WriteRequest};
 
 /// How long the log may take to go on.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bodies that a background sweep looks up in a second.
+const BODIES_PER_SECOND: u64 = 5_000;
+
+/// How fast a sweep goes through this node's disks.
+#[derive(Clone, Copy)]
+pub(crate) enum Pace {
+    /// At most [`BODIES_PER_SECOND`].
+    Background,
+    /// Without pauses, because an erasure waits.
+    Urgent,
+}
+
+impl Pace {
+    /// The pause after `bodies` were looked up in the time `elapsed`.
+    fn pause(self, bodies: u64, elapsed: Duration) -> Duration {
+        match self {
+            Self::Background => Duration::from_micros(bodies * 1_000_000 / BODIES_PER_SECOND).saturating_sub(elapsed),
+            Self::Urgent => Duration::ZERO,
+        }
+    }
+}
 
 /// Whether it came to its end.
-pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool {
+pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: Pace) -> bool {
     advance_time(group, erasure).await;
-    let watermark = group.ledger.head().cut;
-    let sweeping = group.clone();
-    // During a backup the sweep removes nothing, and only finds the oldest unreferenced body.
-    let is_paused = group.blobs.pauses.is_paused();
-    let swept = group
-        .blobs
-        .vault
-        .sweep(if is_paused { Timestamp::ZERO } else { watermark }, move |placement| {
-            sweeping.host.running().map_err(|error| error.to_string())?;
-            let is_referenced = sweeping.state.read(|rows| query::body_referenced(rows, placement));
-            if !is_paused && sweeping.blobs.pauses.is_paused() {
-                return Err("a backup has begun".to_owned());
-            }
-            is_referenced.map_err(|error| error.to_string())
-        })
-        .await;
+    let began = Instant::now();
+    let swept = sweep_disks(group, pace).await;
     let known = erasure.lock().inherited.clone().unwrap_or_default();
     let (external, inherited) = match while_running(&group.host, Box::pin(collect_vaults::sweep(group, &known))).await {
         Ok(Ok(left)) => (left.oldest, left.inherited),
@@ -59,12 +67,57 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>) -> bool
             progress.inherited = (!inherited.is_empty()).then_some(inherited);
             // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
             let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
-            progress.unused_since = oldest.into_iter().chain(external).min().unwrap_or(Timestamp(u64::MAX));
+            note_oldest(&mut progress, began, oldest.into_iter().chain(external).min());
         }
-        Err(_) if group.host.running().is_err() || group.blobs.pauses.is_paused() != is_paused => {}
+        Err(_) if group.host.running().is_err() => {}
         Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),
     }
     swept.is_ok()
+}
+
+async fn sweep_disks(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
+    let (mut swept, began) = (Swept::default(), Instant::now());
+    for prefix in 0..=u8::MAX {
+        sweep_prefix(group, prefix, &mut swept).await?;
+        let pause = pace.pause(swept.kept + swept.waiting + swept.removed, began.elapsed());
+        if !pause.is_zero() {
+            let paused = while_running(&group.host, tokio::time::sleep(pause)).await;
+            paused.map_err(|error| VaultError::Reference(error.to_string()))?;
+        }
+    }
+    Ok(swept)
+}
+
+/// A backup that begins meanwhile repeats only this prefix. Otherwise a sweep that takes longer than the time between two
+/// backups would never end.
+async fn sweep_prefix(group: &Group, prefix: u8, swept: &mut Swept) -> Result<(), VaultError> {
+    loop {
+        // During a backup the sweep removes nothing, and only finds the oldest unreferenced body.
+        let is_paused = group.blobs.pauses.is_paused();
+        let watermark = if is_paused { Timestamp::ZERO } else { group.ledger.head().cut };
+        let mut has_backup_begun = false;
+        let mut is_referenced = |placement| {
+            group.host.running().map_err(|error| error.to_string())?;
+            let is_referenced = group.state.read(|rows| query::body_referenced(rows, placement));
+            has_backup_begun = !is_paused && group.blobs.pauses.is_paused();
+            if has_backup_begun {
+                return Err("a backup has begun".to_owned());
+            }
+            is_referenced.map_err(|error| error.to_string())
+        };
+        let outcome = group.blobs.vault.sweep_prefix(prefix, watermark, &mut is_referenced, swept).await;
+        if !has_backup_begun {
+            return outcome;
+        }
+    }
+}
+
+/// Records the oldest unreferenced body, unless a sweep that began later has already done so. A slow sweep may have passed
+/// a body before an erasure removed its last reference, and its result would make that erasure final too early.
+fn note_oldest(progress: &mut Progress, began: Instant, oldest: Option<Timestamp>) {
+    if progress.sweep_began.is_none_or(|newest| newest <= began) {
+        (progress.sweep_began, progress.unused_since) = (Some(began), oldest.unwrap_or(Timestamp(u64::MAX)));
+    }
 }
 
 /// Executed time stands still where nothing is written. Then something is, once a body has waited for long enough.
@@ -78,4 +131,27 @@ async fn advance_time(group: &Arc<Group>, erasure: &Mutex<Progress>) {
     let barrier = WriteRequest { principal, request, op: Op::Barrier, wait: Wait::Included, judged };
     // Where it fails, the next sweep tries again.
     let _ = tokio::time::timeout(BARRIER_TIMEOUT, group.writes.write(barrier)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_background_sweep_that_is_ahead_of_its_rate_pauses() {
+        let seconds = Duration::from_secs;
+        assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(3)), seconds(7));
+        assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(11)), Duration::ZERO);
+        assert_eq!(Pace::Urgent.pause(10 * BODIES_PER_SECOND, seconds(3)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_slow_sweep_does_not_hide_what_a_later_one_found() {
+        let (mut progress, start) = (Progress::default(), Instant::now());
+        note_oldest(&mut progress, start + Duration::from_secs(1), Some(Timestamp(5)));
+        note_oldest(&mut progress, start, None);
+        assert_eq!(progress.unused_since, Timestamp(5));
+        note_oldest(&mut progress, start + Duration::from_secs(2), None);
+        assert_eq!(progress.unused_since, Timestamp(u64::MAX));
+    }
 }

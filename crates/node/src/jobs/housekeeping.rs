@@ -12,7 +12,7 @@ use crate::group::handle::Group;
 
 /// How often free space is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-/// How often the vault is swept.
+/// How often the vault is swept. The first sweep begins at once, because erasures need its result.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);
 
 /// Starts the housekeeping tasks; they end with the node.
@@ -23,14 +23,13 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     }));
     let erasure = erasure.clone();
     tokio::spawn(every(SWEEP_EVERY, Background::of(group), async move |group| {
-        collect::sweep(&group, &erasure).await;
+        collect::sweep(&group, &erasure, collect::Pace::Background).await;
     }));
 }
 
 async fn every(period: Duration, background: Background, work: impl AsyncFn(AtWork)) {
     let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    ticks.tick().await;
     loop {
         ticks.tick().await;
         let Some(group) = background.begin() else { return };

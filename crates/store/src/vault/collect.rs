@@ -64,7 +64,8 @@ impl Vault {
         Ok(swept)
     }
 
-    async fn sweep_prefix(
+    /// [`Vault::sweep`] for the bodies whose ID begins with this byte. Adds what it did to `swept`.
+    pub async fn sweep_prefix(
         &self,
         prefix: u8,
         watermark: Timestamp,

@@ -57,15 +57,11 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
             OrderKey::default()
         }
     };
-    *erasure.lock() = Progress { done, ..Progress::default() };
+    erasure.lock().done = done;
     tokio::spawn(run(Background::of(group), erasure));
 }
 
 async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
-    if let Some(group) = background.begin() {
-        // How old the bodies are that nothing refers to.
-        collect::sweep(&group, &erasure).await;
-    }
     let (mut work, mut pause) = (None, EVERY);
     loop {
         tokio::time::sleep(pause).await;
@@ -326,5 +322,5 @@ async fn remove_bodies(
     let blobs = group.blobs.clone();
     tokio::task::spawn_blocking(move || blobs.cache.clear()).await.map_err(|_| EraseError::Stopping)??;
     crate::group::repair::while_running(&group.host, collect_vaults::note_erasure(group)).await?;
-    if collect::sweep(group, erasure).await { Ok(()) } else { Err(EraseError::NotSwept) }
+    if collect::sweep(group, erasure, collect::Pace::Urgent).await { Ok(()) } else { Err(EraseError::NotSwept) }
 }

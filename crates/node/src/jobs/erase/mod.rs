@@ -73,6 +73,9 @@ pub(crate) struct Progress {
     /// The inherited vaults that held unreferenced bodies at that look.
     #[n(3)]
     pub(crate) inherited: Option<Vec<String>>,
+    /// When the sweep began that found `unused_since`. Not sent to other members.
+    #[cbor(skip)]
+    pub(crate) sweep_began: Option<std::time::Instant>,
 }
 
 impl Progress {
