@@ -11,8 +11,10 @@ use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
 
-/// A new member fetches the state first, and a member that leaves waits until others have its bodies.
+/// A member that leaves waits until others have its bodies.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(900);
+/// A new member fetches the state first. That can take hours, and the node ends the change if the transfer stalls.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(super) async fn run_nodes(
     args: &ClusterNodesArgs,
@@ -72,7 +74,8 @@ async fn change(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let remote = Remote::open_for(args, environment, CHANGE_PATIENCE)?;
+    let has_transfer = matches!(request.change, MemberChange::Add(_) | MemberChange::Replace(..));
+    let remote = Remote::open_for(args, environment, if has_transfer { TRANSFER_TIMEOUT } else { CHANGE_PATIENCE })?;
     let members = remote.client.api().change_members(request).await.map_err(|error| match error {
         // The node may have proposed the change before the connection broke.
         client::Error::TimedOut { .. } | client::Error::Http { .. } => Failure::new(

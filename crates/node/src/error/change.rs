@@ -119,17 +119,6 @@ pub enum ChangeError {
         /// Why no more.
         reason: String,
     },
-    /// It is still fetching the state.
-    #[error(
-        "node {node} is still fetching the snapshot that it needs as a member ({fetched} bytes so far), and nothing \
-         has changed yet; the transfer continues: request the same change again later"
-    )]
-    Learning {
-        /// The node.
-        node: ReplicaId,
-        /// Bytes that it has fetched.
-        fetched: u64,
-    },
     /// The change before this one is not over yet.
     #[error("{0}; check that the members of the current epoch are running and reach one another, and try again")]
     Unfinished(String),

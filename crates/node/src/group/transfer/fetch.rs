@@ -20,6 +20,7 @@ use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
 use types::state::{StateRead as _, Table, Write};
 use types::{OrderKey, Timestamp};
 
+use super::effort::Effort;
 use super::pipeline::Pipeline;
 use super::serve::{Entries, Offer, Rows, Same, TABLES, row_len};
 use crate::group::state::StateStore;
@@ -52,11 +53,19 @@ pub(crate) struct Fetcher {
     staged: tokio::sync::Mutex<Option<Staged>>,
     /// The directory of the last complete snapshot, while that snapshot waits to be installed.
     handed: parking_lot::Mutex<Weak<StateFolder>>,
+    pub(super) effort: Arc<Effort>,
 }
 
 impl Fetcher {
     pub(crate) fn new(host: Arc<Host>, state: Arc<StateStore>, log: Arc<LogFiles>) -> Self {
-        Self { host, state, log, staged: tokio::sync::Mutex::default(), handed: parking_lot::Mutex::default() }
+        Self {
+            host,
+            state,
+            log,
+            staged: tokio::sync::Mutex::default(),
+            handed: parking_lot::Mutex::default(),
+            effort: Arc::default(),
+        }
     }
 
     /// Lets go of what was fetched, unless that is under way.
@@ -136,12 +145,14 @@ impl Fetcher {
     ) -> Result<(), FetchError> {
         let mut last = FetchError::Nobody;
         for link in links {
+            let before = (self.host.metrics.fetched_state_bytes(), self.effort.checked());
             match self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await {
                 Ok(()) => return Ok(()),
                 Err(error) => {
                     if matches!(error, FetchError::Unsound(_) | FetchError::Store(_)) {
                         *staged = None;
                     }
+                    self.effort.note_failure(before, self.host.metrics.fetched_state_bytes(), staged.is_some());
                     tracing::debug!(%error, "a member did not send its snapshot");
                     last = error;
                 }
@@ -187,19 +198,21 @@ impl Fetcher {
             number: offer.number,
             has_piece_indices: offer.has_piece_indices == Some(true),
             state: staged.state.clone(),
+            effort: self.effort.clone(),
         };
         for (index, table) in (0..).zip(TABLES) {
             from.take_table(index, table).await?;
         }
         staged.cut = marker.cut;
         from.take_entries(staged, frontier.size()).await?;
-        let (state, digest) = (staged.state.clone(), marker.digest.clone());
+        let (state, digest, effort) = (staged.state.clone(), marker.digest.clone(), self.effort.clone());
         // The rows of usage are not transferred.
         let here = SealMarker { rows_from: staged.entries_from, has_usage: None, ..marker };
         let finish = move || {
             let mut found = StateDigest::new();
             let scanned = state.scan(Table::Catalog, b"", b"", &mut |key, value| {
                 found.add(key, value);
+                effort.note_checked();
                 ControlFlow::Continue(())
             });
             scanned.map_err(not_stored)?;
@@ -283,6 +296,7 @@ struct Source {
     /// See [`Offer::has_piece_indices`].
     has_piece_indices: bool,
     state: FjallState,
+    effort: Arc<Effort>,
 }
 
 impl Source {
@@ -306,6 +320,7 @@ impl Source {
                 let (spans, is_last) = spans.await.map_err(not_stored)??;
                 is_hashed = is_last;
                 let Some(last) = spans.last() else { continue };
+                self.effort.note_checked();
                 let after = hashed.replace(last.end.to_vec());
                 let request = Request::Compare(self.number, index, after.map(Into::into), spans.clone());
                 let same = self.peer.clone().ask::<Same>(request);
@@ -313,6 +328,7 @@ impl Source {
             }
             let Some((spans, same)) = pipeline.next().await.map_err(not_stored)? else { break };
             let Same { same } = same?;
+            self.effort.note_checked();
             if same.len() != spans.len() {
                 return Err(unsound("it did not compare what it was asked to"));
             }

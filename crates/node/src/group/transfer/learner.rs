@@ -34,6 +34,12 @@ pub(crate) struct Learned {
     /// Why the last attempt failed; it is trying again.
     #[n(2)]
     pub(crate) trouble: Option<String>,
+    /// Rises while it compares or verifies rows. Absent from older builds.
+    #[n(3)]
+    pub(crate) checked: Option<u64>,
+    /// Its failed attempts that did work and gained nothing. Absent from older builds.
+    #[n(4)]
+    pub(crate) setbacks: Option<u64>,
 }
 
 /// Prefetches a snapshot on a node that is about to become a member.
@@ -87,7 +93,13 @@ impl Learner {
         }
         let state = self.state.lock();
         let is_done = is_member || (!state.is_running && is_fresh(&state));
-        Learned { is_done, fetched: self.host.metrics.fetched_state_bytes(), trouble: state.trouble.clone() }
+        Learned {
+            is_done,
+            fetched: self.host.metrics.fetched_state_bytes(),
+            trouble: state.trouble.clone(),
+            checked: Some(self.fetcher.effort.checked()),
+            setbacks: Some(self.fetcher.effort.setbacks()),
+        }
     }
 
     /// Fetches the state, and then what has changed meanwhile.

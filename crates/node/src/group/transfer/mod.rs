@@ -1,6 +1,7 @@
 //! Snapshot transfer, for a member whose peers have trimmed the journal records that it needs, and for a node that is
 //! about to join.
 
+mod effort;
 pub(crate) mod fetch;
 pub(crate) mod learner;
 mod pieces;
