@@ -312,7 +312,7 @@ pub(crate) struct ServeArgs {
     /// half of the RAM up to 4GiB]
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
-    /// Size of the state database's block cache [default: 1/32 of --memory, at most 64MiB]
+    /// Size of the state database's block cache [default: 1/32 of --memory]
     #[arg(long, value_name = "SIZE")]
     memory_state: Option<String>,
     /// Size of the object cache [default: 1/32 of --memory, at most 64MiB]

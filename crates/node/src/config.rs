@@ -161,7 +161,7 @@ impl NodeConfig {
             data,
             disks: Vec::new(),
             memory_len: 4 << 30,
-            state_cache_len: 64 << 20,
+            state_cache_len: 128 << 20,
             object_cache_len: 64 << 20,
             reserve_len: types::limits::RESERVE_LEN,
             write_timeout: Duration::from_secs(30),

@@ -24,12 +24,17 @@ pub(super) fn load(layers: &Layers<'_>) -> Result<Memory, Failure> {
     let given = size("memory.limit")?;
     let budget_len = given.unwrap_or_else(|| default_budget(Path::new("/")));
     let cache_len = MemoryPlan::cache_len(budget_len);
-    let (state_len, objects_len) =
-        (size("memory.state")?.unwrap_or(cache_len), size("memory.objects")?.unwrap_or(cache_len));
+    let objects_len = size("memory.objects")?.unwrap_or(cache_len);
+    let mut state_default = MemoryPlan::state_cache_len(budget_len);
+    if given.is_some() && !MemoryPlan::new(budget_len, state_default.saturating_add(objects_len)).fits {
+        // Earlier releases accepted an object cache that leaves only this much.
+        state_default = cache_len;
+    }
+    let state_len = size("memory.state")?.unwrap_or(state_default);
     let caches_len = state_len.saturating_add(objects_len);
     if given.is_none() {
         // Caches that were enlarged without a budget come on top of the default one.
-        let budget_len = budget_len.saturating_add(caches_len.saturating_sub(2 * cache_len));
+        let budget_len = budget_len.saturating_add(caches_len.saturating_sub(state_default + cache_len));
         return Ok(Memory { budget_len, state_len, objects_len });
     }
     let origin = layers.find("memory.limit").origin;

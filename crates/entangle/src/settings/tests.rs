@@ -73,6 +73,20 @@ fn errors_name_where_the_value_was_found() {
 }
 
 #[test]
+fn the_state_cache_grows_with_the_memory_budget() {
+    let caches_mib = |variables: &[(&str, &str)]| {
+        let memory = Settings::load(Layer::new(), &environment(variables), None).unwrap().memory;
+        (memory.state_len >> 20, memory.objects_len >> 20)
+    };
+    assert_eq!(caches_mib(&[("ENTANGLE_MEMORY", "1GiB")]), (32, 32));
+    assert_eq!(caches_mib(&[("ENTANGLE_MEMORY", "32GiB")]), (1024, 64));
+    let pool_mib = node::memory::MemoryPlan::new(32 << 30, 0).pool_len as u64 >> 20;
+    let objects = format!("{}MiB", pool_mib - 128);
+    let tight = caches_mib(&[("ENTANGLE_MEMORY", "32GiB"), ("ENTANGLE_MEMORY_OBJECTS", objects.as_str())]);
+    assert_eq!(tight, (64, pool_mib - 128));
+}
+
+#[test]
 fn the_caches_fit_into_the_memory_budget() {
     let load =
         |variables: &[(&str, &str)]| Settings::load(Layer::new(), &environment(variables), None).map(|it| it.memory);

@@ -69,7 +69,14 @@ impl MemoryPlan {
         }
     }
 
-    /// The default size of the state cache, and of the object cache, within a budget.
+    /// The default size of the state cache within a budget. It has no upper limit, because the filters and indexes that every
+    /// write reads grow with the number of objects.
+    #[must_use]
+    pub fn state_cache_len(budget_len: u64) -> u64 {
+        budget_len / 32
+    }
+
+    /// The default size of the object cache within a budget.
     #[must_use]
     pub fn cache_len(budget_len: u64) -> u64 {
         (budget_len / 32).min(64 * MIB)
