@@ -164,6 +164,27 @@ async fn nothing_readable_is_left_and_every_proof_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn erasures_that_wait_share_one_copy_of_the_state() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(config(&folder)).unwrap();
+    create_bucket(&node, BUCKET).await;
+    put(&node, BUCKET, "kept", b"kept").await;
+    let keys: Vec<String> = (0..100).map(|number| format!("{KEY}/{number}")).collect();
+    futures::future::join_all(keys.iter().map(|key| put(&node, BUCKET, key, SHORT))).await;
+    let erase_key =
+        |key: &String| write(&node, Op::Erase(Erase { bucket: BUCKET.to_owned(), key: key.clone(), told: None }));
+    for written in futures::future::join_all(keys.iter().map(erase_key)).await {
+        assert_eq!(is_final(&node, written.order).await, 2);
+    }
+    // Each copy of the state gets the next even number.
+    let data = folder.path().join("data");
+    assert_eq!(std::fs::read_to_string(data.join("state.current")).unwrap(), "2\n");
+    assert_eq!(leftover::find(&data, &traces()), Vec::<String>::new());
+    within(PATIENCE, async || (node.usage(BUCKET) == Some(node::Usage { objects: 1, bytes: 4 })).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_was_deleted_before_has_a_history_that_goes() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(config(&folder)).unwrap();

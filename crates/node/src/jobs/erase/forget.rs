@@ -22,6 +22,7 @@ use types::object::PlacementId;
 use types::state::StateRead;
 use types::{Op, OrderKey, Timestamp};
 
+use super::batch::Batch;
 use super::error::EraseError;
 use super::search::entry_at;
 use super::{Progress, rewrite};
@@ -62,11 +63,11 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
 }
 
 async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
-    let (mut work, mut pause) = (None, EVERY);
+    let (mut work, mut batch, mut pause) = (None, Batch::default(), EVERY);
     loop {
         tokio::time::sleep(pause).await;
         let Some(group) = background.begin() else { return };
-        let waits_for = step(&group, &erasure, &mut work).await.err().map(|error| error.to_string());
+        let waits_for = step(&group, &erasure, &mut batch, &mut work).await.err().map(|error| error.to_string());
         pause = if waits_for.is_some() { (pause * 2).clamp(AGAIN[0], AGAIN[1]) } else { EVERY };
         let mut progress = erasure.lock();
         if waits_for != progress.waits_for {
@@ -85,6 +86,8 @@ struct Work {
     /// Bodies in the vaults that are known by name.
     placements: Vec<PlacementId>,
     outcomes_until: Timestamp,
+    /// It has waited for `outcomes_until`, so more erasures may have arrived.
+    has_waited: bool,
     /// The journals, and from which segment on they tell nothing of it.
     renewed: Option<Vec<(Weak<Writer>, u64)>>,
     /// The journals need a second renewal, because the autopilot may have leased a directory of the key.
@@ -94,13 +97,26 @@ struct Work {
 }
 
 /// Forgets what is to be forgotten next; else says what that waits for.
-async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<Work>) -> Result<(), EraseError> {
-    if work.is_none() {
-        *work = begin(group, erasure).await?;
+async fn step(
+    group: &Arc<Group>,
+    erasure: &Mutex<Progress>,
+    batch: &mut Batch,
+    work: &mut Option<Work>,
+) -> Result<(), EraseError> {
+    if work.is_none() && is_due(group, erasure, batch)? {
+        *work = begin(group, erasure, None).await?;
     }
     let Some(begun) = work else { return Ok(()) };
-    if group.host.cluster_clock.now() <= begun.outcomes_until {
+    let now = group.host.cluster_clock.now();
+    if now <= begun.outcomes_until {
+        begun.has_waited = true;
         return Err(EraseError::RetryWindow);
+    }
+    if begun.has_waited && begun.renewed.is_none() {
+        // The erasures that arrived meanwhile join, unless they would make these wait again.
+        if let Some(larger) = begin(group, erasure, Some(now)).await? {
+            *begun = larger;
+        }
     }
     if begun.renewed.is_none() {
         // A lease of the autopilot on one of the key's directories would put that name into the new segments.
@@ -138,11 +154,26 @@ async fn step(group: &Arc<Group>, erasure: &Mutex<Progress>, work: &mut Option<W
     Ok(())
 }
 
-/// Forgets all entries that the stored state says are to be forgotten.
-async fn begin(group: &Arc<Group>, erasure: &Mutex<Progress>) -> Result<Option<Work>, EraseError> {
+/// Whether there is something to purge, and no other erasure that it should wait for.
+fn is_due(group: &Group, erasure: &Mutex<Progress>, batch: &mut Batch) -> Result<bool, EraseError> {
+    let (done, state) = (erasure.lock().done, group.state.stored_owned());
+    if last_complete(&state, done, None)?.is_none() {
+        return Ok(false);
+    }
+    let searching: Vec<OrderKey> =
+        query::erasing(state.as_ref(), usize::MAX)?.iter().map(|open| open.erasure).collect();
+    Ok(batch.is_complete(&searching, Instant::now()))
+}
+
+/// Forgets all entries that the stored state says are to be forgotten. For `expired_by`, see [`last_complete`].
+async fn begin(
+    group: &Arc<Group>,
+    erasure: &Mutex<Progress>,
+    expired_by: Option<Timestamp>,
+) -> Result<Option<Work>, EraseError> {
     let done = erasure.lock().done;
     let state = group.state.stored_owned();
-    let Some(upto) = last_complete(&state, done)? else { return Ok(None) };
+    let Some(upto) = last_complete(&state, done, expired_by)? else { return Ok(None) };
     // Only what is durable is replaced in place.
     let size = group.ledger.log.len();
     let is_durable = || group.ledger.log.durable_len() >= size;
@@ -156,6 +187,7 @@ async fn begin(group: &Arc<Group>, erasure: &Mutex<Progress>) -> Result<Option<W
             upto,
             placements: Vec::new(),
             outcomes_until: Timestamp::ZERO,
+            has_waited: false,
             renewed: None,
             renews_again: false,
             rewritten: None,
@@ -174,10 +206,18 @@ async fn begin(group: &Arc<Group>, erasure: &Mutex<Progress>) -> Result<Option<W
     forgotten.await.map_err(|_| EraseError::Stopping)?
 }
 
-/// The last command up to which the entries of every erasure that is told of are known.
-fn last_complete(state: &store::state::FjallState, done: OrderKey) -> Result<Option<OrderKey>, EraseError> {
+/// The last command up to which the entries of every erasure that is told of are known. With `expired_by`, it comes before
+/// the first erasure whose outcomes are still kept for retries at that time.
+fn last_complete(
+    state: &store::state::FjallState,
+    done: OrderKey,
+    expired_by: Option<Timestamp>,
+) -> Result<Option<OrderKey>, EraseError> {
     let (mut begun, mut last) = (BTreeSet::new(), None);
     visit(state, done, |row| {
+        if expired_by.is_some_and(|time| time <= row.told.outcomes_until) {
+            return Ok(ControlFlow::Break(()));
+        }
         if row.told.is_last {
             begun.remove(&row.told.erasure);
         } else {

@@ -5,6 +5,7 @@
 //! proposes that they be forgotten (`search.rs`). Each member forgets them (`forget.rs`), however late it learns of
 //! that, and reports its progress.
 
+mod batch;
 mod error;
 mod forget;
 mod rewrite;
