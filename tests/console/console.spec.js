@@ -224,6 +224,9 @@ test("changes the settings of a bucket", async () => {
   await button("Edit quota").click();
   await submit("Save", { "Size in GiB": "2" });
   await expect(setting("Quota")).toContainText("2.0 GiB");
+  await button("Edit inline limit").click();
+  await submit("Save", { "Size in KiB": "4" });
+  await expect(page.locator(".setting", { hasText: "New objects up to this size" })).toContainText("4.0 KiB");
   for (const [title, result] of [
     ["Bucket policy", "Public"],
     ["Lifecycle rules", "1 rule"],

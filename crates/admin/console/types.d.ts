@@ -172,6 +172,7 @@ interface Usage {
   bytes: number | null;
   quota: { bytes: number | null; objects: number | null };
   public?: { list: boolean; read: boolean; write: boolean };
+  inline_limit?: number | null;
 }
 
 interface Placement {

@@ -1,4 +1,4 @@
-//! The routes `usage` and `quotas`.
+//! The routes `usage`, `quotas` and `inline-limits`.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub struct RetainedQuota {
     pub quota: Quota,
 }
 
-/// The usage of a bucket, and the response of `PUT quotas/BUCKET`.
+/// The usage of a bucket, and the response of `PUT quotas/BUCKET` and `PUT inline-limits/BUCKET`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Bucket {
     /// Its name.
@@ -35,6 +35,8 @@ pub struct Bucket {
     pub quota: Quota,
     /// What its ACL and its policy allow to anonymous clients. Since 0.3.0.
     pub public: Option<Public>,
+    /// The bytes up to which new objects are stored on every member; `null` is the default of 128 KiB. Since 0.3.0.
+    pub inline_limit: Option<u32>,
 }
 
 /// What anonymous clients may do with at least some of a bucket's objects. The ACLs of single objects do not count.
@@ -67,4 +69,12 @@ pub struct SetQuota {
     pub bytes: Option<u64>,
     /// The limit on objects.
     pub objects: Option<u64>,
+}
+
+/// The body of `PUT inline-limits/BUCKET`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetInlineLimit {
+    /// At most 131,072. Without it, the bucket returns to that default.
+    pub bytes: Option<u64>,
 }

@@ -314,6 +314,9 @@ fn bucket_change(change: &BucketChange) -> Checked {
         | BucketChange::Acl(_)
         | BucketChange::Quota(_)
         | BucketChange::Ownership(_) => Ok(()),
+        BucketChange::InlineLimit(len) => {
+            ensure(len.is_none_or(|len| len as usize <= INLINE_BODY_LEN_MAX), "the inline limit is over 128 KiB")
+        }
         BucketChange::Document(_, Some(document)) => {
             ensure((1..=BUCKET_DOCUMENT_LEN_MAX).contains(&document.0.len()), "the document is empty or too long")
         }

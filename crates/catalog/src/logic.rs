@@ -47,6 +47,8 @@ pub const LOGIC_WITH_MEMBER_CODES: u32 = 6;
 pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
 /// The version that knows bucket notifications and website configurations.
 pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
+/// The version in which a bucket can lower its inline limit.
+const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -120,6 +122,9 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_MEMBER_CODES;
         }
         Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
+        Op::ConfigureBucket(ConfigureBucket { change: BucketChange::InlineLimit(_), .. }) => {
+            return LOGIC_WITH_INLINE_LIMITS;
+        }
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {
             !create.lock && create.acl == CannedAcl::Private && create.ownership == Ownership::Unsaid

@@ -276,9 +276,18 @@ pub struct BucketRow {
     /// The bits of the settings without effect that are on.
     #[cbor(n(10), skip_if = "is_default")]
     pub inert: u8,
+    /// Its inline limit in bytes, if one was set.
+    #[n(12)]
+    pub inline_limit: Option<u32>,
 }
 
 impl BucketRow {
+    /// The longest new body that travels in its command. Nodes apply it before they propose; execution does not check it.
+    #[must_use]
+    pub fn inline_len_max(&self) -> usize {
+        self.inline_limit.map_or(types::limits::INLINE_BODY_LEN_MAX, |len| len as usize)
+    }
+
     /// Whether a setting without effect is on.
     #[must_use]
     pub fn has(&self, setting: types::attributes::InertSetting) -> bool {

@@ -34,8 +34,8 @@ pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
 pub(crate) use identity::{
-    BucketCommand, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand, KeysRotateArgs,
-    KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
+    BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,
+    KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
 pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};

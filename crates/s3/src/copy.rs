@@ -277,9 +277,8 @@ impl S3Api {
         let _memory = self.node.reserve(bucket, Transfer::Copy(len)).await.map_err(|error| error::write(&error))?;
         let wanted = DigestChoice { payload_sha256: false, checksum };
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
-        let sink = Sink::with_customer_key(&self.node, len, wanted, encryption.by_node, keystream);
+        let sink = Sink::for_bucket(&self.node, bucket, len, wanted, encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
-        sink.set_bucket(bucket);
         sink.set_principal(&call.principal);
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| error::stored_body(&error))?;

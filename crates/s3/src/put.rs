@@ -174,7 +174,11 @@ impl S3Api {
             (None, None) if !is_delimited => return Err(s3_error!(MissingContentLength)),
             (None, len) => len.or(context.inbound.declared_len).unwrap_or(u64::MAX).min(PUT_LEN_MAX),
         };
-        let is_limited = !context.summary.is_signed_by_key && len > INLINE_BODY_LEN_MAX as u64;
+        // Every body that is not inline takes one of the node's slots for streaming bodies.
+        let is_limited = !context.summary.is_signed_by_key && {
+            let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
+            len > row.map_or(INLINE_BODY_LEN_MAX, |row| row.inline_len_max()) as u64
+        };
         let permits = is_limited.then(|| {
             let memory = self.untrusted_upload_memory.try_acquire_many(Transfer::Upload(len).held_len())?;
             self.untrusted_uploads.try_acquire().map(|slot| (slot, memory))
@@ -195,9 +199,8 @@ impl S3Api {
             context.hold(reserved.map_err(|error| error::write(&error))?);
         }
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
-        let sink = Sink::with_customer_key(&self.node, len, expected.wanted(), encryption.by_node, keystream);
+        let sink = Sink::for_bucket(&self.node, bucket, len, expected.wanted(), encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
-        sink.set_bucket(bucket);
         sink.set_principal(&call.principal);
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;
         Ok((stored, expected.is_claimed()))

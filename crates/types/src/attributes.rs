@@ -231,6 +231,9 @@ pub enum BucketChange {
     /// Replaces the notification rules. From cluster version 6 on.
     #[n(150)]
     Notifications(#[n(0)] Vec<notify::Rule>),
+    /// Sets the bytes up to which a new body travels in its command, or returns to the default. From cluster version 6 on.
+    #[n(190)]
+    InlineLimit(#[n(0)] Option<u32>),
 }
 
 /// A bucket setting that has no effect here. It is stored because tools such as Terraform compare what they read with what they wrote.
@@ -278,6 +281,7 @@ impl BucketChange {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
             Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
+            Self::InlineLimit(_) => false,
             Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) | Self::Notifications(_) => false,
         }
     }

@@ -11,6 +11,7 @@ import { badge, button, loaded, name, toast } from "../ui.js";
 import { editPlacement } from "./storage.js";
 
 const GIB = 1024 ** 3;
+const INLINE_LIMIT_MAX = 128 * 1024;
 /** The switches of a public access block. */
 const BLOCKS = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
 
@@ -129,8 +130,17 @@ export function settingsTab({ session, signal }, bucket, usage) {
           session.admin && button("Edit", () => editQuota(bucket, quota), { about: "quota" }),
         ];
       }),
+      row("Inline limit", "New objects up to this size are stored on every member.", async () => {
+        const known = await usage;
+        if (!known) return [h("span", "muted", "Unknown")];
+        const own = known.inline_limit;
+        return [
+          [bytes(own ?? INLINE_LIMIT_MAX), own == null && h("span", "muted", " (default)")],
+          session.admin && button("Edit", () => editInlineLimit(bucket, own), { about: "inline limit" }),
+        ];
+      }),
       session.monitor &&
-        row("Placement", "Where objects over 128 KiB are stored.", async () => {
+        row("Placement", "Where objects over the inline limit are stored.", async () => {
           /** @type {StorageDocument} */
           const storage = await get("storage", signal);
           const own = Object.hasOwn(storage.buckets, bucket) ? storage.buckets[bucket] : undefined;
@@ -270,6 +280,22 @@ function editQuota(bucket, quota) {
     const limit = (/** @type {string} */ name, unit = 1) =>
       value(name) ? Math.round(Number(value(name)) * unit) : null;
     return saved(native("PUT", `quotas/${encode(bucket)}`, { bytes: limit("gib", GIB), objects: limit("objects") }));
+  });
+}
+
+/**
+ * @param {string} bucket
+ * @param {Usage["inline_limit"]} limit
+ */
+function editInlineLimit(bucket, limit) {
+  const size = field(
+    "Size in KiB",
+    { name: "kib", type: "number", min: 0, max: 128, step: "any", value: limit == null ? "" : limit / 1024 },
+    "Leave it empty for the default of 128 KiB. Existing objects stay where they are.",
+  );
+  ask({ title: "Inline limit", action: "Save" }, [size], (value) => {
+    const body = { bytes: value("kib") ? Math.round(Number(value("kib")) * 1024) : null };
+    return saved(native("PUT", `inline-limits/${encode(bucket)}`, body));
   });
 }
 

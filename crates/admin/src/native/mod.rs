@@ -6,6 +6,7 @@ mod backup;
 mod check;
 mod disks;
 mod erase;
+mod inline_limit;
 mod keys;
 mod members;
 mod objects;
@@ -93,6 +94,7 @@ enum Route<'a> {
     Log,
     Usage,
     Quota(&'a str),
+    InlineLimit(&'a str),
     Members,
     Maintenance,
     Qkd,
@@ -150,6 +152,7 @@ impl<'a> Route<'a> {
                 Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
                 Some(("roles", name)) => Self::Role(name),
                 Some(("quotas", bucket)) => Self::Quota(bucket),
+                Some(("inline-limits", bucket)) => Self::InlineLimit(bucket),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -174,6 +177,7 @@ impl<'a> Route<'a> {
             Self::Log => "NativeLog",
             Self::Usage => "NativeUsage",
             Self::Quota(_) => "NativeQuota",
+            Self::InlineLimit(_) => "NativeInlineLimit",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup => "NativeBackup",
@@ -204,7 +208,7 @@ impl<'a> Route<'a> {
             Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
-            Self::Backup | Self::AccessCheck => Right::Administer,
+            Self::Backup | Self::AccessCheck | Self::InlineLimit(_) => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -280,6 +284,9 @@ impl NativeRoutes {
             (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
             (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context)).await,
             (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, &decode(bucket)?)).await,
+            (Method::PUT, Route::InlineLimit(bucket)) => {
+                Box::pin(self.put_inline_limit(&context, &decode(bucket)?)).await
+            }
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,

@@ -58,12 +58,13 @@ impl NativeRoutes {
                 bytes: Some(0),
                 quota: describe_quota(quota),
                 public: Some(Public::default()),
+                inline_limit: None,
             },
         };
         json(StatusCode::OK, &described)
     }
 
-    fn describe_bucket(&self, name: &str, row: &BucketRow) -> S3Result<Bucket> {
+    pub(super) fn describe_bucket(&self, name: &str, row: &BucketRow) -> S3Result<Bucket> {
         let usage = self.node.usage(name);
         let exposure = self.authorizer.rules(name)?.map(|rules| Exposure::of(&rules, name)).unwrap_or_default();
         Ok(Bucket {
@@ -73,6 +74,7 @@ impl NativeRoutes {
             bytes: usage.map(|usage| usage.bytes),
             quota: describe_quota(row.quota),
             public: Some(Public { list: exposure.list, read: exposure.read, write: exposure.write }),
+            inline_limit: row.inline_limit,
         })
     }
 }

@@ -46,6 +46,7 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
         BucketChange::Quota(quota) => row.quota = *quota,
         BucketChange::Inert(setting, true) => row.inert |= setting.bit(),
         BucketChange::Inert(setting, false) => row.inert &= !setting.bit(),
+        BucketChange::InlineLimit(len) => row.inline_limit = *len,
         BucketChange::Acl(acl) => row.acl = *acl,
         BucketChange::Ownership(ownership) => row.ownership = *ownership,
     }

@@ -50,6 +50,8 @@ pub(crate) enum BucketCommand {
     List(ListArgs),
     /// Set the quota of a bucket
     Quota(BucketQuotaArgs),
+    /// Set the size up to which a bucket's new objects are stored on every member
+    InlineLimit(BucketInlineLimitArgs),
     /// Show or set where a bucket's bodies over 128 KiB are stored
     Placement(super::PlacementArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
@@ -203,6 +205,17 @@ pub(crate) struct BucketQuotaArgs {
     /// Limit on object versions, or `none`
     #[arg(long, value_name = "N", group = "limit")]
     pub(crate) objects: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle bucket inline-limit`
+#[derive(Args, Debug)]
+pub(crate) struct BucketInlineLimitArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// A size of at most `128KiB`, or `default`. Larger objects follow the bucket's placement
+    pub(crate) size: String,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -1,8 +1,8 @@
-//! `entangle bucket list` and `quota`
+//! `entangle bucket list`, `quota` and `inline-limit`
 
-use api::buckets::{Bucket, Public, RetainedQuota, SetQuota};
+use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetQuota};
 
-use crate::cli::{BucketCommand, BucketQuotaArgs};
+use crate::cli::{BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs};
 use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
@@ -24,6 +24,32 @@ pub(super) async fn run(
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
+        BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,
+    }
+}
+
+async fn set_inline_limit(
+    args: &BucketInlineLimitArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let request = SetInlineLimit { bytes: inline_limit(&args.size)? };
+    let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+    let bucket = Remote::open(&args.remote, environment)?.request(|api| api.set_inline_limit(name, &request)).await?;
+    let text = describe(std::slice::from_ref(&*bucket), console);
+    Ok(Report::done(bucket.into_json(), text))
+}
+
+/// `None` for `default`.
+fn inline_limit(text: &str) -> Result<Option<u64>, Failure> {
+    if text == "default" {
+        return Ok(None);
+    }
+    match text.parse::<bytesize::ByteSize>().map(|size| size.as_u64()) {
+        Ok(len) if len <= types::limits::INLINE_BODY_LEN_MAX as u64 => Ok(Some(len)),
+        _ => {
+            Err(Failure::usage(format!("{text:?} is not an inline limit; give a size of at most 128KiB, or `default`")))
+        }
     }
 }
 
@@ -60,7 +86,9 @@ fn describe(buckets: &[Bucket], console: Console) -> String {
         let size = part(bucket.bytes, bucket.quota.bytes, bytes);
         let objects = part(bucket.objects, bucket.quota.objects, count);
         let public = describe_public(bucket.public.unwrap_or_default(), console);
-        (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{public}"))
+        let inline =
+            bucket.inline_limit.map(|len| format!("  inline limit: {}", bytes(len.into()))).unwrap_or_default();
+        (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{inline}{public}"))
     };
     columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())
 }
@@ -84,4 +112,19 @@ fn describe_retained(quotas: &[RetainedQuota], console: Console) -> String {
     };
     let rows: Vec<_> = quotas.iter().map(row).collect();
     format!("\nQuotas of deleted buckets, which apply if they are created again\n{}", columns(console.style, &rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_inline_limit_is_a_small_size_or_the_default() {
+        for (text, expected) in [("0", Some(0)), ("4KiB", Some(4096)), ("128KiB", Some(131_072)), ("default", None)] {
+            assert_eq!(inline_limit(text).ok(), Some(expected), "{text}");
+        }
+        for text in ["129KiB", "none", ""] {
+            assert!(inline_limit(text).is_err(), "{text}");
+        }
+    }
 }

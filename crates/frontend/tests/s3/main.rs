@@ -26,6 +26,7 @@ mod group;
 mod habits;
 mod hosts;
 mod identities;
+mod inline_limit;
 mod key_lifecycle;
 mod lifecycle;
 mod listen;

@@ -237,6 +237,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeRoles", "DELETE $N/roles/none", "", Admin, ""),
     ("NativeLog", "GET $N/log?limit=1", "", Admin, ""),
     ("NativeQuota", "PUT $N/quotas/bkt", "{}", Admin, ""),
+    ("NativeInlineLimit", "PUT $N/inline-limits/bkt", "{}", Admin, ""),
     // Last, because it ends the sessions.
     ("NativeRotation", "POST $N/rotation", "", Admin, ""),
 ];

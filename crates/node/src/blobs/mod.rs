@@ -190,6 +190,13 @@ impl Blobs {
         self.host.memory.reserve_coded(transfer, code).await
     }
 
+    /// The longest body of this bucket that travels in its command.
+    fn inline_len_max(&self, bucket: &str) -> Result<usize, WriteError> {
+        let row = self.with_rows(|rows| query::bucket(rows, bucket));
+        let row = row.map_err(|error| WriteError::Body(error.to_string()))?;
+        Ok(row.map_or(types::limits::INLINE_BODY_LEN_MAX, |row| row.inline_len_max()))
+    }
+
     fn code(&self, bucket: &str) -> Option<(u8, u8)> {
         self.layout(bucket).ok().flatten().map(|layout| layout.code)
     }

@@ -104,7 +104,7 @@ impl BodyWriter {
         })
     }
 
-    /// Stores the body as the placement rule of this bucket says, instead of the default. Call it before the first byte.
+    /// Stores the body as the placement rule and the inline limit of this bucket say, instead of the default. Call it before the first byte.
     pub fn set_bucket(&mut self, bucket: &str) {
         self.bucket = bucket.into();
     }
@@ -141,7 +141,8 @@ impl BodyWriter {
 
     /// All bytes were given: returns once all chunks are durable.
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
-        if self.launched == 0 && self.filling.len() <= INLINE_BODY_LEN_MAX {
+        let is_short = self.launched == 0 && self.filling.len() <= INLINE_BODY_LEN_MAX;
+        if is_short && self.filling.len() <= self.blobs.inline_len_max(&self.bucket)? {
             let bytes = core::mem::take(&mut self.filling);
             return Ok(match &self.key {
                 None => inline(bytes.freeze()),

@@ -80,8 +80,17 @@ pub struct Hasher {
 impl Sink {
     /// A sink for a body of at most `len` bytes, which the node encrypts if it is told to. Dropping it unfinished stores nothing.
     pub fn new(node: &Node, len: u64, wanted: DigestChoice, is_encrypted: bool) -> Result<Self, WriteError> {
+        Self::with_limit(node, (len, INLINE_BODY_LEN_MAX), wanted, is_encrypted)
+    }
+
+    fn with_limit(
+        node: &Node,
+        (len, inline_len_max): (u64, usize),
+        wanted: DigestChoice,
+        is_encrypted: bool,
+    ) -> Result<Self, WriteError> {
         match usize::try_from(len) {
-            Ok(len) if len <= INLINE_BODY_LEN_MAX => {
+            Ok(len) if len <= inline_len_max => {
                 let encrypts = is_encrypted.then(|| node.clone());
                 Ok(Self::Inline { bytes: Vec::with_capacity(len), wanted, encrypts })
             }
@@ -92,17 +101,27 @@ impl Sink {
         }
     }
 
-    /// The same, but with a `keystream` the bytes are first encrypted with a customer's key. The node never sees that key.
-    pub fn with_customer_key(
+    /// A sink that follows the inline limit and the placement rule of a bucket. With a `keystream` the bytes are first
+    /// encrypted with a customer's key. The node never sees that key.
+    pub fn for_bucket(
         node: &Node,
+        bucket: &str,
         len: u64,
         wanted: DigestChoice,
         is_encrypted: bool,
         keystream: Option<Keystream>,
     ) -> Result<Self, WriteError> {
-        let Some(keystream) = keystream else { return Self::new(node, len, wanted, is_encrypted) };
-        let inner = Self::new(node, len, DigestChoice::default(), is_encrypted)?;
-        Ok(Self::Customer(Box::new(Encrypting { hasher: Hasher::new(wanted), keystream, offset: 0, inner })))
+        let row = node.bucket(bucket).map_err(|error| WriteError::Body(error.to_string()))?;
+        let lens = (len, row.map_or(INLINE_BODY_LEN_MAX, |row| row.inline_len_max()));
+        let mut sink = match keystream {
+            None => Self::with_limit(node, lens, wanted, is_encrypted)?,
+            Some(keystream) => {
+                let inner = Self::with_limit(node, lens, DigestChoice::default(), is_encrypted)?;
+                Self::Customer(Box::new(Encrypting { hasher: Hasher::new(wanted), keystream, offset: 0, inner }))
+            }
+        };
+        sink.set_bucket(bucket);
+        Ok(sink)
     }
 
     /// Selects the placement rule of this bucket for a large body.
