@@ -173,6 +173,7 @@ interface Usage {
   retained_bytes?: number | null;
   quota: { bytes: number | null; objects: number | null };
   public?: { list: boolean; read: boolean; write: boolean };
+  inline_limit?: number | null;
 }
 
 type HistoryPoint = { snapshot: string } | { time_ms: number };

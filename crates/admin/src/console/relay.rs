@@ -10,12 +10,10 @@ use hyper::body::Incoming;
 use s3s::{Body, S3Result, s3_error};
 use s3wire::forwarded::Forwarded;
 
+use crate::native::FromConsole;
+
 /// Serves a request as the S3 port does.
 pub type Relay = dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
-
-/// Marks a request that this node's own console has passed on. Unlike a gateway, it cannot have meant another node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FromConsole;
 
 /// Carries a 404 inside a 200. A setting that is absent is a normal result, and browsers log every 404 as an error.
 const STATUS_HEADER: &str = "x-console-status";

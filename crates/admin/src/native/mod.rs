@@ -7,6 +7,7 @@ mod check;
 mod disks;
 mod erase;
 mod import;
+mod inline_limit;
 mod keys;
 mod members;
 mod objects;
@@ -40,7 +41,6 @@ use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 use types::Epoch;
 
-use crate::console::FromConsole;
 use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
@@ -96,6 +96,7 @@ enum Route<'a> {
     Usage,
     Quota(&'a str),
     Snapshots(&'a str),
+    InlineLimit(&'a str),
     Members,
     Maintenance,
     Qkd,
@@ -156,6 +157,7 @@ impl<'a> Route<'a> {
                 Some(("quotas", bucket)) => Self::Quota(bucket),
                 Some(("snapshots", path)) => Self::Snapshots(path),
                 Some(("imports", bucket)) => Self::Import(bucket),
+                Some(("inline-limits", bucket)) => Self::InlineLimit(bucket),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -181,6 +183,7 @@ impl<'a> Route<'a> {
             Self::Usage => "NativeUsage",
             Self::Quota(_) => "NativeQuota",
             Self::Snapshots(_) => "NativeSnapshots",
+            Self::InlineLimit(_) => "NativeInlineLimit",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup => "NativeBackup",
@@ -213,7 +216,7 @@ impl<'a> Route<'a> {
             Self::Snapshots(_) => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
-            Self::Backup | Self::AccessCheck | Self::Import(_) => Right::Administer,
+            Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
@@ -286,6 +289,9 @@ impl NativeRoutes {
             (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
             (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context)).await,
             (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, &decode(bucket)?)).await,
+            (Method::PUT, Route::InlineLimit(bucket)) => {
+                Box::pin(self.put_inline_limit(&context, &decode(bucket)?)).await
+            }
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
@@ -426,6 +432,10 @@ fn document<T: serde::de::DeserializeOwned>(context: &RequestContext, (what, len
     let body = if body.is_empty() { b"null" } else { body.as_ref() };
     serde_json::from_slice(body).map_err(|error| s3_error!(InvalidArgument, "The body is not a valid {what}: {error}"))
 }
+
+/// Marks a request that this node's own console has passed on. Unlike a gateway, it cannot have meant another node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FromConsole;
 
 #[cfg(test)]
 mod tests {

@@ -5,6 +5,7 @@
 //! proposes that they be forgotten (`search.rs`). Each member forgets them (`forget.rs`), however late it learns of
 //! that, and reports its progress.
 
+mod batch;
 mod error;
 mod forget;
 mod rewrite;
@@ -73,6 +74,9 @@ pub(crate) struct Progress {
     /// The inherited vaults that held unreferenced bodies at that look.
     #[n(3)]
     pub(crate) inherited: Option<Vec<String>>,
+    /// When the sweep began that found `unused_since`. Not sent to other members.
+    #[cbor(skip)]
+    pub(crate) sweep_began: Option<std::time::Instant>,
 }
 
 impl Progress {

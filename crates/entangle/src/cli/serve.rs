@@ -1,0 +1,294 @@
+//! The flags of `entangle serve`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::settings::Layer;
+
+/// `entangle serve`
+#[derive(Args, Debug, Default)]
+pub(crate) struct ServeArgs {
+    /// Read settings from this TOML file [env: ENTANGLE_CONFIG]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// Data directory; created if missing [default: entangle-data]
+    #[arg(long, value_name = "DIR")]
+    data: Option<String>,
+    /// Keys directory; must be outside the data directory [default: DATA-keys]
+    #[arg(long, value_name = "DIR")]
+    keys: Option<String>,
+    /// Directory for large objects, on a disk of its own; may be repeated [default: the data directory]
+    #[arg(long, value_name = "DIR")]
+    disk: Vec<String>,
+    /// Listen address for S3 and the native API; port 0 picks a free one [default: 127.0.0.1:9000]
+    #[arg(long, value_name = "ADDRESS")]
+    s3: Option<String>,
+    /// Certificate chain (PEM) that turns on HTTPS for S3; reloaded when it changes
+    #[arg(long, value_name = "FILE")]
+    s3_tls_cert: Option<String>,
+    /// Private key (PEM) for that certificate
+    #[arg(long, value_name = "FILE")]
+    s3_tls_key: Option<String>,
+    /// Domain for virtual-hosted addressing (BUCKET.DOMAIN); may be repeated
+    #[arg(long, value_name = "DOMAIN")]
+    s3_domain: Vec<String>,
+    /// Address or range of a reverse proxy whose X-Forwarded-For and X-Forwarded-Proto count; may be repeated
+    #[arg(long, value_name = "RANGE")]
+    s3_trusted_proxy: Vec<String>,
+    /// Web origin that may call buckets without CORS rules of their own, or `*`; may be repeated
+    #[arg(long, value_name = "ORIGIN")]
+    s3_cors_origin: Vec<String>,
+    /// Whether S3 requests may be signed with Signature Version 2 [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    s3_signature_v2: Option<String>,
+    /// File that gets a line of JSON for every request
+    #[arg(long, value_name = "FILE")]
+    s3_access_log: Option<String>,
+    /// Listen address for the console, health checks and metrics, or `off` [default: 127.0.0.1:9600]
+    #[arg(long, value_name = "ADDRESS")]
+    admin: Option<String>,
+    /// Certificate chain (PEM) that turns on HTTPS for the admin port; reloaded when it changes
+    #[arg(long, value_name = "FILE")]
+    admin_tls_cert: Option<String>,
+    /// Private key (PEM) for that certificate
+    #[arg(long, value_name = "FILE")]
+    admin_tls_key: Option<String>,
+    /// Whether the admin port serves the web console [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    admin_console: Option<String>,
+    /// Address of the port that serves the websites of buckets
+    #[arg(long, value_name = "ADDRESS")]
+    website: Option<String>,
+    /// Domain whose subdomains name the buckets of websites; may be repeated
+    #[arg(long, value_name = "DOMAIN")]
+    website_domain: Vec<String>,
+    /// Certificate chain for HTTPS on the website port (PEM)
+    #[arg(long, value_name = "FILE")]
+    website_tls_cert: Option<String>,
+    /// Private key of that certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    website_tls_key: Option<String>,
+    /// Region that the node reports; clients may sign for any region [default: us-east-1]
+    #[arg(long)]
+    region: Option<String>,
+    /// Join a cluster with a token from `entangle cluster token`, or with @FILE; ignored once joined. Other users can
+    /// see flags, so prefer the file or ENTANGLE_JOIN
+    #[arg(long, value_name = "TOKEN")]
+    join: Option<String>,
+    /// Create a cluster with this node as its first member, unless it belongs to one. Needs --mesh or --mesh-advertise
+    /// [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    bootstrap: Option<String>,
+    /// Whether the node may run without a cluster; if not, it exits with 4 on empty directories [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    standalone: Option<String>,
+    /// Bucket to create at start if it is missing; may be repeated
+    #[arg(long, value_name = "NAME")]
+    bucket: Vec<String>,
+    /// Node name for joining: 1 to 63 lower-case letters, digits and hyphens [default: derived from the region]
+    #[arg(long)]
+    name: Option<String>,
+    /// UDP and TCP listen address for links to other nodes [default: all addresses, on the advertised port or 9700]
+    #[arg(long, value_name = "ADDRESS")]
+    mesh: Option<String>,
+    /// Address at which other nodes reach this one [default: the address of --mesh]
+    #[arg(long, value_name = "HOST:PORT")]
+    mesh_advertise: Option<String>,
+    /// Whether to dial and accept TCP connections where UDP does not pass [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    mesh_tcp: Option<String>,
+    /// Whether to reach a peer through another node when the direct path is down or clearly worse [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    mesh_relay: Option<String>,
+    /// Bytes per second that this node relays for other nodes; 0 relays nothing [default: 32MiB]
+    #[arg(long, value_name = "SIZE")]
+    mesh_relay_limit: Option<String>,
+    /// HTTPS address of this node's quantum key distribution (QKD) server (ETSI GS QKD 014)
+    #[arg(long, value_name = "URL")]
+    qkd_url: Option<String>,
+    /// CA certificate (PEM) of the QKD server
+    #[arg(long, value_name = "FILE")]
+    qkd_ca: Option<String>,
+    /// The QKD server's own certificate (PEM), to accept exactly that one; instead of --qkd-ca
+    #[arg(long, value_name = "FILE")]
+    qkd_pin: Option<String>,
+    /// Client certificate (PEM) for the QKD server
+    #[arg(long, value_name = "FILE")]
+    qkd_cert: Option<String>,
+    /// Private key (PEM) of that client certificate
+    #[arg(long, value_name = "FILE")]
+    qkd_key: Option<String>,
+    /// ID under which the QKD servers know this node [default: the node's name]
+    #[arg(long, value_name = "ID")]
+    qkd_sae_id: Option<String>,
+    /// Whether links use QKD keys: `off`, `prefer` or `require`. The stricter end of a link decides [default: off]
+    #[arg(long, value_name = "POLICY")]
+    qkd_policy: Option<String>,
+    /// QKD policy for the link to one node, instead of `--qkd-policy`; may be repeated
+    #[arg(long, value_name = "NAME=POLICY")]
+    qkd_peer: Vec<String>,
+    /// Time between two QKD keys of a link; use the same value on all nodes [default: 2m]
+    #[arg(long, value_name = "TIME")]
+    qkd_renew: Option<String>,
+    /// Whether simulated keys satisfy the policy `require`; for development only [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    qkd_allow_simulated: Option<String>,
+    /// Treat the QKD policy `require` as `prefer`, to restore a quorum that failed key servers have cost [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    qkd_override: Option<String>,
+    /// Consensus engine: `dace`, or `raft` for benchmarks. Must match on all nodes and cannot be changed later
+    /// [default: dace]
+    #[arg(long, value_name = "ENGINE")]
+    engine: Option<String>,
+    /// With `--engine raft`: replica number of the preferred leader; the same on all nodes
+    #[arg(long, value_name = "NODE")]
+    raft_leader: Option<String>,
+    /// Whether this node may hold read leases; turn off on a virtual machine that can be frozen [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    leases_hold: Option<String>,
+    /// Ignored: the autopilot learns from the load and needs no model file
+    #[arg(long, value_name = "FILE")]
+    autopilot_model: Option<String>,
+    /// Let anonymous clients read checkpoints, tiles and proofs [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    ledger_public: Option<String>,
+    /// Return a commit receipt with every write [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    ledger_receipts: Option<String>,
+    /// Witness that cosigns the ledger, as URL=KEY or URL=@FILE with its witness.vkey; may be repeated. Use the same on
+    /// all members
+    #[arg(long, value_name = "URL=KEY")]
+    witness: Vec<String>,
+    /// Number of witnesses that must cosign [default: a majority]
+    #[arg(long, value_name = "COUNT")]
+    witness_quorum: Option<String>,
+    /// Time after which a write fails with an unknown outcome [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    write_timeout: Option<String>,
+    /// Free disk space below which writes are refused; deletes still work [default: 256MiB]
+    #[arg(long, value_name = "SIZE")]
+    disk_reserve: Option<String>,
+    /// Time after which a disk that does not respond is taken out of service [default: 15s]
+    #[arg(long, value_name = "TIME")]
+    disk_timeout: Option<String>,
+    /// Journal size by which the state is synced and the journal trimmed [default: 256MiB]
+    #[arg(long, value_name = "SIZE")]
+    disk_journal: Option<String>,
+    /// Memory budget for caches, queues, uploads and downloads; at least 256MiB [default: 80% of the cgroup limit, else
+    /// half of the RAM up to 4GiB]
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
+    /// Size of the state database's block cache [default: 1/32 of --memory]
+    #[arg(long, value_name = "SIZE")]
+    memory_state: Option<String>,
+    /// Size of the object cache [default: 1/32 of --memory, at most 64MiB]
+    #[arg(long, value_name = "SIZE")]
+    memory_objects: Option<String>,
+    /// Directory with a credentials file NAME.env for each vault [default: KEYS/vaults]
+    #[arg(long, value_name = "DIR")]
+    vault_credentials: Option<String>,
+    /// Time in which every copy of a large object is read once [default: 30d]
+    #[arg(long, value_name = "TIME")]
+    scrub_period: Option<String>,
+    /// Pause between repair passes, which find missing copies [default: 5m]
+    #[arg(long, value_name = "TIME")]
+    repair_interval: Option<String>,
+    /// Time after which the copies of an unreachable member or vault are rebuilt [default: 10m]
+    #[arg(long, value_name = "TIME")]
+    repair_after: Option<String>,
+    /// Time after a change of members or placement before old copies are deleted; use the same on all members [default: 10m]
+    #[arg(long, value_name = "TIME")]
+    repair_grace: Option<String>,
+    /// Bytes per second for the background scrub, and for repair [default: 32MiB]
+    #[arg(long, value_name = "SIZE")]
+    repair_rate: Option<String>,
+    /// Disk cache of chunks from other members and vaults; 0 turns it off [default: 1GiB]
+    #[arg(long, value_name = "SIZE")]
+    disk_cache: Option<String>,
+    /// Log level, or a filter such as `info,gateway=debug` [default: info]
+    #[arg(long, value_name = "FILTER")]
+    log: Option<String>,
+    /// Log format: `human`, `json`, or `auto` for human on a terminal [default: auto]
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+}
+
+impl ServeArgs {
+    /// What was given, by key of the settings table.
+    pub(crate) fn layer(&self) -> Layer {
+        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+        let (domains, witnesses) = (list(&self.s3_domain), list(&self.witness));
+        let (proxies, origins) = (list(&self.s3_trusted_proxy), list(&self.s3_cors_origin));
+        let (qkd_peers, buckets, disks) = (list(&self.qkd_peer), list(&self.bucket), list(&self.disk));
+        let website_domains = list(&self.website_domain);
+        let given = [
+            ("data", &self.data),
+            ("keys", &self.keys),
+            ("disks", &disks),
+            ("region", &self.region),
+            ("name", &self.name),
+            ("join", &self.join),
+            ("bootstrap", &self.bootstrap),
+            ("standalone", &self.standalone),
+            ("buckets", &buckets),
+            ("mesh.listen", &self.mesh),
+            ("mesh.advertise", &self.mesh_advertise),
+            ("mesh.tcp", &self.mesh_tcp),
+            ("mesh.relay", &self.mesh_relay),
+            ("mesh.relay_limit", &self.mesh_relay_limit),
+            ("qkd.url", &self.qkd_url),
+            ("qkd.ca", &self.qkd_ca),
+            ("qkd.pin", &self.qkd_pin),
+            ("qkd.cert", &self.qkd_cert),
+            ("qkd.key", &self.qkd_key),
+            ("qkd.sae_id", &self.qkd_sae_id),
+            ("qkd.policy", &self.qkd_policy),
+            ("qkd.peers", &qkd_peers),
+            ("qkd.override", &self.qkd_override),
+            ("qkd.renew", &self.qkd_renew),
+            ("qkd.allow_simulated", &self.qkd_allow_simulated),
+            ("s3.listen", &self.s3),
+            ("s3.domains", &domains),
+            ("s3.trusted_proxies", &proxies),
+            ("s3.cors_origins", &origins),
+            ("s3.signature_v2", &self.s3_signature_v2),
+            ("s3.access_log", &self.s3_access_log),
+            ("s3.tls_cert", &self.s3_tls_cert),
+            ("s3.tls_key", &self.s3_tls_key),
+            ("admin.listen", &self.admin),
+            ("admin.tls_cert", &self.admin_tls_cert),
+            ("admin.tls_key", &self.admin_tls_key),
+            ("admin.console", &self.admin_console),
+            ("website.listen", &self.website),
+            ("website.domains", &website_domains),
+            ("website.tls_cert", &self.website_tls_cert),
+            ("website.tls_key", &self.website_tls_key),
+            ("engine", &self.engine),
+            ("raft.leader", &self.raft_leader),
+            ("leases.hold", &self.leases_hold),
+            ("autopilot.model", &self.autopilot_model),
+            ("ledger.public", &self.ledger_public),
+            ("ledger.receipts", &self.ledger_receipts),
+            ("ledger.witnesses", &witnesses),
+            ("ledger.witness_quorum", &self.witness_quorum),
+            ("write.timeout", &self.write_timeout),
+            ("disk.reserve", &self.disk_reserve),
+            ("disk.timeout", &self.disk_timeout),
+            ("disk.journal", &self.disk_journal),
+            ("memory.limit", &self.memory),
+            ("memory.state", &self.memory_state),
+            ("memory.objects", &self.memory_objects),
+            ("vault.credentials", &self.vault_credentials),
+            ("scrub.period", &self.scrub_period),
+            ("repair.interval", &self.repair_interval),
+            ("repair.after", &self.repair_after),
+            ("repair.grace", &self.repair_grace),
+            ("repair.rate", &self.repair_rate),
+            ("disk.cache", &self.disk_cache),
+            ("log.filter", &self.log),
+            ("log.format", &self.log_format),
+        ];
+        given.into_iter().filter_map(|(key, value)| value.clone().map(|value| (key, value))).collect()
+    }
+}
