@@ -7,6 +7,7 @@
 pub mod attributes;
 pub mod command;
 pub mod fact;
+pub mod groups;
 pub mod history;
 pub mod identity;
 pub mod ids;

@@ -4,9 +4,10 @@ use minicbor::{Decode, Encode};
 
 use crate::attributes::is_default;
 use crate::command::VersionSelector;
+use crate::groups::GroupRefusal;
 use crate::history::{HistoryRefusal, Progress, Taken};
 use crate::object::Checksum;
-use crate::{OrderKey, ReplicaId};
+use crate::{GroupId, OrderKey, ReplicaId};
 
 /// What a command gave.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -47,6 +48,12 @@ pub enum Outcome {
     /// Keys were settled, restored or pruned.
     #[n(78)]
     Progress(#[n(0)] Progress),
+    /// A group was added: its number.
+    #[n(100)]
+    Group(#[n(0)] GroupId),
+    /// The root has begun a task, which the bucket's groups must accept. The task with this order key gets the final outcome.
+    #[n(101)]
+    Pending(#[n(0)] OrderKey),
     /// One outcome for each command of a batch, in order. It is neither stored nor sent: each client gets its own part.
     #[cbor(n(10))]
     Batch(#[cbor(skip)] Vec<Outcome>),
@@ -253,6 +260,12 @@ pub enum Refusal {
     /// The history of the bucket stands against it.
     #[n(78)]
     History(#[n(0)] HistoryRefusal),
+    /// Another group holds the bucket or the key, or only the root may do this. Nothing was done, so the request can go there.
+    #[n(100)]
+    WrongGroup,
+    /// Another reason that only arises with groups or locations.
+    #[n(101)]
+    Group(#[n(0)] GroupRefusal),
     /// No such role.
     #[n(130)]
     NoSuchRole,

@@ -10,7 +10,7 @@ pub struct CreateBucket {
     /// Its name; the gateway has checked the naming rules.
     #[n(0)]
     pub bucket: String,
-    /// The region it was asked for in; informational.
+    /// Its `LocationConstraint`. Informational until the cluster has a [location](crate::groups::Location).
     #[n(1)]
     pub region: Option<String>,
     /// Whether its objects can be locked; versioning is on then. From version 3 of the logic on.

@@ -22,6 +22,7 @@ pub use operate::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MA
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
+use crate::groups::GroupOp;
 use crate::history::HistoryOp;
 use crate::identity::IdentityChange;
 use crate::limits::COMMAND_LEN_MAX;
@@ -217,6 +218,9 @@ pub enum Op {
     /// Changes a notification target (`*`), or records its progress. From cluster version 6 on.
     #[n(61)]
     Notify(#[n(0)] Box<Notify>),
+    /// `*` Changes the groups or locations, or is a step of the exchange between a group and the root. From cluster version 6 on.
+    #[n(100)]
+    Group(#[n(0)] Box<GroupOp>),
 }
 
 /// Why bytes are not a command.
@@ -267,6 +271,7 @@ impl Op {
             | Self::BeginEpoch(_)
             | Self::PutZone(_)
             | Self::ConfigureStorage(_)
+            | Self::Group(_)
             | Self::ConfigureBucket(_) => None,
         }
     }
@@ -337,6 +342,7 @@ impl Command {
             | Op::BeginEpoch(_)
             | Op::PutZone(_)
             | Op::ConfigureStorage(_)
+            | Op::Group(_)
             | Op::ConfigureBucket(_) => SlotSet::All,
             Op::PutObject(put) => one(&put.bucket, &put.key),
             Op::DeleteObjects(delete) if delete.items.is_empty() => one(&delete.bucket, ""),

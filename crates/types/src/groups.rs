@@ -1,0 +1,255 @@
+//! Several groups in one cluster (`docs/formats/groups.md`). From cluster version 6 on.
+//!
+//! The root group orders identities and bucket settings, and the other groups copy them. This file has the commands and the limits,
+//! `map` what routers cache, and `exchange` the messages between a group and the root.
+
+mod exchange;
+mod map;
+
+use core::fmt;
+
+use minicbor::{Decode, Encode};
+
+pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report, Subject, Term, Value, Verdict};
+pub use map::{GroupInfo, GroupState, Location, Map, Route, Shard};
+
+use crate::command::PutNode;
+use crate::notify::Cursor;
+use crate::{Epoch, GroupId, Op, OrderKey, Refusal, ReplicaId};
+
+/// Groups of a cluster, including the root.
+pub const GROUPS_MAX: usize = 64;
+/// The highest group number. The number of a removed group is not used again.
+pub const GROUP_ID_MAX: u32 = 1024;
+/// The size of each group's range of replica numbers.
+pub const REPLICAS_PER_GROUP: u32 = 100_000;
+/// The name of the root group.
+pub const ROOT_NAME: &str = "root";
+/// Bytes of the name of a group or a location.
+pub const NAME_LEN_MAX: usize = 63;
+/// Regions that a group can be limited to.
+pub const REGIONS_MAX: usize = 32;
+/// Locations of a cluster.
+pub const LOCATIONS_MAX: usize = 256;
+/// Entries in the outbox of one group. One more drops the oldest, and the group then copies everything again.
+pub const OUTBOX_MAX: u64 = 4096;
+/// Items of one delivery.
+pub const DELIVERY_ITEMS_MAX: usize = 256;
+/// Bytes of the rows in one delivery, unless it has a single item.
+pub const DELIVERY_LEN_MAX: usize = 1024 * 1024;
+/// Bytes of the rows of one item: all settings of a bucket that has a location.
+pub const ITEM_LEN_MAX: usize = 3 * 1024 * 1024;
+/// Bytes of an encoded [`Reply`].
+pub const REPLY_LEN_MAX: usize = ITEM_LEN_MAX + 256 * 1024;
+/// Bytes of an encoded [`Report`].
+pub const REPORT_LEN_MAX: usize = 512 * 1024;
+/// Tasks that the root stores, and verdicts in one report. A new task replaces the oldest finished one.
+pub const TASKS_MAX: usize = 1024;
+/// Orphaned buckets that one report names.
+pub const ORPHANS_MAX: usize = 100;
+
+impl GroupId {
+    /// The first group of a cluster.
+    pub const ROOT: Self = Self(1);
+
+    /// The group that a replica belongs to.
+    #[must_use]
+    pub fn of(replica: ReplicaId) -> Self {
+        Self((replica.0 / REPLICAS_PER_GROUP).max(1))
+    }
+
+    /// The number of the group's first node.
+    #[must_use]
+    pub fn first_replica(self) -> ReplicaId {
+        let base = if self == Self::ROOT { 0 } else { self.0.saturating_mul(REPLICAS_PER_GROUP) };
+        ReplicaId(base.saturating_add(1))
+    }
+}
+
+impl OrderKey {
+    /// The group whose ledger has this entry. `None` for the entries of a block, a restore or a rescue, which no replica coordinates.
+    #[must_use]
+    pub fn group(self) -> Option<GroupId> {
+        (!matches!(self.id.replica.0, 0 | u32::MAX)).then(|| GroupId::of(self.id.replica))
+    }
+}
+
+/// See [`Op::Group`]. The root executes the numbers below 20, and the other groups those from 21 on.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum GroupOp {
+    /// Adds a group, and returns [`Outcome::Group`](crate::Outcome::Group). Until the group has a node, a repetition returns the same.
+    #[n(0)]
+    Add {
+        /// See [`is_name`].
+        #[n(0)]
+        name: String,
+        /// The regions of its nodes and vaults, strictly rising; empty for any.
+        #[n(1)]
+        regions: Vec<String>,
+        /// The members that it needs before it gets buckets, from 1.
+        #[n(2)]
+        size: u32,
+    },
+    /// Records the first node of a new or restored group.
+    #[n(1)]
+    Found(#[n(0)] Founding),
+    /// Removes a group that has no bucket and is in no location.
+    #[n(2)]
+    Remove {
+        /// The group.
+        #[n(0)]
+        group: GroupId,
+        /// Even if it has reported orphaned buckets.
+        #[n(1)]
+        force: bool,
+    },
+    /// Adds or changes a location. Existing buckets keep their groups.
+    #[n(3)]
+    PutLocation {
+        /// The location.
+        #[n(0)]
+        location: Location,
+        /// Whether buckets without a `LocationConstraint` go there.
+        #[n(1)]
+        is_default: bool,
+        /// Whether an existing location of this name may be changed.
+        #[n(2)]
+        replaces: bool,
+        /// The cluster's S3 region: the one `LocationConstraint` that is accepted without being a location.
+        #[n(3)]
+        s3_region: String,
+    },
+    /// Removes the location of this name, which must have no bucket.
+    #[n(4)]
+    RemoveLocation(#[n(0)] String),
+    /// Begins a new term for a group, which then copies everything again.
+    #[n(5)]
+    Resync(#[n(0)] GroupId),
+    /// Records what a group has reported.
+    #[n(6)]
+    Confirm(#[n(0)] Report),
+    /// Gives up the deletion of a bucket that this task began, and reopens its shards. Other tasks continue.
+    #[n(7)]
+    Cancel(#[n(0)] OrderKey),
+    /// Executed by a restore or a rescue. The root begins a new term for every group. Any other group does as for `Suspend`.
+    #[n(20)]
+    Restored {
+        /// The only member after the restore.
+        #[n(0)]
+        founder: ReplicaId,
+    },
+    /// Applies what the root has sent.
+    #[n(21)]
+    Deliver {
+        /// The changes.
+        #[n(0)]
+        delivery: Delivery,
+        /// The end of this group's ledger, where events for a new notification target start.
+        #[n(1)]
+        ledger_end: Cursor,
+    },
+    /// Marks the copied rows as stale. The group refuses requests until it has copied them again.
+    #[n(22)]
+    Suspend,
+    /// Deletes contents of the orphaned bucket of this name. Returns [`Outcome::Progress`](crate::Outcome::Progress) while some are
+    /// left, and [`Outcome::Done`](crate::Outcome::Done) when the bucket is gone.
+    #[n(23)]
+    Purge(#[n(0)] String),
+}
+
+impl From<GroupOp> for Op {
+    fn from(op: GroupOp) -> Self {
+        Self::Group(Box::new(op))
+    }
+}
+
+/// See [`GroupOp::Found`].
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Founding {
+    /// The group.
+    #[n(0)]
+    pub group: GroupId,
+    /// Its only member.
+    #[n(1)]
+    pub founder: PutNode,
+    /// The epoch in which that is so: 1 for a new group, and more for a restored one.
+    #[n(2)]
+    pub epoch: Epoch,
+}
+
+/// Why a command or a read is refused in a cluster of several groups. See also [`Refusal::WrongGroup`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub enum GroupRefusal {
+    /// The bucket is being deleted, or has been. Ask the root for the route, and try again.
+    #[n(0)]
+    Closing,
+    /// The group has no current copy of the root's rows. Try again.
+    #[n(1)]
+    Stale,
+    /// The group holds objects of an earlier bucket of this name.
+    #[n(2)]
+    Orphaned,
+    /// A sharded bucket has no snapshots, history window, rollbacks or forks.
+    #[n(3)]
+    Sharded,
+    /// The `LocationConstraint` is neither a location nor the cluster's S3 region.
+    #[n(4)]
+    UnknownLocation,
+    /// Too few groups of the location are complete.
+    #[n(5)]
+    Forming,
+    /// Another task for the bucket is not finished, or too many tasks are not. Try again.
+    #[n(6)]
+    Busy,
+    /// No group has this number.
+    #[n(7)]
+    NoSuchGroup,
+    /// No location has this name.
+    #[n(8)]
+    NoSuchLocation,
+    /// A group or a location has this name.
+    #[n(9)]
+    Exists,
+    /// The group has its first node, or the sender belongs to a group that was replaced by a restore.
+    #[n(10)]
+    Replaced,
+    /// The delivery does not follow the group's position.
+    #[n(11)]
+    OutOfOrder,
+}
+
+impl fmt::Display for GroupRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Closing => "the bucket is being deleted; try again",
+            Self::Stale => "the group has not yet copied keys and bucket settings from the root group; try again",
+            Self::Orphaned => {
+                "since a restore, the group holds objects of an earlier bucket of this name; an administrator must purge them"
+            }
+            Self::Sharded => "a bucket that is sharded across groups has no snapshots, history window or forks",
+            Self::UnknownLocation => "the location constraint is neither a location of this cluster nor its S3 region",
+            Self::Forming => "a group of the location is still waiting for its members",
+            Self::Busy => "an earlier change is still waiting for the bucket's groups; try again",
+            Self::NoSuchGroup => "there is no such group",
+            Self::NoSuchLocation => "there is no such location",
+            Self::Exists => "a group or location of this name exists",
+            Self::Replaced => "the group has been started or restored by another node",
+            Self::OutOfOrder => "the delivery does not follow the group's position",
+        })
+    }
+}
+
+impl From<GroupRefusal> for Refusal {
+    fn from(refusal: GroupRefusal) -> Self {
+        Self::Group(refusal)
+    }
+}
+
+/// Whether a group or a location may have this name: 1 to 63 lower-case letters, digits and hyphens, beginning with a letter.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    name.len() <= NAME_LEN_MAX
+        && name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+}

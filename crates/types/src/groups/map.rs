@@ -1,0 +1,188 @@
+//! The map: which groups a cluster has, and which of them hold a bucket.
+
+use minicbor::{Decode, Encode};
+
+use super::GROUPS_MAX;
+use crate::command::PutNode;
+use crate::limits::SLOTS;
+use crate::{GroupId, OrderKey, Slot};
+
+/// What a node or a gateway needs to route requests. A cached map is only a hint: the owner checks every request.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Map {
+    /// The root's last command that changed the map. It rises, except possibly when the root is restored.
+    #[n(0)]
+    pub version: OrderKey,
+    /// The groups that were not removed, by number. The root is the first.
+    #[n(1)]
+    pub groups: Vec<GroupInfo>,
+    /// The locations, by name.
+    #[n(2)]
+    pub locations: Vec<Location>,
+    /// The location of buckets that are created without one; `None` for the root.
+    #[n(3)]
+    pub default_location: Option<String>,
+    /// The buckets that have a location, by name. All others are in the root.
+    #[n(4)]
+    pub buckets: Vec<(String, Route)>,
+}
+
+impl Map {
+    /// The route of a bucket; `None` if it is in the root or does not exist.
+    #[must_use]
+    pub fn route(&self, bucket: &str) -> Option<&Route> {
+        let found = self.buckets.binary_search_by(|(name, _)| name.as_str().cmp(bucket));
+        found.ok().map(|index| &self.buckets[index].1)
+    }
+
+    /// The group that holds a key.
+    #[must_use]
+    pub fn owner(&self, bucket: &str, key: &str) -> GroupId {
+        self.route(bucket).map_or(GroupId::ROOT, |route| route.owner(key))
+    }
+
+    /// The group with this number.
+    #[must_use]
+    pub fn group(&self, id: GroupId) -> Option<&GroupInfo> {
+        self.groups.iter().find(|group| group.id == id)
+    }
+
+    /// The group with this name, or with this number in decimal.
+    #[must_use]
+    pub fn find_group(&self, text: &str) -> Option<&GroupInfo> {
+        self.groups.iter().find(|group| group.name == text || text.parse() == Ok(group.id.0))
+    }
+}
+
+/// A group in the [`Map`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct GroupInfo {
+    /// Its number.
+    #[n(0)]
+    pub id: GroupId,
+    /// Its name.
+    #[n(1)]
+    pub name: String,
+    /// The regions that it is limited to; empty for any.
+    #[n(2)]
+    pub regions: Vec<String>,
+    /// Its state.
+    #[n(3)]
+    pub state: GroupState,
+    /// Its members as last reported, with their signing keys, regions and mesh addresses.
+    #[n(4)]
+    pub members: Vec<PutNode>,
+}
+
+/// The stages of a group's life, in order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+#[cbor(index_only)]
+pub enum GroupState {
+    /// It has no node yet.
+    #[default]
+    #[n(0)]
+    Waiting,
+    /// It has a node, but too few members or no complete copy of the root's rows.
+    #[n(1)]
+    Forming,
+    /// It can get buckets.
+    #[n(2)]
+    Complete,
+    /// It was removed.
+    #[n(3)]
+    Removed,
+}
+
+/// A set of groups that a `LocationConstraint` selects.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Location {
+    /// See [`is_name`](super::is_name).
+    #[n(0)]
+    pub name: String,
+    /// Strictly rising.
+    #[n(1)]
+    pub groups: Vec<GroupId>,
+    /// The number of groups that each new bucket is spread over, from 1 to all of them.
+    #[n(2)]
+    pub shards: u16,
+    /// Whether nodes outside the regions of the owning group must not forward requests. Every group then needs regions.
+    #[n(3)]
+    pub strict: bool,
+}
+
+/// Where the keys of a bucket are.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Route {
+    /// The location in which the bucket was created.
+    #[n(0)]
+    pub location: String,
+    /// See [`Location::strict`].
+    #[n(1)]
+    pub strict: bool,
+    /// At least one, by rising [`Shard::first`], which starts at 0.
+    #[n(2)]
+    pub shards: Vec<Shard>,
+}
+
+/// The keys whose hash is at least `first`, and below that of the next shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Shard {
+    /// Its lowest hash: see [`Route::hash`].
+    #[n(0)]
+    pub first: u16,
+    /// The group that holds it.
+    #[n(1)]
+    pub group: GroupId,
+}
+
+impl Route {
+    /// A route with one shard of equal size in each of these groups.
+    #[must_use]
+    pub fn over(location: &Location, groups: &[GroupId]) -> Self {
+        let first = |index: usize| u16::try_from(index * usize::from(SLOTS) / groups.len()).unwrap_or(SLOTS);
+        let shards = groups.iter().enumerate().map(|(index, group)| Shard { first: first(index), group: *group });
+        Self { location: location.name.clone(), strict: location.strict, shards: shards.collect() }
+    }
+
+    /// The hash that selects a key's shard, below [`SLOTS`].
+    #[must_use]
+    pub fn hash(key: &str) -> u16 {
+        Slot::of("", key).0
+    }
+
+    /// The group that holds a key.
+    #[must_use]
+    pub fn owner(&self, key: &str) -> GroupId {
+        let hash = if self.is_sharded() { Self::hash(key) } else { 0 };
+        self.shards.iter().rfind(|shard| shard.first <= hash).map_or(GroupId::ROOT, |shard| shard.group)
+    }
+
+    /// Whether the bucket has several shards.
+    #[must_use]
+    pub fn is_sharded(&self) -> bool {
+        self.shards.len() > 1
+    }
+
+    /// Whether a group holds a shard.
+    #[must_use]
+    pub fn has(&self, group: GroupId) -> bool {
+        self.shards.iter().any(|shard| shard.group == group)
+    }
+
+    /// The groups that hold a shard, strictly rising.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        let mut groups: Vec<GroupId> = self.shards.iter().map(|shard| shard.group).collect();
+        groups.sort_unstable();
+        groups.dedup();
+        groups
+    }
+
+    /// Whether every hash belongs to exactly one shard.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        self.shards.len() <= GROUPS_MAX
+            && self.shards.first().is_some_and(|shard| shard.first == 0)
+            && self.shards.is_sorted_by(|a, b| a.first < b.first && b.first < SLOTS)
+    }
+}
