@@ -25,7 +25,11 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 #[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
 #[x_kube(validation = Rule::new("has(self.join) == has(oldSelf.join)").message("join cannot be added or removed"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.storage.disks) || (has(self.storage.disks) && self.storage.disks.count >= oldSelf.storage.disks.count)").message("storage.disks cannot be removed or reduced"))]
-#[x_kube(validation = Rule::new("!has(self.join) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to the whole store: set them in the resource that created it"))]
+#[x_kube(validation = Rule::new("has(self.group) == has(oldSelf.group)").message("group cannot be added or removed"))]
+#[x_kube(validation = Rule::new("!has(self.group) || has(self.join)").message("a group needs join, with an invitation of the store"))]
+#[x_kube(validation = Rule::new("size(self.regions) == 0 || (has(self.group) && self.region in self.regions)").message("regions needs group, and must include region"))]
+#[x_kube(validation = Rule::new("!has(self.join) || !has(self.locations)").message("locations apply to the whole store: set them in the resource that created it"))]
+#[x_kube(validation = Rule::new("!has(self.join) || has(self.group) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to a whole group: set them in the resource that created it"))]
 #[x_kube(validation = Rule::new("!has(self.placement) || !has(self.vaults) || self.placement.data + self.placement.parity <= size(self.vaults)").message("placement needs at least data + parity vaults"))]
 #[x_kube(validation = Rule::new("!has(self.placement) || has(self.vaults) || (self.placement.data > 1 && self.placement.data + self.placement.parity <= 16)").message("a code on the members needs at least 2 data shards, and at most 16 shards in all"))]
 #[serde(rename_all = "camelCase")]
@@ -52,6 +56,18 @@ pub struct ClusterSpec {
     pub expose: Option<Expose>,
     /// Joins an existing store with this Secret, a copy of one of its invitations.
     pub join: Option<LocalObjectReference>,
+    /// The group that these members form or belong to, instead of the root group. Needs `join`.
+    #[schemars(length(max = 63), pattern(r"^[a-z][a-z0-9-]*$"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("group cannot be changed"))]
+    pub group: Option<String>,
+    /// The regions that a new group is held to. The default is any.
+    #[serde(default)]
+    #[schemars(length(max = 32), inner(length(max = 63), pattern(r"^[a-z0-9][a-z0-9-]*$")))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("regions cannot be changed"))]
+    pub regions: Vec<String>,
+    /// Locations for buckets. The operator adds and changes locations, and never removes one.
+    #[schemars(length(max = 256))]
+    pub locations: Option<Vec<Location>>,
     /// For each name, the operator writes a Secret `NAME-invite-<name>` with which one other operator joins.
     #[serde(default)]
     #[schemars(length(max = 16), inner(length(max = 20), pattern(r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?$")))]
@@ -102,6 +118,24 @@ pub struct Vault {
     pub endpoint: Option<String>,
 }
 
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+pub struct Location {
+    #[schemars(length(max = 63), pattern(r"^[a-z][a-z0-9-]*$"))]
+    pub name: String,
+    /// Names of groups. The first group of a store is `root`.
+    #[schemars(length(min = 1, max = 64), inner(length(max = 63), pattern(r"^[a-z][a-z0-9-]*$")))]
+    pub groups: Vec<String>,
+    /// The number of groups that each new bucket is spread over. The default is 1.
+    #[schemars(range(min = 1, max = 64))]
+    pub shards: Option<u32>,
+    /// Whether nodes in other regions refuse to forward requests for its objects.
+    #[serde(default)]
+    pub strict: bool,
+    /// Whether buckets without a location go there.
+    #[serde(default)]
+    pub default: bool,
+}
+
 /// An erasure code. With one data shard, there are `parity + 1` full copies.
 #[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Placement {
@@ -132,6 +166,9 @@ pub struct Backup {
     /// How many backups to keep. The default is all.
     #[schemars(range(min = 1))]
     pub keep: Option<u32>,
+    /// Whether a resource of the root group leaves the other groups to their own resources' backups.
+    #[serde(default)]
+    pub own_group_only: bool,
     /// Settings for the backups' pods. The default is the members', without resources, variables and affinity to pods.
     pub pod: Option<PodSettings>,
 }

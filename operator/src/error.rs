@@ -34,6 +34,10 @@ pub enum Error {
     Foreign { kind: String, name: String },
     #[error("the store has a vault {0} with another URL, region or endpoint; give the new vault a new name")]
     OtherVault(String),
+    #[error("the Secret {secret} is an invitation to the group {group}; create the resource with that spec.group")]
+    OtherGroup { secret: String, group: String },
+    #[error("the store has no location {0}; ask its owner, or create the resource with another location")]
+    NoLocation(String),
     #[error("the store does not report the field `{0}`; run release 0.2.0 or later")]
     MissingField(&'static str),
     #[error("unexpected JSON: {0}")]

@@ -82,7 +82,8 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let token = match token {
         Some(token) => token,
         None => {
-            let request = TokenRequest { role: TokenRole::Gateway, days: None, address: Some(site.mesh_service()) };
+            let address = Some(site.mesh_service());
+            let request = TokenRequest { role: TokenRole::Gateway, address, ..TokenRequest::default() };
             let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
             let data = json!({ "token": token.token, "id": token.id });
             // The Secret lasts as long as the store, so that the cluster's controller can revoke the token.

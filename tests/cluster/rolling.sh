@@ -25,19 +25,7 @@ if [[ -n "${OLD_BINARY:-}" ]]; then
   old=(--old "$OLD_BINARY")
 elif [[ "$revision" != none ]]; then
   revision="${revision:-$OLDEST}"
-  if [[ -f "tests/releases/$revision/commit" ]]; then revision="$(<"tests/releases/$revision/commit")"; fi
-  revision="$(git rev-parse --short=12 "$revision^{commit}")"
-  build="${OLD_TARGET_DIR:-$target/old}"
-  program="$build/entangle-$revision"
-  if [[ ! -x "$program" ]]; then
-    echo "building $revision" >&2
-    source="$(mktemp -d)"
-    trap 'rm -rf "$source"' EXIT
-    git archive "$revision" | tar -x -C "$source"
-    (cd "$source" && CARGO_TARGET_DIR="$build" cargo build --release -p entangle >&2)
-    cp "$build/release/entangle" "$program"
-  fi
-  echo "from $revision ($(git log -1 --format=%cs "$revision")) to $(git describe --always --dirty)"
+  program="$(bash tests/cluster/old-binary.sh "$revision")"
   old=(--old "$program")
 fi
 # Only releases must accept new receipts, and OLDEST is not a release.

@@ -168,6 +168,11 @@ def read_checkpoint(text):
     return lines[0], decimal(lines[1], "malformed size"), root
 
 
+def group_of(origin):
+    match = re.search(r"\.entangle/group/(0|[1-9][0-9]{0,9})\Z", origin)
+    return int(match[1]) if match and int(match[1]) < 1 << 32 else None
+
+
 class Policy:
     def __init__(self, raw):
         text = plain(raw, POLICY_MAX, b"\t\n", "policy")
@@ -206,6 +211,9 @@ class Policy:
             raise Refused("not a log, witness, group or quorum line")
         need(max(len(self.logs), len(self.witnesses), len(self.groups)) <= ITEMS_MAX, "too many lines of a kind")
 
+    def covers(self, group):
+        return all(group_of(key.name) in (None, group) for key in self.logs)
+
     def has_quorum(self, signed):
         reached = {"none", *signed}
         for name, (count, members) in self.groups.items():
@@ -223,6 +231,7 @@ class Policy:
                 need(len(signature) == 64 and key.holds(text.encode(), signature), "a signature does not hold")
                 by_log |= key.name == origin
         need(by_log, "no log of the policy has signed")
+        need(group_of(origin) is None or self.covers(group_of(origin)), "the policy has the logs of several groups")
         for witness, key in self.witnesses.items():
             for signature in (s for name, identity, s in signatures if (name, identity) == (key.name, key.id)):
                 need(key.has_cosigned(text, signature), "a cosignature does not hold")
@@ -344,6 +353,7 @@ def check_commit(policy, receipt):
     entry, vouchers, statement = fields(receipt, 128, list, list)
     check_entry(entry)
     need(entry[2] != BLOCK and 1 <= len(vouchers) <= VOUCHERS_MAX, "a block, too many vouchers, or none")
+    need(policy.covers(int.from_bytes(entry[36:40], "big")), "an entry of another group")
     clusters, replicas, decided = zip(*(check_voucher(policy, voucher, entry) for voucher in vouchers))
     need(len(set(clusters)) == 1, "journals of different clusters")
     need(any(decided), "no record says that the command is committed")
@@ -370,6 +380,7 @@ def check_included(policy, raw):
     check_entry(entry)
     origin, size, root, cosigned = policy.check(match[4].encode())
     need(root_of(index, size, leaf_of(entry), path) == root, "the entry is not in the log")
+    need(policy.covers(int.from_bytes(entry[36:40], "big")), "an entry of another group")
     return entry, f"entry {index} of {size} of {origin} cosigned by {','.join(cosigned)}"
 
 

@@ -26,6 +26,11 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
+    /// The exit code of a command that works on several groups: the first failure, unless evidence is wrong somewhere.
+    pub(crate) fn or_worse(self, other: Self) -> Self {
+        if self == Self::Done || other == Self::Unverified { other } else { self }
+    }
+
     /// Its name in JSON.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -81,9 +86,9 @@ impl Failure {
 impl From<&ClusterError> for Failure {
     fn from(error: &ClusterError) -> Self {
         match error {
-            ClusterError::Name(_) | ClusterError::NoAddress | ClusterError::Rescue(RescueError::Name(..)) => {
-                Self::usage(error.to_string())
-            }
+            ClusterError::Name(_)
+            | ClusterError::NoAddress
+            | ClusterError::Rescue(RescueError::Name(..) | RescueError::Region(_)) => Self::usage(error.to_string()),
             ClusterError::Restore(error) => error.into(),
             _ => Self::failed(error.to_string()),
         }
@@ -97,9 +102,9 @@ impl From<&RepositoryError> for Failure {
             E::Source(cause) | E::Body(_, cause) => {
                 cause.downcast_ref::<Self>().map_or(Exit::Failed, |cause| cause.exit)
             }
-            E::KeyFile(..) | E::Location(_) | E::Name(..) => Exit::Usage,
+            E::KeyFile(..) | E::Location(_) | E::Name(..) | E::Node(_) | E::OtherGroup { .. } => Exit::Usage,
             E::Damaged(_) | E::Bodies(..) | E::Unverified(_) | E::UnreadableManifest(_) => Exit::Unverified,
-            E::Empty | E::NoSuchBackup(_) | E::NoSuchBucket(..) => Exit::NotFound,
+            E::Empty | E::NoSuchBackup(_) | E::NoSuchBucket(..) | E::NoGroup(..) | E::Elsewhere(..) => Exit::NotFound,
             E::Locked | E::LockLost => Exit::Unavailable,
             _ => Exit::Failed,
         };

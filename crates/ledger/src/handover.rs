@@ -158,14 +158,14 @@ pub fn node_put(entry: &Entry, side: &SideRecord) -> Option<Member> {
     Some(node.member)
 }
 
-fn applied(entry: &Entry, side: &SideRecord, kind: FactKind) -> Option<Op> {
+pub(crate) fn applied(entry: &Entry, side: &SideRecord, kind: FactKind) -> Option<Op> {
     let readable = side::opens(entry, side).ok()?.readable.filter(|readable| !readable.shortened)?;
     let command = Command::from_bytes(&readable.detail.configuration?).ok()?;
     (entry.kind == kind && entry.outcome == FactOutcome::Applied).then_some(command.op)
 }
 
 /// What a receipt of inclusion discloses, not checked against the log.
-fn disclosed<T>(receipt: &Receipt, read: fn(&Entry, &SideRecord) -> Option<T>) -> Option<T> {
+pub(crate) fn disclosed<T>(receipt: &Receipt, read: fn(&Entry, &SideRecord) -> Option<T>) -> Option<T> {
     let Proof::Included(proof) = &receipt.proof else { return None };
     read(&Entry::from_bytes(proof.extra.as_deref()?.try_into().ok()?).ok()?, receipt.side.as_ref()?)
 }

@@ -15,11 +15,13 @@ pub mod checkpoint;
 pub mod cosignature;
 pub mod entry;
 pub mod evidence;
+pub mod founding;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod handover;
 pub mod history;
 pub mod note;
+pub mod origin;
 pub mod place;
 pub mod policy;
 pub mod position;

@@ -86,7 +86,7 @@ pub fn epoch_of(policy: &Policy) -> Option<(Epoch, String)> {
 }
 
 /// The members of `next` in place of those of `before`, whose other witnesses, groups and quorum stay.
-pub(crate) fn with_rules_of(next: &Policy, before: &Policy) -> Result<Policy, PolicyError> {
+pub fn with_rules_of(next: &Policy, before: &Policy) -> Result<Policy, PolicyError> {
     let ((_, new), (_, old)) = epoch_of(next).zip(epoch_of(before)).ok_or(PolicyError::Quorum)?;
     let mut text = next.to_string().replace(&format!("quorum {new}\n"), "");
     for line in before.to_string().lines() {

@@ -7,6 +7,7 @@ mod common;
 // Tests.
 mod evidence;
 mod formats;
+mod groups;
 mod properties;
 mod receipts;
 mod speed;

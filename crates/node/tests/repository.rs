@@ -82,6 +82,7 @@ pub(crate) fn wanted(root: &Path, name: &str) -> Restore {
         region: "elsewhere".to_owned(),
         mesh: "new:9700".to_owned(),
         without_bodies: false,
+        replica_above: 0,
     }
 }
 

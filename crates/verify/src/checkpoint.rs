@@ -83,6 +83,12 @@ pub fn is_origin(origin: &str) -> bool {
     is_key_name(origin) && !origin.starts_with("cosignature/") && !origin.starts_with("entangle/")
 }
 
+/// The group that the origin of one of Entangle's logs names: `<cluster>.entangle/group/<group>`.
+#[must_use]
+pub fn group_of(origin: &str) -> Option<u32> {
+    decimal(origin.rsplit_once(".entangle/group/")?.1)?.try_into().ok()
+}
+
 /// A decimal number without sign and leading zeroes.
 #[must_use]
 pub fn decimal(text: &str) -> Option<u64> {

@@ -109,7 +109,7 @@ pub enum CommitError {
     /// A record of another command, of a kind that vouches for nothing, or with a timestamp that contradicts the entry.
     #[error("a record of replica {0} does not attest this command at this order key")]
     Record(u32),
-    /// Batches of different clusters, or of another group or epoch than the entry.
+    /// Batches of different clusters, or of another group or epoch than the entry; or the policy of another group.
     #[error("the journals belong to different clusters, groups or epochs")]
     Mixed,
     /// No record says that the timestamp is decided.
@@ -148,6 +148,9 @@ impl CommitReceipt {
         }
         if self.vouchers.is_empty() || self.vouchers.len() > VOUCHERS_MAX {
             return Err(CommitError::Count);
+        }
+        if !policy.covers(entry.group()) {
+            return Err(CommitError::Mixed);
         }
         let mut replicas: Vec<(u32, String)> = Vec::new();
         let mut cluster = None;

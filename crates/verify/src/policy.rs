@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::checkpoint::{Checkpoint, CheckpointError, decimal};
+use crate::checkpoint::{Checkpoint, CheckpointError, decimal, group_of};
 use crate::note::{KeyError, KeyKind, Note, SignatureError, VerifierKey};
 
 /// Bytes of a policy.
@@ -153,6 +153,13 @@ impl Policy {
         &self.witnesses
     }
 
+    /// Whether none of the logs is that of another group. A policy has one quorum, so with the logs of two groups the members of
+    /// one could certify the log of the other. Such a policy covers neither.
+    #[must_use]
+    pub fn covers(&self, group: u32) -> bool {
+        self.logs.iter().filter_map(|log| group_of(log.key.name())).all(|named| named == group)
+    }
+
     /// The key of a replica: that of the witness named `r<N>`.
     #[must_use]
     pub fn replica(&self, replica: u32) -> Option<&VerifierKey> {
@@ -190,7 +197,7 @@ impl Policy {
                 by_log |= log.key.name() == checkpoint.origin;
             }
         }
-        if !by_log {
+        if !by_log || group_of(&checkpoint.origin).is_some_and(|group| !self.covers(group)) {
             return Err(CheckError::Log(checkpoint.origin));
         }
         let mut cosigned = Vec::new();

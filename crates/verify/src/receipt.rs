@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commit::{CommitError, CommitReceipt, Committed};
 use crate::entry::{Entry, EntryError};
-use crate::policy::Policy;
+use crate::policy::{CheckError, Policy};
 use crate::proof::{ProofCheckError, ProofTextError, TlogProof};
 use crate::side::{NameOpening, OpenError, Opened, SideError, SideRecord, decode_all};
 
@@ -190,6 +190,10 @@ impl Receipt {
                 let entry = Entry::from_bytes(leaf).map_err(VerifyError::Entry)?;
                 let accepted = proof.verify(leaf, policy)?;
                 let (origin, size) = (accepted.checkpoint.origin, accepted.checkpoint.size);
+                // The members of one group could put an entry in the name of another into their own log.
+                if !policy.covers(entry.group()) {
+                    return Err(ProofCheckError::Checkpoint(CheckError::Log(origin)).into());
+                }
                 (entry, Level::Included { origin, index: proof.index, size, cosigned: accepted.cosigned })
             }
         };

@@ -54,6 +54,9 @@ impl Logs {
             }
             let text = ::files::read_text(&path).map_err(|source| io_error(&path, source))?;
             let policy = Arc::new(Policy::from_bytes(text.as_bytes()).map_err(|error| refused(error.to_string()))?);
+            if ledger::origin::mixes_groups(&policy) {
+                return Err(refused("it has the logs of several groups; give each group a file of its own".to_owned()));
+            }
             for log in policy.logs() {
                 let known = policies.entry(log.key.name().to_owned()).or_default();
                 if !known.iter().any(|known| Arc::ptr_eq(known, &policy)) {

@@ -61,6 +61,8 @@ fn cron_job(site: &Site<'_>, backup: &Backup, ca_secret: Option<&str>) -> Value 
     let mut command = vec!["backup", "--to", backup.url.as_str(), "--key-file", "/etc/entangle/backup/key"];
     command.extend(backup.endpoint.iter().flat_map(|endpoint| ["--store-endpoint", endpoint.as_str()]));
     command.extend(keep.iter().flat_map(|keep| ["--keep", keep.as_str()]));
+    let group = spec.group.as_deref().or(backup.own_group_only.then_some("root"));
+    command.extend(group.into_iter().flat_map(|group| ["--group", group]));
     let mut mounts = Mount::shared(spec);
     mounts.push(Mount::secret("backup", &backup.key_secret));
     // These take precedence over the `AWS_` variables, which are those of the backup's bucket.

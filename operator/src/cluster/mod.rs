@@ -3,6 +3,7 @@
 mod backup;
 mod disks;
 pub mod drain;
+mod groups;
 mod links;
 mod manifests;
 mod observe;
@@ -86,5 +87,7 @@ async fn configure(site: &Site<'_>) -> Result<(), Error> {
     perform::create_access(site).await?;
     pool::revoke_unused_tokens(site).await?;
     backup::apply(site).await?;
-    settings::apply(site).await
+    settings::apply(site).await?;
+    // Last, because a location waits for its groups, and those wait for the invitations.
+    groups::apply_locations(site).await
 }

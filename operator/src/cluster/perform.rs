@@ -10,17 +10,18 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
+use super::groups;
 use super::manifests::{self, PERMIT_MARK};
 use super::observe::Observation;
 use super::site::{ACCESS_KEY, SECRET_KEY, SHORT, Site, data_owners};
 use crate::error::Error;
-use crate::kubernetes::{Kind, secret_text};
+use crate::kubernetes::Kind;
 use crate::plan::{self, Claim, Serial, Step};
 
 /// Time that one attempt at a membership change may take. The next attempt resumes the snapshot transfer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Long enough for a pod to wait for a Kubernetes node or a volume.
-const TICKET_DAYS: Option<NonZeroU16> = NonZeroU16::new(30);
+pub const TICKET_DAYS: Option<NonZeroU16> = NonZeroU16::new(30);
 
 /// Keeps the Services and performs a step. Returns the step to report.
 pub async fn run(site: &Site<'_>, found: &Observation, step: Step) -> Result<Step, Error> {
@@ -40,7 +41,8 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
         }
         Step::CreateFirstTicket(serial) => create_secret(site, &name(serial), first_ticket(site).await?).await,
         Step::CreateTicket(serial) => {
-            let request = TokenRequest { role: TokenRole::Node, days: TICKET_DAYS, address: Some(site.mesh_service()) };
+            let address = Some(site.mesh_service());
+            let request = TokenRequest { role: TokenRole::Node, days: TICKET_DAYS, address, group: None };
             let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
             create_secret(site, &name(serial), json!({ "ENTANGLE_JOIN": token.token })).await
         }
@@ -151,6 +153,7 @@ pub async fn create_access(site: &Site<'_>) -> Result<(), Error> {
             let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
             let mut data = new_key(site, &name).await?;
             data["token"] = json!(token.token);
+            groups::complete_invitation(site, &mut data).await?;
             create_secret(site, &name, data).await?;
         }
     }
@@ -166,7 +169,11 @@ async fn new_key(site: &Site<'_>, secret: &str) -> Result<Value, Error> {
 
 async fn first_ticket(site: &Site<'_>) -> Result<Value, Error> {
     Ok(match &site.cluster.spec.join {
-        Some(join) => json!({ "ENTANGLE_JOIN": secret_text(&site.namespace.secret(&join.name).await?, "token")? }),
+        Some(join) => {
+            let invitation = site.namespace.secret(&join.name).await?;
+            let token = groups::first_token(site, &invitation).await?;
+            json!({ "ENTANGLE_JOIN": token })
+        }
         None => json!({
             "ENTANGLE_BOOTSTRAP": "true",
             "ENTANGLE_ACCESS_KEY": site.credentials.access_key(),

@@ -51,6 +51,7 @@ impl ClusterReference {
 )]
 #[kube(printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#)]
 #[x_kube(validation = Rule::new("has(self.bucketName) == has(oldSelf.bucketName)").message("bucketName cannot be added or removed"))]
+#[x_kube(validation = Rule::new("has(self.location) == has(oldSelf.location)").message("location cannot be added or removed"))]
 #[serde(rename_all = "camelCase")]
 pub struct BucketSpec {
     /// The EntangleCluster. Its `tenants` must allow this namespace.
@@ -60,6 +61,10 @@ pub struct BucketSpec {
     #[schemars(length(max = 63), pattern(r"^[a-z0-9][a-z0-9.-]+[a-z0-9]$"))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("bucketName cannot be changed"))]
     pub bucket_name: Option<String>,
+    /// The location of the bucket, which selects its groups. The default is the store's.
+    #[schemars(length(max = 63), pattern(r"^[a-z][a-z0-9-]*$"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("location cannot be changed"))]
+    pub location: Option<String>,
     /// What deleting this resource does to the bucket and all its objects.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,

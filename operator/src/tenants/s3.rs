@@ -39,7 +39,15 @@ pub async fn ownership(client: &Client, bucket: &EntangleBucket) -> Result<Owner
 /// With tags in the request, the store refuses an existing bucket instead of reporting success.
 pub async fn create(client: &Client, bucket: &EntangleBucket) -> Result<(), Error> {
     let tag = format!("<Tag><Key>{OWNER_TAG}</Key><Value>{}</Value></Tag>", bucket.uid().unwrap_or_default());
-    let body = format!("<CreateBucketConfiguration><Tags>{tag}</Tags></CreateBucketConfiguration>");
+    let mut location = String::new();
+    if let Some(name) = &bucket.spec.location {
+        // A store without locations would ignore the constraint.
+        if !client.api().group_names().await?.locations.contains(name) {
+            return Err(Error::NoLocation(name.clone()));
+        }
+        location = format!("<LocationConstraint>{name}</LocationConstraint>");
+    }
+    let body = format!("<CreateBucketConfiguration>{location}<Tags>{tag}</Tags></CreateBucketConfiguration>");
     read(client, Request::new(Method::PUT, format!("/{}", bucket.bucket_name())).body(body)).await.map(drop)
 }
 

@@ -11,7 +11,7 @@ use node::{Inclusion, WriteError};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
 use s3wire::{error, reads};
-use types::OrderKey;
+use types::{GroupId, OrderKey};
 
 use super::{NativeRoutes, decode, not_in_ledger, proof, text};
 
@@ -76,6 +76,17 @@ impl NativeRoutes {
             return Err(not_in_ledger());
         }
         self.receipt_file(inclusion)
+    }
+
+    /// The receipt of the root's entry that names a group's first member. Its side record has only what the group's policy shows too,
+    /// and the node's name and address.
+    pub(super) async fn founding(&self, group: GroupId) -> S3Result<S3Response<Body>> {
+        let rows = self.node.read_caught_up(None).await.map_err(|reason| error::write(&reason))?;
+        let row = catalog::groups::group(&rows, group).map_err(|reason| error::read(&reason))?;
+        drop(rows);
+        let (order, _) = row.and_then(|row| row.founded).ok_or_else(not_in_ledger)?;
+        self.wait_for(order).await?;
+        self.receipt_file(self.node.inclusion(order).map_err(|error| proof(&error))?)
     }
 
     /// The receipt file of an entry, with its side record.

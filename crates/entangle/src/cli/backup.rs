@@ -1,12 +1,13 @@
 //! `entangle backup`, `entangle restore` and `entangle bucket restore`
 
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 
 use super::RemoteArgs;
+use crate::exit::Failure;
 
 /// How to open a backup repository.
 #[derive(Args, Debug)]
@@ -30,6 +31,52 @@ fn stall_timeout(text: &str) -> Result<Duration, &'static str> {
     timeout.ok_or("give a duration from 1s to 1h, such as 30s")
 }
 
+/// The repositories of the groups other than the root.
+#[derive(Args, Debug, Default)]
+pub(crate) struct GroupRepositoryArgs {
+    /// Repository of one group; may be repeated [default: groups/NUMBER below the root's]
+    #[arg(long, value_name = "GROUP=URL", requires = "key_file", value_parser = of_group)]
+    group_repository: Vec<(String, String)>,
+    /// Credentials file for the repository of one group; may be repeated [default: that of the root's]
+    #[arg(long, value_name = "GROUP=FILE", requires = "key_file", value_parser = of_group)]
+    group_credentials: Vec<(String, String)>,
+}
+
+impl GroupRepositoryArgs {
+    pub(crate) fn repository_of(&self, id: u32, name: &str) -> Option<&str> {
+        value_of(&self.group_repository, id, name)
+    }
+
+    pub(crate) fn credentials_of(&self, id: u32, name: &str) -> Option<&Path> {
+        value_of(&self.group_credentials, id, name).map(Path::new)
+    }
+
+    /// Refuses a flag that names none of these groups: after a typo, a backup would leave its region.
+    pub(crate) fn check<'a>(&self, groups: impl Iterator<Item = (u32, &'a str)> + Clone) -> Result<(), Failure> {
+        let mut named = self.group_repository.iter().chain(&self.group_credentials).map(|(group, _)| group);
+        match named.find(|named| !groups.clone().any(|(id, name)| is_group(named, id, name))) {
+            Some(unknown) => Err(Failure::usage(format!(
+                "--group-repository or --group-credentials names {unknown:?}, which is not one of the other groups; \
+                 see `entangle group list`"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn is_group(text: &str, id: u32, name: &str) -> bool {
+    text == name || text.parse() == Ok(id)
+}
+
+fn value_of<'a>(pairs: &'a [(String, String)], id: u32, name: &str) -> Option<&'a str> {
+    pairs.iter().rfind(|(group, _)| is_group(group, id, name)).map(|(_, value)| value.as_str())
+}
+
+fn of_group(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').filter(|(group, value)| !group.is_empty() && !value.is_empty());
+    pair.map(|(group, value)| (group.to_owned(), value.to_owned())).ok_or("give a group's name, `=` and a value")
+}
+
 /// `entangle backup`
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
@@ -38,6 +85,8 @@ pub(crate) struct BackupArgs {
     pub(crate) to: PathBuf,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
+    #[command(flatten)]
+    pub(crate) groups: GroupRepositoryArgs,
     /// Afterwards, delete all but the newest N backups
     #[arg(long, value_name = "N")]
     pub(crate) keep: Option<NonZeroUsize>,
@@ -77,8 +126,14 @@ pub(crate) struct RestoreArgs {
     /// Backup to restore [default: that of the interrupted restore, or the newest]
     #[arg(long, value_name = "ID", requires = "key_file")]
     pub(crate) backup: Option<String>,
-    /// Policy that the backup's checkpoint must satisfy [default: the one in the backup]
-    #[arg(long, value_name = "FILE", requires = "key_file")]
+    /// Restore this group of a whole cluster's backup, instead of the root
+    #[arg(long, value_name = "GROUP", requires = "key_file")]
+    pub(crate) group: Option<String>,
+    /// Join token from a running group, or @FILE. The restored group keeps its place in that cluster
+    #[arg(long, value_name = "TOKEN", requires = "key_file", conflicts_with = "list")]
+    pub(crate) join: Option<String>,
+    /// Policy, or directory of policies, that the backup's checkpoint must satisfy [default: the one in the backup]
+    #[arg(long, value_name = "PATH", requires = "key_file")]
     pub(crate) policy: Option<PathBuf>,
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long, requires = "key_file")]
@@ -104,12 +159,17 @@ pub(crate) struct BucketRestoreArgs {
     pub(crate) from: PathBuf,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
+    #[command(flatten)]
+    pub(crate) groups: GroupRepositoryArgs,
     /// Backup to restore from [default: that of the interrupted restore, or the newest]
     #[arg(long, value_name = "ID")]
     pub(crate) backup: Option<String>,
     /// Bucket to create and restore into [default: BUCKET-restored]
     #[arg(long, value_name = "BUCKET")]
     pub(crate) into: Option<String>,
+    /// Location of the new bucket [default: that of the bucket in the backup]
+    #[arg(long, value_name = "NAME", conflicts_with = "merge")]
+    pub(crate) location: Option<String>,
     /// Allow a bucket that exists. Keys with other contents there are left alone, and listed
     #[arg(long, requires = "into")]
     pub(crate) merge: bool,

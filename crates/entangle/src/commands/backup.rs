@@ -1,27 +1,27 @@
-//! `entangle backup` and `entangle restore` with a repository. `folder.rs` has the forms for a stopped node.
+//! `entangle backup`, with a repository for each group. `folder.rs` has the form for a stopped node.
 
-use std::path::Path;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::Request;
-use node::backup::BackupError;
-use node::repository::{self, BackupKey, RESPONSE_LEN_MAX, Repository, RepositoryError, Restore, Restored};
-use node::repository::{Source, SourceError, Summary, Taken};
+use node::repository::{self, BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, RepositoryError};
+use node::repository::{Source, SourceError, Summary, TakeOptions, Taken};
 use serde_json::json;
-use server::cluster::ClusterError;
+use types::GroupId;
 
-use super::folder::{self, blocking, show};
-use super::receipt::read_policy;
-use super::serve::{absolute, quoted};
-use crate::cli::{BackupArgs, RepositoryArgs, RestoreArgs};
+use super::every_group;
+use super::folder::{self, show};
+use super::serve::absolute;
+use crate::cli::{BackupArgs, GroupRepositoryArgs, RepositoryArgs};
 use crate::console::{Console, Report, bytes, columns, count, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
-use crate::remote::Remote;
-use crate::settings::{Environment, Origin, Sourced, reached, region};
+use crate::remote::{GroupName, Remote};
+use crate::settings::Environment;
 use crate::when;
 
 /// Longer than a member waits for the sources of a chunk.
@@ -29,7 +29,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(150);
 /// The pauses before each repetition of a request that may succeed later.
 const RETRY_PAUSES_MS: [u64; 6] = [100, 400, 1_000, 2_000, 4_000, 8_000];
 /// Missing objects that are named in the text; the JSON document has all.
-const NAMED_MAX: usize = 20;
+pub(super) const NAMED_MAX: usize = 20;
 
 pub(super) async fn run_backup(
     args: BackupArgs,
@@ -40,49 +40,148 @@ pub(super) async fn run_backup(
         return folder::run_backup(data, args.remote.keys, args.to, console).await;
     }
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
-    let repository = open(&args.to, &args.repository, true, console)?;
+    let backup = Backup { repository: open(&args.to, &args.repository, true, console)?, url: args.to.clone() };
     // A wrong endpoint or access key fails here, at once and before anything is written.
     remote.client.status().await.map_err(|error| remote.failure(&error))?;
-    let mut progress = Progress::new(&console);
-    let options = repository::TakeOptions { verify: args.verify, keep: args.keep, without_bodies: args.without_bodies };
-    let taken = repository::take(&repository, &remote, options, &mut |step| show(&mut progress, &step)).await?;
-    drop(progress);
+    let groups = remote.groups().await?;
+    args.groups.check(groups.iter().map(|group| (group.id, group.name.as_str())).skip(1))?;
+    if groups.len() > 1 {
+        return Box::pin(run_for_groups(&args, &remote, (groups, backup), console)).await;
+    }
+    let taken = backup.take(&remote, &args, Vec::new(), console).await?;
+    Ok(backup.conclude(&taken, args.keep, true, console).await?)
+}
 
-    let mut rows = describe(&taken.backup);
-    rows.push(("written", bytes(taken.written_bytes)));
-    if taken.repaired > 0 {
-        rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
+/// Backs up the root last, so that its backup knows every bucket and cluster key that the other backups refer to. A group that
+/// fails does not stop the others.
+async fn run_for_groups(
+    args: &BackupArgs,
+    remote: &Remote,
+    (mut groups, root): (Vec<GroupName>, Backup),
+    console: Console,
+) -> anyhow::Result<Report> {
+    let warnings = residency_warnings(args, remote).await;
+    warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
+    let others = groups.split_off(1);
+    let (mut results, mut records) = (Vec::new(), Vec::new());
+    for group in others {
+        let repository = args.groups.repository_of(group.id, &group.name).map(absolute_url);
+        let mut record = GroupBackup { id: group.id, name: group.name.clone(), repository, backup: None };
+        let result = async {
+            let (url, repository) = open_group(&args.to, &record, (&args.repository, &args.groups), true, console)?;
+            let backup = Backup { url, repository };
+            let taken = backup.take(&remote.for_group(group.id)?, args, Vec::new(), console).await?;
+            Ok::<_, Failure>((backup, taken))
+        };
+        let result = result.await;
+        record.backup = result.as_ref().ok().map(|(_, taken)| taken.backup.id.clone());
+        records.push(record);
+        results.push((group, result));
     }
-    let mut json = json!({ "backup": args.to.display().to_string(), "report": taken });
-    if let Some(verified) = &taken.verified {
-        rows.push((
-            "verified",
-            format!("{} can be restored", counted(verified.intact.len() as u64, "backup", "backups")),
-        ));
+    let taken = root.take(&remote.for_group(GroupId::ROOT.0)?, args, records, console).await;
+    results.insert(0, (groups.swap_remove(0), taken.map(|taken| (root, taken))));
+    // The newest complete set of backups must stay, and it is an older one unless every group has succeeded.
+    let is_complete = results.iter().all(|(_, result)| result.as_ref().is_ok_and(|(_, taken)| is_sound(taken)));
+    let mut reports = Vec::new();
+    for (group, result) in results {
+        let report = match result {
+            Ok((backup, taken)) => backup.conclude(&taken, args.keep, is_complete, console).await,
+            Err(failure) => Err(failure),
+        };
+        reports.push((group, report));
     }
-    // Older backups may hold what is missing or damaged, so none is deleted.
-    if let Some(head) = defects(&taken, &mut rows) {
-        rows.extend(args.keep.map(|_| ("deleted", "nothing".to_owned())));
-        let text = format!("{}\n\n{}", console.style.bad(&head), columns(console.style, &rows));
-        return Ok(Report { exit: Exit::Unverified, json, text });
+    let mut report = every_group::combine(reports, console);
+    report.json["warnings"] = json!(warnings);
+    Ok(report)
+}
+
+/// Names the groups that are held to regions, and whose backups go to the root's repository for want of another.
+async fn residency_warnings(args: &BackupArgs, remote: &Remote) -> Vec<String> {
+    let Ok(listed) = remote.request(|api| api.groups()).await else { return Vec::new() };
+    let held = listed.groups.iter().filter(|group| group.id != GroupId::ROOT.0 && !group.regions.is_empty());
+    let warning = |group: &api::groups::Group| {
+        let (name, regions, url) = (&group.name, group.regions.join(", "), args.to.display());
+        format!(
+            "the group {name} is held to {regions}, and its encrypted backup goes below {url}; to keep it elsewhere, \
+             give --group-repository {name}=URL"
+        )
+    };
+    held.filter(|group| args.groups.repository_of(group.id, &group.name).is_none()).map(warning).collect()
+}
+
+/// The repository of one group.
+struct Backup {
+    url: PathBuf,
+    repository: Repository,
+}
+
+impl Backup {
+    async fn take(
+        &self,
+        remote: &Remote,
+        args: &BackupArgs,
+        groups: Vec<GroupBackup>,
+        console: Console,
+    ) -> Result<Taken, Failure> {
+        let mut progress = Progress::new(&console);
+        let options = TakeOptions { verify: args.verify, keep: args.keep, without_bodies: args.without_bodies };
+        let mut report = |step| show(&mut progress, &step);
+        let taken = repository::take_with_groups(&self.repository, remote, (options, groups), &mut report).await;
+        taken.map_err(|error| Failure::from(&error))
     }
-    if let Some(keep) = args.keep {
-        match repository::prune(&repository, keep).await {
-            Ok(pruned) => {
-                let deleted = counted(pruned.backups.len() as u64, "old backup", "old backups");
-                rows.push(("deleted", format!("{deleted}, {}", bytes(pruned.bytes))));
-                json["pruned"] = json!(pruned);
-            }
-            Err(RepositoryError::Locked) => rows.push(("deleted", "nothing, because another backup runs".to_owned())),
-            Err(error) => {
-                let Failure { exit, sentence } = Failure::from(&error);
-                let sentence = format!("the backup {} is complete, but --keep failed: {sentence}", taken.backup.id);
-                return Err(Failure { exit, sentence }.into());
+
+    /// Describes a backup, and deletes old ones if that is safe.
+    async fn conclude(
+        &self,
+        taken: &Taken,
+        keep: Option<NonZeroUsize>,
+        may_delete: bool,
+        console: Console,
+    ) -> Result<Report, Failure> {
+        let mut rows = describe(&taken.backup);
+        rows.push(("written", bytes(taken.written_bytes)));
+        if taken.repaired > 0 {
+            rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
+        }
+        let mut json = json!({ "backup": self.url.display().to_string(), "report": taken });
+        if let Some(verified) = &taken.verified {
+            rows.push((
+                "verified",
+                format!("{} can be restored", counted(verified.intact.len() as u64, "backup", "backups")),
+            ));
+        }
+        // Older backups may hold what is missing or damaged, so none is deleted.
+        if let Some(head) = defects(taken, &mut rows) {
+            rows.extend(keep.map(|_| ("deleted", "nothing".to_owned())));
+            let text = format!("{}\n\n{}", console.style.bad(&head), columns(console.style, &rows));
+            return Ok(Report { exit: Exit::Unverified, json, text });
+        }
+        if keep.is_some() && !may_delete {
+            rows.push(("deleted", "nothing, because another group's backup failed".to_owned()));
+        } else if let Some(keep) = keep {
+            match repository::prune(&self.repository, keep).await {
+                Ok(pruned) => {
+                    let deleted = counted(pruned.backups.len() as u64, "old backup", "old backups");
+                    rows.push(("deleted", format!("{deleted}, {}", bytes(pruned.bytes))));
+                    json["pruned"] = json!(pruned);
+                }
+                Err(RepositoryError::Locked) => {
+                    rows.push(("deleted", "nothing, because another backup runs".to_owned()))
+                }
+                Err(error) => {
+                    let Failure { exit, sentence } = Failure::from(&error);
+                    let sentence = format!("the backup {} is complete, but --keep failed: {sentence}", taken.backup.id);
+                    return Err(Failure { exit, sentence });
+                }
             }
         }
+        let head = console.style.good("The backup is complete.");
+        Ok(Report::done(json, format!("{head}\n\n{}", columns(console.style, &rows))))
     }
-    let head = console.style.good("The backup is complete.");
-    Ok(Report::done(json, format!("{head}\n\n{}", columns(console.style, &rows))))
+}
+
+fn is_sound(taken: &Taken) -> bool {
+    taken.missing.is_empty() && taken.verified.as_ref().is_none_or(|verified| verified.damaged.is_empty())
 }
 
 /// Adds rows for missing bodies and damaged backups, and returns a headline if there are any.
@@ -100,98 +199,37 @@ fn defects(taken: &Taken, rows: &mut Vec<(&'static str, String)>) -> Option<Stri
     (!damaged.is_empty()).then(|| format!("The new backup is written, but {others} damaged."))
 }
 
-pub(super) async fn run_restore(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
-    let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
-    let data = match args.data {
-        Some(data) if args.repository.key_file.is_none() && !is_repository => {
-            return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;
-        }
-        Some(data) => data,
-        None => return list(&open(&args.from, &args.repository, false, console)?).await,
-    };
-    let repository = open(&args.from, &args.repository, false, console)?;
-    let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
-    let region = region(&flag(&args.region, "region"))?;
-    let wanted = Restore {
-        backup: args.backup,
-        policy: args.policy.map(|path| read_policy(&path, "--policy")).transpose()?,
-        keys: absolute(&args.keys.unwrap_or_else(|| node::keys_beside(&data))),
-        data: absolute(&data),
-        disks: args.disk,
-        name: args.name.unwrap_or_else(|| server::cluster::name_in(&region)),
-        region,
-        mesh: reached(&flag(&args.mesh, "mesh"))?,
-        without_bodies: args.without_bodies,
-    };
-    let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
-    let restore =
-        move || server::cluster::restore(&repository, &asked, &runtime, &mut |step| show(&mut progress, &step));
-    let restored = blocking(restore).await?.map_err(|error| {
-        let Failure { exit, mut sentence } = Failure::from(&error);
-        let is_refusal =
-            matches!(error, ClusterError::Restore(RepositoryError::Target(BackupError::OtherRestore { .. })));
-        if !is_refusal && node::backup::refuse_unfinished(&wanted.data).is_err() {
-            sentence +=
-                &format!(". {} keeps what was downloaded, and the next run continues there", wanted.data.display());
-        }
-        Failure { exit, sentence }
-    })?;
-    let json = json!({
-        "backup": args.from.display().to_string(),
-        "data": wanted.data.display().to_string(),
-        "keys": wanted.keys.display().to_string(),
-        "name": wanted.name,
-        "report": restored,
-    });
-    Ok(Report::done(json, restored_text(&restored, &wanted, &console)))
+pub(super) fn open(url: &Path, args: &RepositoryArgs, create: bool, console: Console) -> Result<Repository, Failure> {
+    open_with(url, args, args.store_credentials.as_deref(), create, console)
 }
 
-fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> String {
-    let (style, mut rows) = (console.style, describe(&restored.backup));
-    if restored.resumed {
-        rows.push(("resumed", format!("this run downloaded {}", bytes(restored.downloaded_bytes))));
-    }
-    rows.push(("objects", counted(restored.objects, "version", "versions")));
-    let Restored { replica, epoch, missing, vaults, .. } = restored;
-    rows.push(("node", format!("{}, replica {replica}, the only member of epoch {epoch}", wanted.name)));
-    let head = if missing.is_empty() {
-        style.good("The backup is restored, and the ledger proves that nothing is missing.")
-    } else {
-        style.bad(&format!("The backup is restored without {}.", counted(missing.len() as u64, "body", "bodies")))
-    };
-    let mut text = format!("{head}\n\n{}", columns(style, &rows));
-    missing.iter().take(NAMED_MAX).for_each(|missing| text.push_str(&format!("  missing: {missing}\n")));
-    if missing.len() > NAMED_MAX {
-        text.push_str("  … (--json names all)\n");
-    }
-    if !vaults.is_empty() {
-        let (names, directory) = (vaults.join(", "), wanted.keys.join("vaults"));
-        text.push_str(&format!(
-            "\nThe cluster uses the vaults {names}. Put their credentials in {}.\n",
-            directory.display()
-        ));
-    }
-    let [data, keys] = [&wanted.data, &wanted.keys].map(|path| quoted(&path.display().to_string()));
-    text + &format!("\n  entangle serve --data {data} --keys {keys}\n")
+/// The repository of a group other than the root, and its URL. A flag takes precedence over the root's record.
+pub(super) fn open_group(
+    root: &Path,
+    group: &GroupBackup,
+    (args, flags): (&RepositoryArgs, &GroupRepositoryArgs),
+    create: bool,
+    console: Console,
+) -> Result<(PathBuf, Repository), Failure> {
+    let named = flags.repository_of(group.id, &group.name).or(group.repository.as_deref());
+    let url = named.map_or_else(|| root.join(format!("groups/{}", group.id)), PathBuf::from);
+    let credentials = flags.credentials_of(group.id, &group.name).or(args.store_credentials.as_deref());
+    let repository = open_with(&url, args, credentials, create, console)?;
+    Ok((url, repository))
 }
 
-async fn list(repository: &Repository) -> anyhow::Result<Report> {
-    let (backups, unreadable) = repository.list().await?;
-    if backups.is_empty() {
-        return Err(unreadable.last().cloned().map_or(RepositoryError::Empty, RepositoryError::WrongKey).into());
-    }
-    let line = |backup: &Summary| {
-        let (time, entries) = (when::format(backup.created_ms), counted(backup.tree_size, "entry", "entries"));
-        format!("{:<24}  {time}  {:>10}  {entries}\n", backup.id, bytes(backup.bytes))
-    };
-    let closed = unreadable
-        .iter()
-        .map(|id| format!("{id:<24}  does not open: it is damaged, or was made with another key or a newer release\n"));
-    let text: String = backups.iter().map(line).chain(closed).collect();
-    Ok(Report::done(json!({ "backups": backups, "unreadable": unreadable }), text))
+/// A URL that means the same in any working directory.
+fn absolute_url(url: &str) -> String {
+    if url.contains("://") { url.to_owned() } else { absolute(Path::new(url)).display().to_string() }
 }
 
-pub(super) fn open(url: &Path, args: &RepositoryArgs, create: bool, console: Console) -> anyhow::Result<Repository> {
+fn open_with(
+    url: &Path,
+    args: &RepositoryArgs,
+    credentials: Option<&Path>,
+    create: bool,
+    console: Console,
+) -> Result<Repository, Failure> {
     let advice = if create {
         "; create one with `openssl rand -hex 32 > backup.key`, and store a copy away from the cluster"
     } else {
@@ -201,15 +239,15 @@ pub(super) fn open(url: &Path, args: &RepositoryArgs, create: bool, console: Con
         args.key_file.as_ref().ok_or_else(|| Failure::usage(format!("a repository needs --key-file{advice}")))?;
     let key = BackupKey::read(key_file).map_err(|error| Failure::usage(format!("{error}{advice}")))?;
     let url = url.to_str().ok_or_else(|| Failure::usage("the repository's URL is not valid UTF-8"))?;
-    let repository =
-        Repository::open(url, (args.store_endpoint.as_deref(), args.store_credentials.as_deref()), key, create)?;
+    let repository = Repository::open(url, (args.store_endpoint.as_deref(), credentials), key, create)
+        .map_err(|error| Failure::from(&error))?;
     let repository = args.store_timeout.into_iter().fold(repository, Repository::with_stall_timeout);
     Ok(repository.with_retry_notice(Arc::new(move |error| {
         console.remark(&format!("retrying a request to the repository: {error}"));
     })))
 }
 
-fn describe(backup: &Summary) -> Vec<(&'static str, String)> {
+pub(super) fn describe(backup: &Summary) -> Vec<(&'static str, String)> {
     vec![
         ("backup", format!("{}, taken at {}", backup.id, when::format(backup.created_ms))),
         ("ledger", format!("{} entries, root {}", count(backup.tree_size), backup.root)),

@@ -10,7 +10,8 @@ use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, si
 use serde_json::{Value, json};
 use types::OrderKey;
 
-use super::receipt::{find_policy, read_bounded, split_object, write_file};
+use super::receipt::{read_bounded, split_object, write_file};
+use super::trust::Trust;
 use crate::cli::{LedgerEvidenceArgs, LedgerProveArgs};
 use crate::console::{Console, Report, escaped};
 use crate::exit::{Exit, Failure};
@@ -139,21 +140,27 @@ pub(super) fn run_evidence(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let (_, policy) = find_policy(&args.policy, environment)?;
-    let mut parts = Vec::new();
+    let trust = Trust::find(&args.policy, environment)?;
+    let (mut parts, mut chosen) = (Vec::new(), None);
     for path in &args.files {
         let name = path.display();
         let bytes = read_bounded(path).map_err(|error| {
             Failure::failed(format!("{name} cannot be read: {error}; name files that hold signed statements"))
         })?;
         let found = Part::all_of(&bytes).map_err(|error| Failure::failed(format!("{name}: {error}; leave it out")))?;
+        let (_, policy) = trust.for_file(&bytes).map_err(|reason| Failure::failed(format!("{name}: {reason}")))?;
+        if *chosen.get_or_insert(policy) != policy {
+            let sentence = format!("{name} belongs to another group's ledger than the files before it; leave it out");
+            return Err(Failure::failed(sentence).into());
+        }
         let alone = Evidence { parts: found };
-        if let Err(Acquittal::Part(_, reason)) = alone.judge(&policy) {
+        if let Err(Acquittal::Part(_, reason)) = alone.judge(policy) {
             return Err(Failure::failed(format!("{name} is not valid: {reason}; leave it out")).into());
         }
         parts.extend(alone.parts);
     }
-    let evidence = match (Evidence { parts }).reduced(&policy) {
+    let policy = chosen.ok_or_else(|| Failure::usage("name at least one file"))?;
+    let evidence = match (Evidence { parts }).reduced(policy) {
         Ok(evidence) => evidence,
         Err(reason) => {
             let text = format!("{} {reason}.", console.style.bad("No node is proved faulty:"));
@@ -161,7 +168,7 @@ pub(super) fn run_evidence(
             return Ok(Report { exit: Exit::Unverified, json, text });
         }
     };
-    let (convicted, text) = (evidence.judge(&policy)?, evidence.to_text());
+    let (convicted, text) = (evidence.judge(policy)?, evidence.to_text());
     let mut json = named(&convicted);
     let Some(path) = &args.out else {
         json["evidence"] = json!(text);

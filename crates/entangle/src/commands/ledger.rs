@@ -1,19 +1,19 @@
-//! `entangle ledger verify`, `checkpoint` and `policy`
+//! `entangle ledger verify` and `checkpoint`
 
 use std::collections::BTreeMap;
 
 use client::Client;
 use ledger::entry::Entry;
-use ledger::policy::{Accepted, asking, asking_witnesses, epoch_of};
-use ledger::receipt::Utc;
+use ledger::policy::Accepted;
 use ledger::tile::{TileKind, TilePath, unbundle};
 use ledger::tree::StoredHash;
 use ledger::verify::{Summary, Walker};
-use ledger::{Handover, Policy, SignedCheckpoint};
-use serde_json::{Value, json};
+use ledger::{Policy, SignedCheckpoint, origin};
+use serde_json::json;
 
-use super::receipt::{find_policy, read_policy, write_file};
-use crate::cli::{LedgerCheckpointArgs, LedgerPolicyArgs, LedgerVerifyArgs};
+use super::trust::Trust;
+use super::{every_group, policy};
+use crate::cli::{LedgerCheckpointArgs, LedgerVerifyArgs};
 use crate::console::{Console, Report, columns, count, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -33,24 +33,85 @@ pub(super) async fn run_verify(
     }
     let remote = Remote::open(&args.remote, environment)?;
     // Without a policy of its own, the check still shows that the log is whole; it cannot show whose it is.
-    let named = args.policy.policy.is_some() || environment.get("ENTANGLE_POLICY").is_some();
-    let (policy, trusted) = match find_policy(&args.policy, environment) {
-        Ok((_, policy)) => (policy, true),
-        Err(failure) if named || failure.exit != Exit::Usage => return Err(failure.into()),
-        Err(_) => (fetch_policy(&remote).await?, false),
+    let is_named = args.policy.policy.is_some() || environment.get("ENTANGLE_POLICY").is_some();
+    let trust = match Trust::find(&args.policy, environment) {
+        Ok(trust) => Some(trust),
+        Err(failure) if is_named || failure.exit != Exit::Usage => return Err(failure.into()),
+        Err(_) => None,
     };
-    let mut progress = Progress::new(&console);
-    let verified = verify(&remote.client, &policy, |done, total| progress.show("entries", done, total, false)).await;
-    drop(progress);
-    let endpoint = remote.client.endpoint().to_string();
-    match verified {
-        Ok((accepted, summary)) => Ok(describe(console, &endpoint, trusted, &accepted, &summary)),
-        Err(Unverified::Unreachable(error)) => Err(remote.failure(&error).into()),
-        Err(Unverified::Wrong(reason)) => {
-            let text = format!("{} {reason}.", console.style.bad("The ledger does not verify:"));
-            let json = json!({ "verified": false, "endpoint": endpoint, "reason": reason });
-            Ok(Report { exit: Exit::Unverified, json, text })
+    let audit = Audit { trust, is_named, console };
+    let groups = match remote.groups().await {
+        // A public ledger can be read without an access key, and the list of groups cannot.
+        Err(failure) if failure.exit == Exit::Failed && remote.is_anonymous() => Vec::new(),
+        groups => groups?,
+    };
+    if groups.len() < 2 {
+        return Ok(audit.group(&remote, groups.first().map(|group| group.id)).await?);
+    }
+    let mut reports = Vec::new();
+    for group in groups {
+        let report = audit.group(&remote.for_group(group.id)?, Some(group.id)).await;
+        reports.push((group, report));
+    }
+    let mut report = every_group::combine(reports, console);
+    report.json["verified"] = json!(report.exit == Exit::Done);
+    Ok(report)
+}
+
+/// What the ledgers of running groups are checked against.
+struct Audit {
+    trust: Option<Trust>,
+    /// The user has named the policies, so a group's own word cannot stand in for them.
+    is_named: bool,
+    console: Console,
+}
+
+impl Audit {
+    async fn group(&self, remote: &Remote, id: Option<u32>) -> Result<Report, Failure> {
+        let (console, endpoint) = (self.console, remote.client.endpoint().to_string());
+        let reason = match self.policy(remote, id).await {
+            Ok((policy, trusted)) => {
+                let mut progress = Progress::new(&console);
+                match verify(&remote.client, &policy, |done, total| progress.show("entries", done, total, false)).await
+                {
+                    Ok((accepted, summary)) => return Ok(describe(console, &endpoint, trusted, &accepted, &summary)),
+                    Err(Unverified::Unreachable(error)) => return Err(remote.failure(&error)),
+                    Err(Unverified::Wrong(reason)) => reason,
+                }
+            }
+            Err(Failure { exit: Exit::Unverified, sentence }) => sentence,
+            Err(failure) => return Err(failure),
+        };
+        let text = format!("{} {reason}.", console.style.bad("The ledger does not verify:"));
+        let json = json!({ "verified": false, "endpoint": endpoint, "reason": reason });
+        Ok(Report { exit: Exit::Unverified, json, text })
+    }
+
+    /// The policy of a group, and whether it rests on more than that group's word.
+    async fn policy(&self, remote: &Remote, id: Option<u32>) -> Result<(Policy, bool), Failure> {
+        let unverified = |reason: String| Failure::new(Exit::Unverified, reason);
+        let note = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
+        let signed = SignedCheckpoint::from_bytes(&note).map_err(|error| unverified(error.to_string()))?;
+        let log = signed.checkpoint().origin.as_str();
+        if let Some(id) = id.filter(|id| origin::group_of(log) != Some(*id)) {
+            return Err(unverified(format!("the node returned another ledger than that of group {id}")));
         }
+        let Some(trust) = &self.trust else { return Ok((policy::fetch(remote).await?, false)) };
+        if trust.of_log(log).is_none() && trust.knows_cluster_of(log) {
+            let claimed = policy::fetch(remote).await?;
+            if let Some(root) = trust.of_root(log) {
+                match policy::derive(remote, root, &claimed).await {
+                    Ok((derived, _)) => return Ok((derived, true)),
+                    Err(failure) if self.is_named => return Err(failure),
+                    // After a restore or a rescue of the group, no chain of handovers exists.
+                    Err(_) => {}
+                }
+            }
+            if !self.is_named {
+                return Ok((claimed, false));
+            }
+        }
+        Ok((trust.for_log(log).map_err(unverified)?.1.clone(), true))
     }
 }
 
@@ -194,13 +255,6 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
     Report::done(json, text)
 }
 
-async fn fetch_policy(remote: &Remote) -> anyhow::Result<Policy> {
-    let bytes = remote.client.policy().await.map_err(|error| remote.failure(&error))?;
-    Policy::from_bytes(&bytes).map_err(|error| {
-        Failure::failed(format!("{} returned an invalid policy: {error}", remote.client.endpoint())).into()
-    })
-}
-
 pub(super) async fn run_checkpoint(args: &LedgerCheckpointArgs, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?;
     let note = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
@@ -212,71 +266,6 @@ pub(super) async fn run_checkpoint(args: &LedgerCheckpointArgs, environment: &En
     let text = String::from_utf8_lossy(&note).into_owned();
     let json = json!({ "origin": head.origin, "size": head.size, "root": root, "note": text });
     Ok(Report::done(json, text))
-}
-
-pub(super) async fn run_policy(args: &LedgerPolicyArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
-    let mut policy = fetch_policy(&remote).await?;
-    let mut trust = "compare it with one from elsewhere before you trust it".to_owned();
-    if let Some(from) = &args.from {
-        (policy, trust) = follow(&remote, read_policy(from, "--from")?, &policy).await?;
-    }
-    if let Some(count) = args.witnesses {
-        policy = asking_witnesses(&policy, count).ok_or_else(|| {
-            let endpoint = remote.client.endpoint();
-            Failure::failed(format!(
-                "{endpoint} does not have its ledger cosigned by {count} witnesses; see `entangle status` for its \
-                 witnesses"
-            ))
-        })?;
-    }
-    let text = policy.to_string();
-    let Some(path) = &args.out else {
-        return Ok(Report::done(json!({ "policy": text }), text));
-    };
-    write_file(path, text.as_bytes())?;
-    let path = path.display().to_string();
-    let sentence = format!("The policy of {} is in {path}; {trust}.", remote.client.endpoint());
-    Ok(Report::done(json!({ "file": path, "policy": Value::String(text) }), sentence))
-}
-
-/// Goes from a policy that is trusted to that of the epoch which the node claims to be in. Says, too, which that is and how fresh: a node
-/// can keep quiet about later ones.
-async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Result<(Policy, String), Failure> {
-    let no_epoch =
-        || Failure::usage("a policy names no epoch; give --from one that `entangle ledger policy` has written");
-    let ((mut at, _), (goal, _)) = epoch_of(&trusted).zip(epoch_of(claimed)).ok_or_else(no_epoch)?;
-    let unverified = |at, reason: &dyn std::fmt::Display| {
-        let said = format!(
-            "no chain of handovers leads from epoch {at} to the policy of {}, of epoch {goal}: {reason}; try again \
-             in a moment, or at another member. If no member has one, as after a rescue or a restore, fetch the \
-             policy without --from and compare it with one from elsewhere",
-            remote.client.endpoint()
-        );
-        Failure { exit: Exit::Unverified, ..Failure::failed(said) }
-    };
-    if goal < at {
-        return Err(unverified(at, &"that is an earlier epoch"));
-    }
-    while at < goal {
-        let text = remote.client.handover(at.0 + 1).await.map_err(|error| match error {
-            client::Error::Refused(refused) if refused.status == 404 => unverified(at, &"it lacks the next handover"),
-            error => remote.failure(&error),
-        })?;
-        let followed = Handover::from_bytes(&text).and_then(|handover| handover.follow(&trusted));
-        (at, trusted) = followed.map_err(|error| unverified(at, &format!("the next handover is invalid: {error}")))?;
-    }
-    // Where there was no step to take, nothing has shown yet that the node is of this cluster.
-    let members = epoch_of(&trusted).and_then(|(_, group)| asking(&trusted, &group)).ok_or_else(no_epoch)?;
-    let checkpoint = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
-    let accepted = members.check(&checkpoint).map_err(|error| unverified(at, &error))?;
-    let seconds = accepted.cosigned.iter().map(|(_, time)| *time).min().unwrap_or_default();
-    let when = Utc(types::Timestamp(seconds.saturating_mul(1_000_000_000)));
-    let trust = format!(
-        "it was verified from the policy that you trust. It is for epoch {at}, whose members signed the node's latest \
-         checkpoint at {when}"
-    );
-    Ok((trusted, trust))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `entangle receipt get` and `verify`
 
 use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context as _;
 use ledger::history::HISTORY_LEN_MAX;
@@ -10,13 +10,13 @@ use ledger::proof::ProofCheckError;
 use ledger::receipt::{Level, Receipt, Verified, VerifyError};
 use ledger::{Handover, Policy, ReceiptFile};
 use serde_json::{Value, json};
-use server::POLICY_FILE;
 
 use super::evidence;
-use crate::cli::{PolicyArgs, ReceiptGetArgs, ReceiptVerifyArgs};
+use super::trust::Trust;
+use crate::cli::{ReceiptGetArgs, ReceiptVerifyArgs};
 use crate::console::{Console, Report, escaped};
 use crate::exit::{Exit, Failure};
-use crate::remote::{DEFAULT_KEYS, Remote};
+use crate::remote::Remote;
 use crate::settings::Environment;
 
 pub(super) async fn run_get(args: &ReceiptGetArgs, environment: &Environment) -> anyhow::Result<Report> {
@@ -65,8 +65,12 @@ pub(super) fn run_verify(
     let bytes = read_bounded(&args.file).with_context(|| {
         format!("{name} cannot be read; name the file that holds the receipt, or - for standard input")
     })?;
-    let (path, policy) = find_policy(&args.policy, environment)?;
-    let strict = asking(&policy, WITNESSED);
+    let trust = Trust::find(&args.policy, environment)?;
+    let (path, policy) = match trust.for_file(&bytes) {
+        Ok(found) => found,
+        Err(reason) => return Ok(evidence::report(Err(reason), (&args.file, &trust.path), console)),
+    };
+    let strict = asking(policy, WITNESSED);
     if args.witnessed && strict.is_none() {
         return Err(Failure::usage(format!(
             "{} names no witnesses; fetch a policy that does, or leave --witnessed out",
@@ -77,14 +81,14 @@ pub(super) fn run_verify(
     if args.witnessed && Handover::is_one(&bytes) {
         return Err(Failure::usage("witnesses do not cosign handovers; leave --witnessed out").into());
     }
-    let must_be_witnessed = args.witnessed || strict.as_ref() == Some(&policy);
+    let must_be_witnessed = args.witnessed || strict.as_ref() == Some(policy);
     let asked = strict.filter(|_| args.witnessed);
-    if let Some(shown) = evidence::shown(&bytes, asked.as_ref().unwrap_or(&policy)) {
-        return Ok(evidence::report(shown, (&args.file, &path), console));
+    if let Some(shown) = evidence::shown(&bytes, asked.as_ref().unwrap_or(policy)) {
+        return Ok(evidence::report(shown, (&args.file, path), console));
     }
-    let checked = receipt_in(&bytes).and_then(|receipt| receipt.verify(&policy).map_err(|error| with_advice(&error)));
+    let checked = receipt_in(&bytes).and_then(|receipt| receipt.verify(policy).map_err(|error| with_advice(&error)));
     let checked = checked.and_then(|verified| {
-        let is_witnessed = is_witnessed(&bytes, &verified, &policy);
+        let is_witnessed = is_witnessed(&bytes, &verified, policy);
         let lack = match &verified.level {
             _ if must_be_witnessed && !is_witnessed => "too few of the witnesses have cosigned it".to_owned(),
             Level::Commit { has_quorum: false, vouched_by, .. } => {
@@ -157,7 +161,7 @@ pub(super) fn read_bounded(path: &Path) -> std::io::Result<Vec<u8>> {
 
 /// Undoes what saving does to a receipt, proof or policy: spaces at the ends of lines, blank lines around the text, a
 /// missing last newline, and the dash of a signature line in a Windows code page. Signatures cover the result.
-fn as_issued(text: &str) -> Vec<u8> {
+pub(super) fn as_issued(text: &str) -> Vec<u8> {
     let mut issued = String::with_capacity(text.len() + 1);
     for line in text.trim().lines().map(str::trim_end) {
         match ["ΓÇö ", "ÔÇö ", "â€” ", "\u{fffd} "].iter().find_map(|dash| line.strip_prefix(dash)) {
@@ -168,38 +172,12 @@ fn as_issued(text: &str) -> Vec<u8> {
     issued.into_bytes()
 }
 
-/// Whom to trust: a file that was named, or the one that a node of this machine wrote into its keys folder. Never
-/// the policy that comes with a receipt: it proves nothing about itself.
-pub(super) fn find_policy(args: &PolicyArgs, environment: &Environment) -> Result<(PathBuf, Policy), Failure> {
-    let named = args.policy.clone().or_else(|| environment.get("ENTANGLE_POLICY").map(PathBuf::from));
-    let keys = environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS);
-    let path = match named {
-        Some(path) => path,
-        None => Some(Path::new(keys).join(POLICY_FILE)).filter(|path| path.exists()).ok_or_else(|| {
-            Failure::usage(
-                "a policy is required; name the cluster's policy with --policy (`entangle ledger policy --out FILE` \
-                 fetches it from a node that you trust)",
-            )
-        })?,
-    };
-    read_policy(&path, "--policy").map(|policy| (path, policy))
-}
-
-/// The policy in a file that is named with this flag.
-pub(super) fn read_policy(path: &Path, flag: &str) -> Result<Policy, Failure> {
-    let advice = format!("name the cluster's policy with {flag}");
-    let bytes = files::read_text(path)
-        .map(|text| as_issued(&text))
-        .map_err(|error| Failure::failed(format!("{} cannot be read: {error}; {advice}", path.display())))?;
-    Policy::from_bytes(&bytes)
-        .map_err(|error| Failure::failed(format!("{} is not a policy: {error}; {advice}", path.display())))
-}
-
 fn describe(verified: &Verified, sentence: &str) -> Value {
     let mut json = json!({
         "verified": true,
         "sentence": sentence,
         "order": verified.entry.order.to_hex(),
+        "group": verified.entry.group.0,
         "committed_ms": verified.entry.order.timestamp.unix_ms(),
         "kind": format!("{:?}", verified.entry.kind),
         "outcome": format!("{:?}", verified.entry.outcome),

@@ -49,6 +49,12 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
     ];
     let head = style.good("The new node has all data that remained in");
     let mut text = format!("{head} {from}, and the ledger verifies.\n\n{}", columns(style, &rows));
+    if made.group != types::GroupId::ROOT.0 {
+        text.push_str(&format!(
+            "\nThe node takes over group {}, and serves clients once it has copied keys and settings from the root.\n",
+            made.group
+        ));
+    }
     if !made.is_continuous {
         text.push_str(&format!(
             "\n{} the last entries are in a different order than the old member had signed ({} entries): receipts of \

@@ -6,7 +6,8 @@ use ledger::receipt::{Proof, Receipt};
 use ledger::{Entry, ReceiptFile, TlogProof};
 use serde_json::json;
 
-use super::receipt::{check, find_policy, is_witnessed, read_bounded, receipt_in, write_file};
+use super::receipt::{check, is_witnessed, read_bounded, receipt_in, write_file};
+use super::trust::Trust;
 use crate::cli::ReceiptUpgradeArgs;
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
@@ -26,12 +27,13 @@ pub(super) async fn run(
         read_bounded(&args.file).with_context(|| format!("{name} cannot be read; name the file of the receipt"))?;
     let unverified = |sentence: String| Failure::new(Exit::Unverified, sentence);
     let held = receipt_in(&bytes).map_err(|reason| unverified(format!("{name} is not a receipt: {reason}")))?;
-    let (_, policy) = find_policy(&args.policy, environment)?;
+    let trust = Trust::find(&args.policy, environment)?;
+    let (_, policy) = trust.for_file(&bytes).map_err(|reason| unverified(format!("{name} is unchanged: {reason}")))?;
     let (bytes, entry) =
         entry_of(&held).ok_or_else(|| unverified(format!("{name} holds no entry, and cannot be upgraded")))?;
 
-    let remote = Remote::open(&args.remote, environment)?;
-    let fetched = fetch(&remote, &entry.order.to_hex(), asking(&policy, WITNESSED).is_some()).await;
+    let remote = Remote::open(&args.remote, environment)?.for_group(entry.group.0)?;
+    let fetched = fetch(&remote, &entry.order.to_hex(), asking(policy, WITNESSED).is_some()).await;
     let proof = fetched.map_err(|error| match &error {
         client::Error::Refused(refused) if refused.code == "NotInLedger" => unverified(format!(
             "the ledger of {} has no entry at {}; if {name} verifies, its signers have contradicted themselves: keep \
@@ -55,17 +57,17 @@ pub(super) async fn run(
     let receipt = Receipt { proof: Proof::Included(proof), ..held };
     let shown = remote.client.policy().await.ok().and_then(|policy| Policy::from_bytes(&policy).ok());
     let text = ReceiptFile { receipt, untrusted_policy: shown }.to_text()?;
-    let verified = check(text.as_bytes(), &policy).map_err(|reason| {
+    let verified = check(text.as_bytes(), policy).map_err(|reason| {
         unverified(format!(
             "the node's proof does not verify ({reason}), and {name} is unchanged; fetch the policy again if members \
              have changed"
         ))
     })?;
-    let is_witnessed = is_witnessed(text.as_bytes(), &verified, &policy);
+    let is_witnessed = is_witnessed(text.as_bytes(), &verified, policy);
     write_file(&args.file, text.as_bytes())?;
     let sentence = verified.sentence();
     let mut said = format!("{} {sentence}", console.style.good("Verified, and written back."));
-    if !is_witnessed && asking(&policy, WITNESSED).is_some() {
+    if !is_witnessed && asking(policy, WITNESSED).is_some() {
         said.push_str("\nToo few witnesses have cosigned it yet: try again later for a better one.");
     }
     let level = if is_witnessed { "witnessed" } else { "included" };

@@ -23,7 +23,7 @@ const VERSION_MAX: u8 = 15;
 /// Blobs that are tried to recognize the key when no manifest opens.
 const KEY_PROBES: usize = 3;
 
-/// The backups of one cluster, in a directory or a bucket.
+/// The backups of one group of a cluster, in a directory or a bucket.
 #[derive(Clone)]
 pub struct Repository {
     pub(super) store: Store,
@@ -99,6 +99,11 @@ impl Repository {
             }
         }
         Ok((backups, unreadable))
+    }
+
+    /// One backup; `None` stands for the newest.
+    pub async fn summary(&self, id: Option<&str>) -> Result<Summary, RepositoryError> {
+        Ok(self.choose(id).await?.summary())
     }
 
     /// The IDs of the backups, with the lengths of their manifests.

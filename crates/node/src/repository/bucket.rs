@@ -7,7 +7,9 @@ use bytes::{Bytes, BytesMut};
 use catalog::query::{self, ListUploads, ListVersions, VersionEntry, VersionMarker};
 use catalog::rows::{BodyAt, BucketRow, ObjectRow, PartRow, body_key};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use types::GroupId;
 use types::attributes::{CannedAcl, DocumentKind, Ownership, Quota};
+use types::groups::Route;
 use types::limits::{CHUNK_LEN, LIST_PAGE_MAX};
 use types::object::Chunk;
 use types::state::{ReadError, StateRead};
@@ -24,7 +26,8 @@ use crate::host::lifetime::blocking;
 /// Chunks of one body that are downloaded ahead of their reader.
 const READ_AHEAD: usize = 3;
 
-/// The objects under one prefix of a bucket, as a backup holds them.
+/// The objects under one prefix of a bucket, as a backup holds them. Those of a bucket in other groups than the root are in the
+/// backups of these groups.
 pub struct BackupBucket {
     /// The backup.
     pub backup: Summary,
@@ -32,10 +35,7 @@ pub struct BackupBucket {
     pub settings: BucketSettings,
     bucket: String,
     prefix: String,
-    repository: Repository,
-    catalog: Arc<SegmentTable>,
-    inline: SegmentTable,
-    cluster_key: ClusterKey,
+    shards: Vec<Shard>,
 }
 
 /// The configuration of a bucket in a backup.
@@ -64,6 +64,8 @@ pub struct Part {
     pub number: u16,
     /// Its length, MD5, checksum and location.
     pub row: PartRow,
+    /// The index of the shard that has it.
+    shard: usize,
 }
 
 impl BackupBucket {
@@ -74,6 +76,98 @@ impl BackupBucket {
         (bucket, prefix): (&str, &str),
         spool: File,
     ) -> Result<Self, RepositoryError> {
+        let (shard, backup, settings) = Shard::open(repository, backup, (bucket, prefix), spool).await?;
+        let settings = settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
+        let mut opened =
+            Self { backup, settings, bucket: bucket.to_owned(), prefix: prefix.to_owned(), shards: Vec::new() };
+        if opened.absent_groups().contains(&shard.group) {
+            opened.shards.push(shard);
+        }
+        Ok(opened)
+    }
+
+    /// The groups that hold objects of the bucket, and whose backups have not been added.
+    #[must_use]
+    pub fn absent_groups(&self) -> Vec<GroupId> {
+        let mut groups = self.settings.row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups);
+        groups.retain(|group| self.shards.iter().all(|shard| shard.group != *group));
+        groups
+    }
+
+    /// Adds the objects in a backup of one of the absent groups. Returns that backup, unless it predates the bucket.
+    pub async fn add_group(
+        &mut self,
+        expected: GroupId,
+        repository: &Repository,
+        backup: Option<&str>,
+        spool: File,
+    ) -> Result<Option<Summary>, RepositoryError> {
+        let (shard, backup, settings) = Shard::open(repository, backup, (&self.bucket, &self.prefix), spool).await?;
+        if backup.cluster != self.backup.cluster {
+            return Err(unverified(format_args!("the repository of group {expected} is that of another cluster")));
+        }
+        if shard.group != expected {
+            return Err(RepositoryError::OtherGroup { found: shard.group, expected });
+        }
+        // The group may still have had an earlier bucket of this name.
+        let Some(settings) = settings.filter(|found| found.row.created == self.settings.row.created) else {
+            return Ok(None);
+        };
+        self.settings.has_uploads |= settings.has_uploads;
+        for setting in settings.others {
+            if !self.settings.others.contains(&setting) {
+                self.settings.others.push(setting);
+            }
+        }
+        self.shards.push(shard);
+        Ok(Some(backup))
+    }
+
+    /// Every key with its versions, in key order.
+    pub fn histories(&self) -> Histories<'_> {
+        let cursor = |shard| Cursor { shard, page: Vec::new().into_iter().peekable(), next: None, is_exhausted: false };
+        Histories { source: self, cursors: self.shards.iter().map(cursor).collect() }
+    }
+
+    /// The parts of a version of a key, in order.
+    pub async fn parts(&self, key: &str, object: &ObjectRow) -> Result<Vec<Part>, RepositoryError> {
+        let owner = self.settings.row.route().map_or(GroupId::ROOT, |route| route.owner(key));
+        let shard = self.shards.iter().position(|shard| shard.group == owner);
+        let shard = shard.ok_or_else(|| unverified("an object is outside the group of its key"))?;
+        let ObjectRow { order, len, digest, md5, checksum, body, sealed_key, .. } = object.clone();
+        let BodyAt::Parts(holder) = body else {
+            let row = PartRow { order, len, digest, md5, checksum, body, sealed_key, salt: None };
+            return Ok(vec![Part { number: 0, row, shard }]);
+        };
+        let parts = self.shards[shard].catalog.query(move |rows| query::part_rows(rows, holder)).await?;
+        Ok(parts.into_iter().map(|(number, row)| Part { number, row, shard }).collect())
+    }
+
+    /// The verified bytes of a part, decrypted unless a customer's key encrypts them.
+    pub async fn read(
+        &self,
+        part: &Part,
+    ) -> Result<BoxStream<'static, Result<Bytes, RepositoryError>>, RepositoryError> {
+        self.shards[part.shard].read(part).await
+    }
+}
+
+/// The backup of one group that holds objects of the bucket.
+struct Shard {
+    group: GroupId,
+    repository: Repository,
+    catalog: Arc<SegmentTable>,
+    inline: SegmentTable,
+    cluster_key: ClusterKey,
+}
+
+impl Shard {
+    async fn open(
+        repository: &Repository,
+        backup: Option<&str>,
+        (bucket, prefix): (&str, &str),
+        spool: File,
+    ) -> Result<(Self, Summary, Option<BucketSettings>), RepositoryError> {
         let manifest = repository.choose(backup).await?;
         manifest.snapshot.check(None)?;
         let (mut catalog, mut inline) = (Vec::new(), Vec::new());
@@ -85,44 +179,21 @@ impl BackupBucket {
         }
         let cache = Arc::new(SegmentCache::new(repository.clone(), spool));
         let catalog = Arc::new(SegmentTable::new(cache.clone(), catalog));
-        let (backup, name, start) = (manifest.summary(), bucket.to_owned(), prefix.to_owned());
+        let (name, start) = (bucket.to_owned(), prefix.to_owned());
         let settings = catalog.query(move |rows| settings(rows, &name, &start)).await?;
-        let settings = settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
         let rotated =
             RotatedKeys::parse(&manifest.keys.rotated).ok_or_else(|| unverified("its rotated keys are malformed"))?;
-        Ok(Self {
-            backup,
-            settings,
-            bucket: bucket.to_owned(),
-            prefix: prefix.to_owned(),
+        let shard = Self {
+            group: manifest.snapshot.group(),
             repository: repository.clone(),
             catalog,
             inline: SegmentTable::new(cache, inline),
             cluster_key: ClusterKey::with_rotated(&manifest.keys.first, &rotated),
-        })
-    }
-
-    /// Every key with its versions, in key order.
-    pub fn histories(&self) -> Histories<'_> {
-        Histories { source: self, page: Vec::new().into_iter().peekable(), next: None, is_exhausted: false }
-    }
-
-    /// The parts of a version, in order.
-    pub async fn parts(&self, object: &ObjectRow) -> Result<Vec<Part>, RepositoryError> {
-        let ObjectRow { order, len, digest, md5, checksum, body, sealed_key, .. } = object.clone();
-        let BodyAt::Parts(holder) = body else {
-            let row = PartRow { order, len, digest, md5, checksum, body, sealed_key, salt: None };
-            return Ok(vec![Part { number: 0, row }]);
         };
-        let parts = self.catalog.query(move |rows| query::part_rows(rows, holder)).await?;
-        Ok(parts.into_iter().map(|(number, row)| Part { number, row }).collect())
+        Ok((shard, manifest.summary(), settings))
     }
 
-    /// The verified bytes of a part, decrypted unless a customer's key encrypts them.
-    pub async fn read(
-        &self,
-        part: &Part,
-    ) -> Result<BoxStream<'static, Result<Bytes, RepositoryError>>, RepositoryError> {
+    async fn read(&self, part: &Part) -> Result<BoxStream<'static, Result<Bytes, RepositoryError>>, RepositoryError> {
         let placement = match &part.row.body {
             BodyAt::Nothing | BodyAt::Parts(_) => return Ok(stream::empty().boxed()),
             BodyAt::Inline => return Ok(stream::iter([Ok(self.read_inline(part).await?)]).boxed()),
@@ -151,32 +222,46 @@ impl BackupBucket {
 /// A cursor over the keys of a [`BackupBucket`].
 pub struct Histories<'a> {
     source: &'a BackupBucket,
-    page: std::iter::Peekable<std::vec::IntoIter<VersionEntry>>,
-    next: Option<VersionMarker>,
-    is_exhausted: bool,
+    cursors: Vec<Cursor<'a>>,
 }
 
 impl Histories<'_> {
     /// The next key.
     pub async fn next(&mut self) -> Result<Option<History>, RepositoryError> {
-        self.fill().await?;
-        let Some(VersionEntry { key, row, .. }) = self.page.next() else { return Ok(None) };
+        for cursor in &mut self.cursors {
+            cursor.fill(self.source).await?;
+        }
+        // All versions of a key are in one shard.
+        let heads = self.cursors.iter_mut().enumerate().filter_map(|(at, cursor)| Some((&cursor.page.peek()?.key, at)));
+        let Some(at) = heads.min().map(|(_, at)| at) else { return Ok(None) };
+        let cursor = &mut self.cursors[at];
+        let Some(VersionEntry { key, row, .. }) = cursor.page.next() else { return Ok(None) };
         let mut versions = vec![row];
         loop {
-            self.fill().await?;
-            let Some(older) = self.page.next_if(|entry| entry.key == key) else { break };
+            cursor.fill(self.source).await?;
+            let Some(older) = cursor.page.next_if(|entry| entry.key == key) else { break };
             versions.push(older.row);
         }
         versions.reverse();
         Ok(Some(History { key, versions }))
     }
+}
 
-    async fn fill(&mut self) -> Result<(), RepositoryError> {
+/// A cursor over the versions in one shard.
+struct Cursor<'a> {
+    shard: &'a Shard,
+    page: std::iter::Peekable<std::vec::IntoIter<VersionEntry>>,
+    next: Option<VersionMarker>,
+    is_exhausted: bool,
+}
+
+impl Cursor<'_> {
+    async fn fill(&mut self, source: &BackupBucket) -> Result<(), RepositoryError> {
         if self.page.peek().is_some() || self.is_exhausted {
             return Ok(());
         }
-        let (bucket, prefix, after) = (self.source.bucket.clone(), self.source.prefix.clone(), self.next.clone());
-        let page = self.source.catalog.query(move |rows| {
+        let (bucket, prefix, after) = (source.bucket.clone(), source.prefix.clone(), self.next.clone());
+        let page = self.shard.catalog.query(move |rows| {
             let list = ListVersions {
                 bucket: &bucket,
                 prefix: &prefix,

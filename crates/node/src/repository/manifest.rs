@@ -5,7 +5,7 @@ use ledger::tree::{hashes_from_bytes, verify_consistency};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use serde::Serialize;
-use types::{ClusterId, Epoch, Timestamp};
+use types::{ClusterId, Epoch, GroupId, Timestamp};
 use zeroize::Zeroize as _;
 
 use super::{RepositoryError, unverified};
@@ -101,6 +101,15 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// The origin of the ledger, which is the first line of the checkpoint.
+    pub(super) fn origin(&self) -> &str {
+        self.checkpoint.lines().next().unwrap_or_default()
+    }
+
+    pub(super) fn group(&self) -> GroupId {
+        ledger::origin::group_of(self.origin()).map_or(GroupId::ROOT, GroupId)
+    }
+
     /// Checks that this build can read the rows, and that a quorum of a policy has signed a ledger that begins with this one.
     pub(super) fn check(&self, trusted: Option<&Policy>) -> Result<(), RepositoryError> {
         if self.logic > catalog::LOGIC_VERSION {
@@ -151,6 +160,26 @@ pub(super) struct Manifest {
     /// The time in its ID: later than that of every earlier backup, even if a clock was wrong.
     #[n(4)]
     pub(super) sequence_ms: u64,
+    /// In a backup of the root that is part of a backup of the whole cluster: the other groups.
+    #[n(5)]
+    pub(super) groups: Option<Vec<GroupBackup>>,
+}
+
+/// Where the backup of another group is, which was taken just before that of the root.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
+pub struct GroupBackup {
+    /// The group's number.
+    #[n(0)]
+    pub id: u32,
+    /// Its name.
+    #[n(1)]
+    pub name: String,
+    /// Its repository; `None` for `groups/<id>` below the root's, wherever that is by now.
+    #[n(2)]
+    pub repository: Option<String>,
+    /// The ID of its backup; `None` if that failed.
+    #[n(3)]
+    pub backup: Option<String>,
 }
 
 /// What users see of a backup.
@@ -160,6 +189,8 @@ pub struct Summary {
     pub id: String,
     /// The cluster.
     pub cluster: String,
+    /// The group.
+    pub group: u32,
     /// When it was taken, in Unix milliseconds.
     pub created_ms: u64,
     /// Entries of its ledger.
@@ -168,6 +199,9 @@ pub struct Summary {
     pub root: String,
     /// Bytes of its rows, ledger and bodies, including those that it shares with other backups.
     pub bytes: u64,
+    /// The backups of the other groups that belong with this one of the root.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_groups: Vec<GroupBackup>,
 }
 
 impl Manifest {
@@ -176,10 +210,12 @@ impl Manifest {
         Summary {
             id: format!("{:013}-{size}", self.sequence_ms),
             cluster: cluster.to_string(),
+            group: self.snapshot.group().0,
             created_ms,
             tree_size: size,
             root: hex::encode(root),
             bytes: self.bytes,
+            other_groups: self.groups.clone().unwrap_or_default(),
         }
     }
 }

@@ -27,7 +27,7 @@ use std::path::PathBuf;
 
 use store::external::ExternalError;
 use types::state::ReadError;
-use types::{ClusterId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId};
 
 use crate::error::StartError;
 use crate::host::lifetime::Stopping;
@@ -38,12 +38,12 @@ pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
 pub use export::ExportError;
 pub(crate) use export::Exports;
 pub use key::BackupKey;
-pub use manifest::Summary;
+pub use manifest::{GroupBackup, Summary};
 pub use protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune};
 pub use restore::{Prepared, Restore, Restored, prepare_restore, restore};
 pub use retries::RetryNotice;
-pub use take::{Source, SourceError, TakeOptions, Taken, take};
+pub use take::{Source, SourceError, TakeOptions, Taken, take, take_with_groups};
 pub use verify::{DamagedBackup, Verified};
 
 /// Why a backup was not taken, listed, deleted or restored.
@@ -76,6 +76,9 @@ pub enum RepositoryError {
     /// The backup has no bucket of this name.
     #[error("the backup {0} has no bucket {1}; check the name, or choose an older backup with --backup")]
     NoSuchBucket(String, String),
+    /// The backup holds the settings of the bucket, and none of its objects.
+    #[error("the objects of the bucket {0} are in group {1}; name its repository with --group-repository {1}=URL")]
+    Elsewhere(String, GroupId),
     /// A manifest cannot be decrypted.
     #[error("the backup {0} does not open: it was made with another key, or it is damaged")]
     WrongKey(String),
@@ -91,6 +94,17 @@ pub enum RepositoryError {
     /// The repository holds the backups of a different cluster.
     #[error("the repository holds the backups of cluster {0}; give each cluster its own URL")]
     OtherCluster(ClusterId),
+    /// The repository holds the backups of another group than the one that is meant.
+    #[error("the repository holds the backups of group {found}, not of group {expected}; each group has its own URL")]
+    OtherGroup {
+        /// The group of the repository.
+        found: GroupId,
+        /// The group that is meant.
+        expected: GroupId,
+    },
+    /// No backup of the root names a backup of this group.
+    #[error("no backup at this URL includes the group {0}; name that group's own repository instead")]
+    NoGroup(String),
     /// The data comes from a later release.
     #[error("the backup needs a newer release of entangle")]
     TooNew,
@@ -117,6 +131,9 @@ pub enum RepositoryError {
     /// An earlier node had the new node's name.
     #[error("node {0} of the cluster had the name {1}; choose another with --name")]
     Name(ReplicaId, String),
+    /// The group does not admit the new node, as in a region that it is not held to.
+    #[error("the new node is refused: {0}; check --region and --name")]
+    Node(String),
     /// The new directories cannot be written.
     #[error(transparent)]
     Start(#[from] StartError),

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
 use types::state::StateRead;
+use types::{GroupId, ReplicaId};
 
 use super::blobs::Repository;
 use super::download::Download;
@@ -46,6 +47,8 @@ pub struct Restore {
     pub mesh: String,
     /// Whether to continue when bodies are missing or damaged.
     pub without_bodies: bool,
+    /// The highest number of a node of this group that the running groups know, which may have joined after the backup; or 0.
+    pub replica_above: u32,
 }
 
 /// A restored and verified backup.
@@ -54,6 +57,9 @@ pub struct Restored {
     /// The backup.
     #[serde(flatten)]
     pub backup: Summary,
+    /// Its group.
+    #[serde(skip)]
+    pub group: u32,
     /// The new node's replica number.
     pub replica: u32,
     /// The epoch in which it is the only member.
@@ -90,7 +96,7 @@ pub struct Prepared {
 impl Prepared {
     /// Completes the restore.
     pub fn finish(self) -> Result<Restored, RepositoryError> {
-        self.directory.finish(Some(&self.keys))?;
+        self.directory.finish(GroupId(self.restored.group), Some(&self.keys))?;
         Ok(self.restored)
     }
 }
@@ -166,10 +172,10 @@ fn assemble(
     write_durably(&path, format!("{}\n", snapshot.cluster).as_bytes())
         .map_err(|error| RepositoryError::Io(path, error))?;
 
-    let mut stored =
-        open_stored(open_disk(folder.ledger())?, &folder.state(), Stagger::default().state_options(CACHE_LEN), true)?;
+    let (group, options) = (snapshot.group(), Stagger::default().state_options(CACHE_LEN));
+    let mut stored = open_stored(group, open_disk(folder.ledger())?, &folder.state(), options, true)?;
     successor::keep_handovers(folder, &stored, &snapshot.handovers)?;
-    let epoch = successor::take_over(folder, &mut stored, |replica| PutNode {
+    let epoch = successor::take_over(folder, &mut stored, ReplicaId(wanted.replica_above), |replica| PutNode {
         member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
         region: wanted.region.clone(),
         mesh: wanted.mesh.clone(),
@@ -178,6 +184,7 @@ fn assemble(
     let rows = stored.state.as_ref();
     let restored = Restored {
         backup: manifest.summary(),
+        group: group.0,
         replica: epoch.members[0].0,
         epoch: epoch.epoch.0,
         objects: 0,
@@ -191,7 +198,8 @@ fn assemble(
     };
     drop(stored);
 
-    let verified = verify_but_bodies(folder, &keys, !restored.missing.is_empty(), report).map_err(BackupError::from)?;
+    let verified =
+        verify_but_bodies((folder, group), &keys, !restored.missing.is_empty(), report).map_err(BackupError::from)?;
     if let Some(finding) = verified.findings.first() {
         return Err(unverified(format_args!("{}: {}", finding.place, finding.what)));
     }

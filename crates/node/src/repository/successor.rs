@@ -9,8 +9,9 @@ use dace::{Membership, Reconfig};
 use ledger::Handover;
 use minicbor::bytes::ByteVec;
 use types::command::{Genesis, PutNode};
+use types::groups::GroupOp;
 use types::state::StateRead;
-use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, ReplicaId, Timestamp};
+use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::{RepositoryError, unverified};
 use crate::error::StartError;
@@ -22,18 +23,22 @@ use crate::host::clock;
 use crate::host::epochs::{EpochFolders, FIRST};
 use crate::host::folder::{DataFolder, HANDOVERS, write_durably};
 use crate::host::keys::random;
+use crate::offline::rescue::successor;
 use crate::replica::command::submission;
 use crate::replica::executor::Executor;
 
-/// Seals the block, and returns the new epoch.
+/// Seals the block, and returns the new epoch. The new node's number is above `highest`.
 pub(super) fn take_over(
     folder: &DataFolder,
     stored: &mut Stored,
+    highest: ReplicaId,
     node: impl FnOnce(ReplicaId) -> PutNode,
 ) -> Result<Membership, RepositoryError> {
     let rows = stored.state.as_ref();
     let (epoch, logic) = stored_membership(rows)?.map_or((FIRST, FIRST_LOGIC), |last| (last.epoch, last.logic));
-    let node = node(next_replica(rows)?);
+    let replica = successor::next_replica(rows, &genesis(rows)?, highest)?;
+    let node = node(replica.ok_or_else(|| unverified("the replica numbers are used up"))?);
+    let restored = successor::has_groups(rows)?.then(|| Op::from(GroupOp::Restored { founder: node.member.replica }));
     if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
         return Err(RepositoryError::Name(taken.node.member.replica, node.label));
     }
@@ -44,26 +49,23 @@ pub(super) fn take_over(
     let was_member = |replica| ever.contains(&replica) || founders.iter().any(|founder| founder.replica == replica);
     let known = query::nodes(rows)?.into_iter().map(|row| row.node);
     let waiting = known.filter(|node| !node.mesh.is_empty() && !was_member(node.member.replica));
-    let puts: Vec<PutNode> = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]).collect();
+    let puts = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]);
+    let ops: Vec<Op> = puts.map(Op::PutNode).chain(restored).collect();
 
     // No node is replica 0, and the epoch tells the commands of several restores apart.
     let mut id = CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter: 1 };
     let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
     let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
-    for put in puts {
+    for op in ops {
         let (principal, judged) = (String::new(), Vec::new());
-        let command = Command {
-            salt: random(),
-            principal,
-            request: None,
-            op: Op::PutNode(put),
-            judged,
-            logic: 0,
-            forwarded: None,
-        };
+        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
         let body = submission(&command).map_err(unverified)?.body;
-        if let Outcome::Refused(refusal) = &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
-            return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());
+        match &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
+            Outcome::Refused(Refusal::Invalid(reason)) => return Err(RepositoryError::Node(reason.to_string())),
+            Outcome::Refused(refusal) => {
+                return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());
+            }
+            _ => {}
         }
         (at, id.counter) = (at.next(), id.counter + 1);
     }
@@ -94,13 +96,4 @@ pub(super) fn keep_handovers(
 
 pub(super) fn genesis(rows: &dyn StateRead) -> Result<Genesis, RepositoryError> {
     Ok(query::genesis(rows)?.ok_or_else(|| unverified("it has no genesis"))?.genesis)
-}
-
-/// A number that no node of the cluster has had.
-fn next_replica(rows: &dyn StateRead) -> Result<ReplicaId, RepositoryError> {
-    let known = query::nodes(rows)?.into_iter().map(|row| row.node.member);
-    let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
-    let highest =
-        known.chain(genesis(rows)?.members).map(|member| member.replica).chain(ever).max().unwrap_or_default();
-    highest.0.checked_add(1).map(ReplicaId).ok_or_else(|| unverified("the replica numbers are used up"))
 }

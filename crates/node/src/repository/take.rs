@@ -12,12 +12,12 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use serde::Serialize;
-use types::ClusterId;
+use types::{ClusterId, GroupId};
 
 use super::blobs::Repository;
 use super::bodies::{Body, BodyFinder, Rows};
 use super::lock::{Lock, Purpose};
-use super::manifest::{Kind, Manifest, Reference, Summary};
+use super::manifest::{GroupBackup, Kind, Manifest, Reference, Summary};
 use super::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
 use super::verify::{Verified, Verifier};
 use super::{RepositoryError, unverified};
@@ -74,6 +74,16 @@ pub async fn take(
     options: TakeOptions,
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
+    take_with_groups(repository, source, (options, Vec::new()), report).await
+}
+
+/// Takes a backup of the root, whose manifest names the backups that were just taken of the other groups.
+pub async fn take_with_groups(
+    repository: &Repository,
+    source: &dyn Source,
+    options: (TakeOptions, Vec<GroupBackup>),
+    report: Report<'_>,
+) -> Result<Taken, RepositoryError> {
     let lock = Lock::new(&repository.store, Purpose::Backup);
     lock.hold(Box::pin(take_locked(repository, &lock, source, options, report))).await
 }
@@ -82,7 +92,7 @@ async fn take_locked(
     repository: &Repository,
     lock: &Lock<'_>,
     source: &dyn Source,
-    options: TakeOptions,
+    (options, groups): (TakeOptions, Vec<GroupBackup>),
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
     let lens = repository.blobs().await?;
@@ -93,8 +103,12 @@ async fn take_locked(
     let begun: Begun = decode(&begun).ok_or_else(malformed)?;
     let copier = Copier { repository, source, session: begun.session, options, stored };
     let copy = async {
-        if let Some(other) = owner.filter(|owner| *owner != begun.snapshot.cluster) {
-            return Err(RepositoryError::OtherCluster(other));
+        let expected = begun.snapshot.group();
+        match owner {
+            Some((other, _)) if other != begun.snapshot.cluster => return Err(RepositoryError::OtherCluster(other)),
+            // `--keep` would delete the backups of one group in favour of the other's.
+            Some((_, found)) if found != expected => return Err(RepositoryError::OtherGroup { found, expected }),
+            _ => {}
         }
         begun.snapshot.check(None)?;
         let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
@@ -108,7 +122,8 @@ async fn take_locked(
     let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
     let (keys, Index { indexes, bytes, .. }) = copied?;
     let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
-    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes, sequence_ms };
+    let groups = Some(groups).filter(|groups| !groups.is_empty());
+    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes, sequence_ms, groups };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
     let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
@@ -122,17 +137,17 @@ async fn take_locked(
     Ok(taken)
 }
 
-/// The cluster of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one repository
-/// has one key.
+/// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one
+/// repository has one key.
 async fn newest(
     repository: &Repository,
     blobs: &HashMap<u128, u32>,
-) -> Result<(Option<ClusterId>, u64), RepositoryError> {
+) -> Result<(Option<(ClusterId, GroupId)>, u64), RepositoryError> {
     let (backups, mut closed) = (repository.backups().await?, None);
     let latest_ms = backups.keys().next_back().and_then(|id| id.split_once('-')?.0.parse().ok()).unwrap_or(0);
     for (id, len) in backups.into_iter().rev() {
         match repository.manifest(&id, len).await {
-            Ok(manifest) => return Ok((Some(manifest.snapshot.cluster), latest_ms)),
+            Ok(manifest) => return Ok((Some((manifest.snapshot.cluster, manifest.snapshot.group())), latest_ms)),
             Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
             Err(error) => return Err(error),
         }

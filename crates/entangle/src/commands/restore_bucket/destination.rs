@@ -58,6 +58,8 @@ pub(super) struct Destination {
     pub(super) keeps_locks: bool,
     /// The source has too many tags to add one.
     pub(super) drops_tags: bool,
+    /// The location of a new bucket.
+    location: Option<String>,
     /// The bucket's tags, without that of the restore.
     tags: Vec<Tag>,
     /// The backup and the source bucket.
@@ -109,20 +111,33 @@ impl Destination {
             tags.clear();
         }
         let origin = format!("{id} {bucket}");
-        Ok(Self { is_new: !found.exists, is_own, is_versioned, keeps_locks, drops_tags, tags, origin })
+        // In the default location, the objects could leave the regions that they are held to.
+        let location = args.location.clone().or_else(|| row.route().map(|route| route.location.clone()));
+        Ok(Self { is_new: !found.exists, is_own, is_versioned, keeps_locks, drops_tags, location, tags, origin })
     }
 
     /// Creates and configures a bucket of the restore's own. An interrupted run may have done part of that.
     pub(super) async fn prepare(&self, target: &Target<'_>, source: &BackupBucket) -> Result<(), Failure> {
         if self.is_new {
             let tags = self.tag_elements(RUNNING);
-            let document = format!("<CreateBucketConfiguration><Tags>{tags}</Tags></CreateBucketConfiguration>");
+            let constraint = |name: &String| format!("<LocationConstraint>{}</LocationConstraint>", escape(name));
+            let location = self.location.as_ref().map(constraint).unwrap_or_default();
+            let document =
+                format!("<CreateBucketConfiguration>{location}<Tags>{tags}</Tags></CreateBucketConfiguration>");
             let mut create = target.request(Method::PUT, "").body(document);
             if self.keeps_locks {
                 let name = HeaderName::from_static("x-amz-bucket-object-lock-enabled");
                 create = create.header(name, HeaderValue::from_static("true"));
             }
-            target.call(create).await?;
+            target.send(create).await.map_err(|error| match &error {
+                client::Error::Refused(refused) if refused.code == "InvalidLocationConstraint" => {
+                    Failure::usage(format!(
+                        "the cluster has no location {:?}; choose one with --location",
+                        self.location.as_deref().unwrap_or_default()
+                    ))
+                }
+                _ => target.remote.failure(&error),
+            })?;
         } else if self.is_own {
             self.tag(target, RUNNING).await?;
         } else {

@@ -4,6 +4,7 @@
 //! and rights, quotas and the ledger apply as to any write.
 
 mod destination;
+mod groups;
 mod headers;
 mod listing;
 mod replay;
@@ -12,9 +13,8 @@ mod transfer;
 
 use std::cell::RefCell;
 
-use anyhow::Context as _;
 use futures::stream::{self, TryStreamExt as _};
-use node::repository::BackupBucket;
+use node::repository::{BackupBucket, Repository};
 use serde_json::json;
 use types::attributes::CannedAcl;
 
@@ -49,8 +49,8 @@ pub(super) async fn run(
     let found = destination::inspect(&target).await?;
     // A newer backup may have arrived since the interrupted run.
     let backup = args.backup.as_deref().or(found.unfinished_backup(bucket));
-    let spool = tempfile::tempfile().context("cannot create a temporary file; set TMPDIR to a writable directory")?;
-    let source = BackupBucket::open(&repository, backup, (bucket, prefix), spool).await?;
+    let mut source = BackupBucket::open(&repository, backup, (bucket, prefix), groups::spool()?).await?;
+    let others = groups::add_all(&mut source, bucket, args, console).await?;
     let mut progress = Progress::new(&console);
     let contents = Contents::of(&source, &mut progress).await?;
     progress.hide();
@@ -59,7 +59,7 @@ pub(super) async fn run(
         return Err(Failure::new(Exit::NotFound, sentence).into());
     }
     let destination = Destination::choose(&target, found, (&source, bucket), args).await?;
-    let warnings = warnings(&source, &contents, &destination, args);
+    let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
     destination.prepare(&target, &source).await?;
 
@@ -77,18 +77,19 @@ pub(super) async fn run(
     }
     progress.borrow_mut().hide();
     let (from, outcome) = (format!("s3://{bucket}/{prefix}"), replay.into_outcome());
+    let downloaded_bytes: u64 = others.repositories.iter().chain([&repository]).map(Repository::downloaded_bytes).sum();
     let json = json!({
         "backup": source.backup,
         "source": from,
         "bucket": into,
         "created": destination.is_new,
-        "downloaded_bytes": repository.downloaded_bytes(),
+        "downloaded_bytes": downloaded_bytes,
         "warnings": warnings,
         "report": outcome,
     });
     // With --merge, keys that have changed since the backup are expected.
-    let is_complete =
-        outcome.skipped == if args.merge { outcome.skipped_existing + outcome.skipped_markers } else { 0 };
+    let expected = if args.merge { outcome.skipped_existing + outcome.skipped_markers } else { 0 };
+    let is_complete = outcome.skipped == expected && !others.lacks_shards;
     let head = if is_complete && outcome.skipped > 0 {
         console.style.good(&format!("{from} is merged into s3://{into}, except what is listed above."))
     } else if is_complete {
@@ -96,7 +97,7 @@ pub(super) async fn run(
     } else {
         console.style.bad(&format!("{from} is only partly restored into s3://{into}."))
     };
-    let text = format!("{head}\n\n{}", columns(console.style, &rows(&source, &outcome, repository.downloaded_bytes())));
+    let text = format!("{head}\n\n{}", columns(console.style, &rows(&source, &outcome, downloaded_bytes)));
     Ok(Report { exit: if is_complete { Exit::Done } else { Exit::Unverified }, json, text })
 }
 

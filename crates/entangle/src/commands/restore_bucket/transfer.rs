@@ -88,7 +88,7 @@ impl<'a> Transfer<'a> {
 
     /// Writes a version on top of the one with the ETag `current`. Fails with 412 if someone else has written the key.
     pub(super) async fn version(&self, key: &str, row: &ObjectRow, current: Option<&str>) -> Result<(), TransferError> {
-        let parts = self.source.parts(row).await?;
+        let parts = self.source.parts(key, row).await?;
         if let [whole @ Part { number: 0, .. }] = parts.as_slice() {
             let mut put = self.target.request(Method::PUT, key);
             put.headers.extend(headers::of_version(row, self.destination.keeps_locks)?);

@@ -17,7 +17,8 @@ use super::proof::{
     Inventory, Objects, Problem, RECEIPT, check_file, open_regular, proof_file, read_customer_keys, unverified,
 };
 use crate::cli::snapshot::VerifyArgs;
-use crate::commands::receipt::{find_policy, read_bounded, receipt_in};
+use crate::commands::receipt::{read_bounded, receipt_in};
+use crate::commands::trust::Trust;
 use crate::console::{Console, Report, bytes, count, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -52,19 +53,20 @@ pub(crate) struct Findings {
 }
 
 pub(super) fn run(args: &VerifyArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let (policy_path, policy) = find_policy(&args.policy, environment)?;
+    let trust = Trust::find(&args.policy, environment)?;
     let name = args.directory.display().to_string();
     if !args.directory.is_dir() {
         return Err(Failure::new(Exit::NotFound, format!("{name} is not a directory; name an export")).into());
     }
-    let verification = Verification {
-        directory: &args.directory,
-        export: args.proof.as_deref().unwrap_or(&args.directory),
-        policy: &policy,
-        customer_keys: &read_customer_keys(&args.customer_keys)?,
-        root: args.root.as_deref(),
-    };
-    let mut report = match verification.run(&mut Progress::new(&console)) {
+    let export = args.proof.as_deref().unwrap_or(&args.directory);
+    let (customer_keys, mut policy_path) = (&read_customer_keys(&args.customer_keys)?, trust.path.as_path());
+    let verified = read_receipt(export).and_then(|receipt| {
+        let (path, policy) = trust.for_file(&receipt).map_err(unverified)?;
+        policy_path = path;
+        let (directory, root) = (args.directory.as_path(), args.root.as_deref());
+        Verification { directory, export, policy, customer_keys, root }.run(&mut Progress::new(&console))
+    });
+    let mut report = match verified {
         Ok(findings) => findings.report(&name, console),
         Err(error) => match error.downcast_ref::<Failure>() {
             Some(Failure { exit: Exit::Unverified, sentence }) => Report {
@@ -116,13 +118,7 @@ impl Verification<'_> {
 
     /// The seal that the receipt proves, and who cosigned its checkpoint.
     fn seal(&self) -> anyhow::Result<(Seal, Vec<String>)> {
-        let path = proof_file(self.export, RECEIPT);
-        let unreadable = || format!("{} cannot be read", path.display());
-        if open_regular(&path).with_context(unreadable)?.is_none() {
-            let advice = "`entangle snapshot export` writes the proof";
-            return Err(unverified(format!("{} is missing; {advice}", path.display())));
-        }
-        let receipt = receipt_in(&read_bounded(&path).with_context(unreadable)?).map_err(unverified)?;
+        let receipt = receipt_in(&read_receipt(self.export)?).map_err(unverified)?;
         let (seal, verified) = Seal::verify(&receipt.into_plain(), self.policy).map_err(|error| match error {
             SealError::Receipt(VerifyError::Included(ProofCheckError::Checkpoint(CheckError::Quorum(_)))) => {
                 unverified(format!("{error}; if the members have changed, use the policy from the time of the export"))
@@ -204,6 +200,16 @@ impl Findings {
         json["reason"] = json!(reason);
         Report { exit: Exit::Unverified, json, text }
     }
+}
+
+fn read_receipt(export: &Path) -> anyhow::Result<Vec<u8>> {
+    let path = proof_file(export, RECEIPT);
+    let unreadable = || format!("{} cannot be read", path.display());
+    if open_regular(&path).with_context(unreadable)?.is_none() {
+        let advice = "`entangle snapshot export` writes the proof";
+        return Err(unverified(format!("{} is missing; {advice}", path.display())));
+    }
+    read_bounded(&path).with_context(unreadable)
 }
 
 fn word(problem: Problem) -> &'static str {

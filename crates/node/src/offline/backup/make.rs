@@ -85,7 +85,7 @@ impl Source {
     fn open(folder: &DataFolder, keys: &Keys) -> Result<Self, BackupError> {
         let cluster = cluster_id(folder, false, None)?;
         let folders = EpochFolders::new(folder.root());
-        if !folders.list()?.is_empty() || folders.over()? > types::Epoch(0) {
+        if folder.group() != GROUP || !folders.list()?.is_empty() || folders.over()? > types::Epoch(0) {
             return Err(BackupError::Changed(folder.root().to_owned()));
         }
         let copy = copy_state(folder)?;

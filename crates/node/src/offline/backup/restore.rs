@@ -41,7 +41,7 @@ pub(super) fn restore(
     let target = Unfinished::open(data, "file", &backup.manifest.root)?;
     let prepared = crate::host::disks::prepare(&target.folder, disks).map_err(BackupError::from);
     let restored = prepared.and_then(|()| fill(&target.folder, &backup, from, &keys, report)).and_then(|report| {
-        target.finish(None)?;
+        target.finish(GROUP, None)?;
         Ok(report)
     });
     if restored.is_err() {

@@ -7,6 +7,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use types::GroupId;
+
 use super::{BackupError, io_at};
 use crate::error::StartError;
 use crate::host::folder::{DataFolder, RESTORING, RESTORING_NEW, write_durably};
@@ -93,11 +95,11 @@ impl Unfinished {
     }
 
     /// Lets nodes start on the directory.
-    pub(crate) fn finish(&self, keys: Option<&Path>) -> Result<(), BackupError> {
+    pub(crate) fn finish(&self, group: GroupId, keys: Option<&Path>) -> Result<(), BackupError> {
         // First, because a copy of the rows that stayed behind would outlive erasures.
         match fs::remove_dir_all(self.downloads()) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(io_at(&self.downloads())(error)),
-            _ => self.folder.finish()?,
+            _ => self.folder.finish_for(group)?,
         }
         // Beside a `format` file the markers mean nothing.
         for directory in [self.folder.root()].into_iter().chain(keys) {

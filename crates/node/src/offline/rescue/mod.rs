@@ -11,6 +11,7 @@
 
 mod bodies;
 mod stand_in;
+pub(crate) mod successor;
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -22,6 +23,7 @@ use serde::Serialize;
 use store::journal::{KeptKind, Replayed};
 use store::log::LogFiles;
 use types::command::{Member, PutNode};
+use types::groups::GroupOp;
 use types::journal::RecordKind;
 use types::sign::Signer as _;
 use types::state::ReadError;
@@ -31,7 +33,7 @@ use super::progress::Report;
 use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
 use crate::config::GroupConfig;
 use crate::error::StartError;
-use crate::group::identity::{GROUP, cluster_id};
+use crate::group::identity::cluster_id;
 use crate::group::runtime::recover::{Recovered, kept_command, recover};
 use crate::host::clock;
 use crate::host::folder::{DataFolder, write_durably};
@@ -74,6 +76,8 @@ pub struct Rescued {
     /// The cluster, which is the same.
     #[serde(serialize_with = "as_text")]
     pub cluster: ClusterId,
+    /// Its group.
+    pub group: u32,
     /// The number of the new node.
     pub replica: u32,
     /// The epoch that began with it.
@@ -132,6 +136,9 @@ pub enum RescueError {
     /// Another node was called that.
     #[error("node {0} of the cluster was called {1}: choose another name with --name")]
     Name(ReplicaId, String),
+    /// The new node is outside the regions of its group.
+    #[error("the group is held to {0}; name one of these regions with --region")]
+    Region(String),
     /// Bodies of large objects are missing.
     #[error(
         "the bytes of {count} objects are in none of these vaults, the first is {first}: name the data directories \
@@ -173,7 +180,7 @@ pub fn rescue(rescue: &Rescue, report: Report<'_>) -> Result<Rescued, RescueErro
     let existed = rescue.data.symlink_metadata().is_ok();
     let target = DataFolder::begin(&rescue.data)?.ok_or_else(|| RescueError::NotEmpty(rescue.data.clone()))?;
     let made = fill(rescue, (&source, &keys), (&target, &new_keys), report).and_then(|made| {
-        target.finish()?;
+        target.finish_for(rescue.group.group())?;
         Ok(made)
     });
     if made.is_err() {
@@ -198,6 +205,12 @@ fn fill(
     };
     let Replay { recovered, begun, members_before, signed } = replay((source, keys), &rescue.group, target, node)?;
     let Begun { replica, epoch, taken_up } = begun;
+    let profile = catalog::groups::standing(recovered.state.as_ref()).ok().flatten().and_then(|row| row.profile);
+    let regions = profile.map(|profile| profile.regions).unwrap_or_default();
+    // The catalog has then refused the node, and the new epoch has a member without a key.
+    if !regions.is_empty() && !regions.contains(&rescue.region) {
+        return Err(RescueError::Region(regions.join(", ")));
+    }
     let head = recovered.sealer.head();
     let is_continuous = signed.is_none_or(|(size, signed_root)| {
         let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
@@ -211,12 +224,13 @@ fn fill(
         return Err(RescueError::Bodies { count: gathered.missing.len(), first });
     }
     crate::host::epochs::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
-    let verified = verify_but_bodies(target, new_keys, !gathered.missing.is_empty(), report)?;
+    let verified = verify_but_bodies((target, rescue.group.group()), new_keys, !gathered.missing.is_empty(), report)?;
     if let Some(finding) = verified.findings.first() {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
     }
     Ok(Rescued {
         cluster,
+        group: rescue.group.group().0,
         replica: replica.0,
         epoch: epoch.0,
         members_before,
@@ -248,6 +262,11 @@ pub(super) fn replay(
     node: impl FnOnce(ReplicaId) -> PutNode,
 ) -> Result<Replay, RescueError> {
     let from = source.root();
+    if source.group() != group.group() {
+        return Err(
+            StartError::OtherGroup { path: from.to_owned(), found: source.group(), expected: group.group() }.into()
+        );
+    }
     let cluster = cluster_id(source, false, Some(group.cluster))?;
     let path = target.root().join("cluster");
     write_durably(&path, format!("{cluster}\n").as_bytes()).map_err(io_at(&path))?;
@@ -378,18 +397,17 @@ impl Left {
         if query::genesis(&self.recovered.layered())?.is_none() {
             return Err(Stuck::Other("it holds no data of its cluster yet"));
         }
-        let (replica, taken_up) = (self.next_number()?, self.executed);
+        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, ReplicaId(0))?;
+        let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
         let node = node(replica);
         let known = query::nodes(&self.recovered.layered())?;
         if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
             return Err(Stuck::Name(taken.node.member.replica, node.label));
         }
-        let op = Op::PutNode(node);
-        let (principal, judged) = (String::new(), Vec::new());
-        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
-        let submission = crate::replica::command::submission(&command)?;
-        self.recovered.replica.handle_submit(clock::now(), command, submission)?;
-        self.drain()?;
+        self.execute(Op::PutNode(node))?;
+        if successor::has_groups(&self.recovered.layered())? {
+            self.execute(GroupOp::Restored { founder: replica }.into())?;
+        }
         let next = Reconfig { members: vec![replica], f: 0, logic: present.logic };
         self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
         self.drain()?;
@@ -399,13 +417,21 @@ impl Left {
         Ok(Begun { replica, epoch: began.epoch, taken_up })
     }
 
+    fn execute(&mut self, op: Op) -> Result<(), Stuck> {
+        let (principal, judged) = (String::new(), Vec::new());
+        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
+        let submission = crate::replica::command::submission(&command)?;
+        self.recovered.replica.handle_submit(clock::now(), command, submission)?;
+        self.drain()
+    }
+
     /// Where the commands of the journals were ordered, as far as the journals or the ledger tell. A member does not write
     /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
     /// attach for the decision would execute a command of the stored state again, over later writes.
     fn decisions(&self) -> Result<Decisions, Stuck> {
         let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
         for (_, journal) in self.recovered.journals.values() {
-            for replayed in journal.reader().replay(GROUP) {
+            for replayed in journal.reader().replay(self.recovered.group.group()) {
                 let header = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
                     Replayed::Said(record) => Some(record.header),
                     Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
@@ -469,16 +495,6 @@ impl Left {
             self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
             self.drain()?;
         }
-    }
-
-    /// A number that no node of the cluster has had.
-    fn next_number(&self) -> Result<ReplicaId, Stuck> {
-        let rows = self.recovered.layered();
-        let known = query::nodes(&rows)?.into_iter().map(|row| row.node.member.replica);
-        let ever = query::epoch(&rows)?.map(|row| row.ever).unwrap_or_default();
-        let founders = self.recovered.genesis.members.iter().map(|member| member.replica);
-        let highest = known.chain(ever).chain(founders).max().unwrap_or_default();
-        highest.0.checked_add(1).map(ReplicaId).ok_or(Stuck::Other("no node numbers are left"))
     }
 
     /// Does what the replica wants. Its journals end here: what it says now is for the stand-ins alone.

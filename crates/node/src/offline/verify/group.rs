@@ -9,29 +9,40 @@ use store::disk::Disk;
 use store::state::{FjallOptions, FjallState};
 use types::command::Member;
 use types::sign::Signer as _;
-use types::{ClusterId, Epoch};
+use types::{ClusterId, Epoch, GroupId};
 
 use super::shadow::ShadowDisk;
 use super::{CACHE_LEN, Found, VerifyError, open_shadow};
 use crate::config::GroupConfig;
-use crate::group::identity::alone;
 use crate::group::runtime::recover::Places;
 use crate::host::epochs::{EpochFolders, FIRST};
 use crate::host::folder::DataFolder;
 use crate::host::keys::Keys;
 
 /// The group that a state is of, and the replica that has the node's key in it. A state that cannot be read, or is empty, is
-/// taken for that of a lone node; what is wrong with it is found later.
-pub(super) fn of(state: &Path, keys: &Keys, cluster: ClusterId, found: &mut Found) -> Option<GroupConfig> {
+/// taken for that of the group's first node; what is wrong with it is found later.
+pub(super) fn of(
+    state: &Path,
+    keys: &Keys,
+    (cluster, group): (ClusterId, GroupId),
+    found: &mut Found,
+) -> Option<GroupConfig> {
     let key = keys.node.public_key();
     let options = FjallOptions { cache_len: CACHE_LEN, ..FjallOptions::default() };
-    let lone = || Some(alone(cluster, key));
+    let lone = || Some(founder_alone(cluster, group, key));
     let Ok(state) = FjallState::open(state, options) else { return lone() };
     let (Ok(Some(founding)), Ok(nodes)) = (query::genesis(&state), query::nodes(&state)) else { return lone() };
     let members = founding.genesis.members;
     let joined = nodes.into_iter().map(|row| row.node.member);
     let own = members.iter().cloned().chain(joined).find(|member: &Member| member.key == key);
     match own {
+        Some(own) if GroupId::of(own.replica) != group => {
+            found.finding(
+                "format",
+                format!("it names group {group}, and the state is of group {}", GroupId::of(own.replica)),
+            );
+            None
+        }
         Some(own) => {
             let faults = crate::group::identity::faults_of(members.len());
             Some(GroupConfig { cluster, replica: own.replica, members, faults })
@@ -45,6 +56,13 @@ pub(super) fn of(state: &Path, keys: &Keys, cluster: ClusterId, found: &mut Foun
             None
         }
     }
+}
+
+/// A group as its first node has founded it.
+pub(super) fn founder_alone(cluster: ClusterId, group: GroupId, key: [u8; 32]) -> GroupConfig {
+    let replica = group.first_replica();
+    let members = vec![Member { replica, name: Member::name_of(cluster, replica), key }];
+    GroupConfig { cluster, replica, members, faults: 0 }
 }
 
 /// The journals, the ledger and the copy of the state of a folder, with writes going to memory.

@@ -1,11 +1,10 @@
 //! Checks a journal on disk: every checksum, link, root, signature and body hash.
 
 use store::journal::{Journal, KeptKind, OpenError};
-use types::{ClusterId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId};
 
 use super::Found;
 use super::shadow::ShadowDisk;
-use crate::group::identity::GROUP;
 use crate::offline::progress::{Phase, Report, Unit};
 use crate::replica::Head;
 
@@ -43,9 +42,9 @@ pub(super) fn writer_of(disk: &ShadowDisk, cluster: ClusterId, guess: ReplicaId)
 }
 
 /// All heads that the node made durable before it signed them, as far as the journal still has them.
-pub(super) fn heads(journal: &Journal) -> Vec<Head> {
-    let kept = journal.reader().kept(GROUP, KeptKind::TREE_HEAD).unwrap_or_default();
-    let latest = journal.kept(GROUP, KeptKind::TREE_HEAD);
+pub(super) fn heads(journal: &Journal, group: GroupId) -> Vec<Head> {
+    let kept = journal.reader().kept(group, KeptKind::TREE_HEAD).unwrap_or_default();
+    let latest = journal.kept(group, KeptKind::TREE_HEAD);
     let mut heads: Vec<Head> = kept.into_iter().chain(latest).filter_map(|bytes| Head::from_bytes(&bytes)).collect();
     heads.sort_unstable_by_key(|head| head.size);
     heads.dedup();

@@ -22,13 +22,13 @@ use serde::Serialize;
 use store::log::LogFiles;
 use store::state::{FjallOptions, FjallState, State as _};
 use store::vault::Vault;
-use types::ClusterId;
 use types::sign::Signer as _;
+use types::{ClusterId, GroupId};
 
 use super::progress::Report;
 use crate::config::GroupConfig;
 use crate::error::StartError;
-use crate::group::identity::{alone, cluster_id};
+use crate::group::identity::cluster_id;
 use crate::group::runtime::recover::{Places, Recovered, recover};
 use crate::host::folder::{DataFolder, EVIDENCE, HANDOVERS};
 use crate::host::keys::Keys;
@@ -116,19 +116,19 @@ pub(crate) fn verify_folder(
     keys: &Keys,
     progress: Report<'_>,
 ) -> Result<VerifyReport, VerifyError> {
-    verify_but_bodies(folder, keys, false, progress)
+    verify_but_bodies((folder, folder.group()), keys, false, progress)
 }
 
-/// The same. `may_lack_bodies`: it is known that some are missing.
+/// The same for a folder of `group` that may have no `format` file yet. `may_lack_bodies`: it is known that some are missing.
 pub(crate) fn verify_but_bodies(
-    folder: &DataFolder,
+    (folder, group): (&DataFolder, GroupId),
     keys: &Keys,
     may_lack_bodies: bool,
     progress: Report<'_>,
 ) -> Result<VerifyReport, VerifyError> {
     let mut found = Found::default();
     match cluster_id(folder, false, None) {
-        Ok(cluster) => verify_parts(folder, keys, (cluster, may_lack_bodies), &mut found, progress)?,
+        Ok(cluster) => verify_parts(folder, keys, (cluster, group, may_lack_bodies), &mut found, progress)?,
         Err(error) => found.finding("cluster", error),
     }
     Ok(found.finish())
@@ -137,7 +137,7 @@ pub(crate) fn verify_but_bodies(
 fn verify_parts(
     folder: &DataFolder,
     keys: &Keys,
-    (cluster, may_lack_bodies): (ClusterId, bool),
+    (cluster, id, may_lack_bodies): (ClusterId, GroupId, bool),
     found: &mut Found,
     progress: Report<'_>,
 ) -> Result<(), VerifyError> {
@@ -153,9 +153,9 @@ fn verify_parts(
     }
     let copy = copy_state(folder)?;
     // Where reading it panics, that is found once more, and named, below.
-    let lone = || Some(alone(cluster, keys.node.public_key()));
-    let group =
-        catch_unwind(AssertUnwindSafe(|| group::of(copy.path(), keys, cluster, found))).unwrap_or_else(|_| lone());
+    let lone = || Some(group::founder_alone(cluster, id, keys.node.public_key()));
+    let group = catch_unwind(AssertUnwindSafe(|| group::of(copy.path(), keys, (cluster, id), found)))
+        .unwrap_or_else(|_| lone());
     let Some(mut group) = group else { return Ok(()) };
     let Some(mut places) = group::places(folder, copy.path(), found)? else { return Ok(()) };
     let last = places.journals().last();
@@ -263,8 +263,9 @@ impl Sources {
     /// Everything as a start would have it. That of a member of a larger group has what was stored, and hears the rest from
     /// the others: it may have signed heads of that.
     fn of(recovered: &Recovered, found: &mut Found) -> Self {
-        let Recovered { journals, state, log, .. } = recovered;
-        let mut heads: Vec<Head> = journals.values().flat_map(|(_, journal)| journal::heads(journal)).collect();
+        let Recovered { journals, state, log, group, .. } = recovered;
+        let mut heads: Vec<Head> =
+            journals.values().flat_map(|(_, journal)| journal::heads(journal, group.group())).collect();
         let signed = heads.iter().map(|head| head.size).max().unwrap_or(0);
         if !recovered.has_started && signed > log.len() {
             let what = format!(

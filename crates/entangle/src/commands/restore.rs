@@ -1,0 +1,198 @@
+//! `entangle restore` from a repository. `folder.rs` has the form for the backup file of a stopped node.
+
+use std::path::{Path, PathBuf};
+
+use mesh::links::identity::{Role, Token};
+use node::backup::BackupError;
+use node::repository::{Repository, RepositoryError, Restore, Restored, Summary};
+use serde_json::json;
+use server::cluster::ClusterError;
+use types::GroupId;
+
+use super::backup::{NAMED_MAX, describe, open, open_group};
+use super::folder::{self, blocking, show};
+use super::join::read_token;
+use super::serve::{absolute, quoted};
+use super::trust::Trust;
+use crate::cli::{GroupRepositoryArgs, RestoreArgs};
+use crate::console::{Console, Report, bytes, columns, counted};
+use crate::exit::{Exit, Failure};
+use crate::progress::Progress;
+use crate::settings::{Origin, Sourced, reached, region};
+use crate::when;
+
+pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
+    let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
+    if let Some(data) = args.data.clone().filter(|_| args.repository.key_file.is_none() && !is_repository) {
+        return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;
+    }
+    let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
+    let region = region(&flag(&args.region, "region"))?;
+    let mesh = reached(&flag(&args.mesh, "mesh"))?;
+    let token = args.join.as_deref().map(|text| read_token(&flag(text, "join"))).transpose()?;
+    let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
+    let (url, repository, backup) = locate(&args, console).await?;
+    let Some(data) = &args.data else { return list(&repository).await };
+    // All backups of a repository are of one group, and the restore itself reports a backup that does not open.
+    let known = match repository.summary(backup.as_deref()).await {
+        Ok(known) => Some(known),
+        Err(error @ RepositoryError::Store(_)) => return Err(failure(&error.into(), data).into()),
+        Err(_) => repository.list().await?.0.pop(),
+    };
+    let mut policy = None;
+    if let Some(known) = &known {
+        check_token(known, token.as_ref(), console)?;
+        let log = format!("{}.entangle/group/{}", known.cluster, known.group);
+        let refused = |reason| Failure::new(Exit::Unverified, format!("the backup does not verify: {reason}"));
+        policy = trust.as_ref().map(|trust| trust.for_log(&log)).transpose().map_err(refused)?;
+    }
+    let wanted = Restore {
+        backup,
+        policy: policy.or_else(|| trust.as_ref().map(Trust::first)).map(|(_, policy)| policy.clone()),
+        keys: absolute(&args.keys.clone().unwrap_or_else(|| node::keys_beside(data))),
+        data: absolute(data),
+        disks: args.disk.clone(),
+        name: args.name.clone().unwrap_or_else(|| server::cluster::name_in(&region)),
+        region,
+        mesh,
+        without_bodies: args.without_bodies,
+        replica_above: 0,
+    };
+    let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
+    let restore = move || {
+        server::cluster::restore(&repository, &asked, token.as_ref(), &runtime, &mut |step| show(&mut progress, &step))
+    };
+    let restored = blocking(restore).await?.map_err(|error| failure(&error, &wanted.data))?;
+    let json = json!({
+        "backup": url.display().to_string(),
+        "data": wanted.data.display().to_string(),
+        "keys": wanted.keys.display().to_string(),
+        "name": wanted.name,
+        "report": restored,
+    });
+    Ok(Report::done(json, restored_text(&restored, &wanted, &console)))
+}
+
+/// The URL and the repository to read, and the backup in it. With `--group`, the root's backups say where those are.
+async fn locate(args: &RestoreArgs, console: Console) -> anyhow::Result<(PathBuf, Repository, Option<String>)> {
+    let repository = open(&args.from, &args.repository, false, console)?;
+    let Some(name) = &args.group else { return Ok((args.from.clone(), repository, args.backup.clone())) };
+    let is_meant = |id: u32, known: &str| known == name || id.to_string() == *name;
+    let (backups, unreadable) = repository.list().await?;
+    let own = backups.last().ok_or_else(|| nothing_opens(&unreadable))?.group;
+    if is_meant(own, if own == GroupId::ROOT.0 { "root" } else { "" }) {
+        return Ok((args.from.clone(), repository, args.backup.clone()));
+    }
+    // `--backup` may name a backup of the root, or one in the group's repository.
+    let of_root = backups.iter().find(|backup| Some(&backup.id) == args.backup.as_ref());
+    let records = of_root.into_iter().chain(backups.iter().rev().filter(|_| of_root.is_none()));
+    let record = records.flat_map(|backup| &backup.other_groups).find(|group| is_meant(group.id, &group.name));
+    let record = record.filter(|record| of_root.is_none() || record.backup.is_some());
+    let record = record.ok_or_else(|| RepositoryError::NoGroup(name.clone()))?;
+    let flags = (&args.repository, &GroupRepositoryArgs::default());
+    let (url, repository) = open_group(&args.from, record, flags, false, console)?;
+    let backup = if of_root.is_some() { record.backup.clone() } else { args.backup.clone() };
+    Ok((url, repository, backup))
+}
+
+/// Refuses before the download what would fail after it.
+fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Result<(), Failure> {
+    let advice = "print one with `entangle cluster token` at a running node of the cluster";
+    match token {
+        Some(token) if token.role() == Role::Gateway => {
+            Err(Failure::usage(format!("--join is a gateway token; {advice}")))
+        }
+        Some(token) if token.cluster().to_string() != backup.cluster => Err(Failure::usage(format!(
+            "--join is a token of the cluster {}, and the backup is of the cluster {}; {advice}",
+            token.cluster(),
+            backup.cluster
+        ))),
+        None if backup.group != GroupId::ROOT.0 => Err(Failure::usage(format!(
+            "this is a backup of group {}, which needs a join token in --join; {advice}. If no group runs, restore the \
+             root first",
+            backup.group
+        ))),
+        None if !backup.other_groups.is_empty() => {
+            console.remark("without --join the root gets a new CA, so every other group must be restored too");
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn failure(error: &ClusterError, data: &Path) -> Failure {
+    let Failure { exit, mut sentence } = Failure::from(error);
+    let is_refusal = matches!(error, ClusterError::Restore(RepositoryError::Target(BackupError::OtherRestore { .. })));
+    if !is_refusal && node::backup::refuse_unfinished(data).is_err() {
+        sentence += &format!(". {} keeps what was downloaded, and the next run continues there", data.display());
+    }
+    Failure { exit, sentence }
+}
+
+fn nothing_opens(unreadable: &[String]) -> RepositoryError {
+    unreadable.last().cloned().map_or(RepositoryError::Empty, RepositoryError::WrongKey)
+}
+
+fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> String {
+    let (style, mut rows) = (console.style, describe(&restored.backup));
+    if restored.resumed {
+        rows.push(("resumed", format!("this run downloaded {}", bytes(restored.downloaded_bytes))));
+    }
+    rows.push(("objects", counted(restored.objects, "version", "versions")));
+    let Restored { replica, epoch, missing, vaults, .. } = restored;
+    if restored.group != GroupId::ROOT.0 {
+        rows.push(("group", restored.group.to_string()));
+    }
+    rows.push(("node", format!("{}, replica {replica}, the only member of epoch {epoch}", wanted.name)));
+    let head = if missing.is_empty() {
+        style.good("The backup is restored, and the ledger proves that nothing is missing.")
+    } else {
+        style.bad(&format!("The backup is restored without {}.", counted(missing.len() as u64, "body", "bodies")))
+    };
+    let mut text = format!("{head}\n\n{}", columns(style, &rows));
+    missing.iter().take(NAMED_MAX).for_each(|missing| text.push_str(&format!("  missing: {missing}\n")));
+    if missing.len() > NAMED_MAX {
+        text.push_str("  … (--json names all)\n");
+    }
+    if !vaults.is_empty() {
+        let (names, directory) = (vaults.join(", "), wanted.keys.join("vaults"));
+        text.push_str(&format!(
+            "\nThe cluster uses the vaults {names}. Put their credentials in {}.\n",
+            directory.display()
+        ));
+    }
+    let [data, keys] = [&wanted.data, &wanted.keys].map(|path| quoted(&path.display().to_string()));
+    text.push_str(&format!("\n  entangle serve --data {data} --keys {keys}\n"));
+    if !restored.backup.other_groups.is_empty() {
+        text.push_str(&format!(
+            "\nThen restore each group that is lost too, with a new token from this node:\n\n  entangle cluster token \
+             --data {data} --keys {keys} > token\n"
+        ));
+    }
+    for group in &restored.backup.other_groups {
+        text.push_str(&format!("  entangle restore --group {} --join @token …\n", group.name));
+    }
+    text
+}
+
+async fn list(repository: &Repository) -> anyhow::Result<Report> {
+    let (backups, unreadable) = repository.list().await?;
+    if backups.is_empty() {
+        return Err(nothing_opens(&unreadable).into());
+    }
+    let line = |backup: &Summary| {
+        let (time, entries) = (when::format(backup.created_ms), counted(backup.tree_size, "entry", "entries"));
+        let names = |is_taken: bool, label: &str| {
+            let groups = backup.other_groups.iter().filter(|group| group.backup.is_some() == is_taken);
+            let names: Vec<&str> = groups.map(|group| group.name.as_str()).collect();
+            if names.is_empty() { String::new() } else { format!("; {label} {}", names.join(", ")) }
+        };
+        let (with, without) = (names(true, "with the groups"), names(false, "WITHOUT the groups"));
+        format!("{:<24}  {time}  {:>10}  {entries}{with}{without}\n", backup.id, bytes(backup.bytes))
+    };
+    let closed = unreadable
+        .iter()
+        .map(|id| format!("{id:<24}  does not open: it is damaged, or was made with another key or a newer release\n"));
+    let text: String = backups.iter().map(line).chain(closed).collect();
+    Ok(Report::done(json!({ "backups": backups, "unreadable": unreadable }), text))
+}
