@@ -69,6 +69,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::AbortUpload(abort) => key(&abort.key),
         Op::Autopilot(op) => crate::autopilot::check(op),
         Op::History(op) => crate::ops::history::check(op),
+        Op::Group(op) => crate::ops::groups::check(op),
         Op::Notify(op) => crate::notify::check(op),
         Op::PutAccessKey(put) => {
             access_key(&put.access_key)?;
@@ -170,7 +171,7 @@ fn first_configuration(genesis: &Genesis) -> Checked {
     ensure((1..=genesis.members.len()).contains(&quorum), "the quorum is not between 1 and the number of members")
 }
 
-fn node(put: &PutNode) -> Checked {
+pub(crate) fn node(put: &PutNode) -> Checked {
     ensure(put.member.replica.0 > 0, "nodes are numbered from 1")?;
     ensure((1..=TEXT_LEN_MAX).contains(&put.member.name.len()), "the name of the node is empty or too long")?;
     ensure(put.region.len() <= TEXT_LEN_MAX, "the region is too long")?;

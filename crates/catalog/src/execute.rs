@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use types::command::{AccessVersion, Batch, Command, ForwardId, Op};
 use types::fact::Fact;
+use types::groups::GroupRefusal;
 use types::history::HistoryRefusal;
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
@@ -11,6 +12,7 @@ use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::draft::Draft;
 use crate::forwarded::{self, Arrival};
+use crate::groups::{self, TaskStatus};
 use crate::logic::LOGIC_WITH_ERASURE;
 use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::{BucketRow, key};
@@ -87,6 +89,12 @@ impl From<Refusal> for Stop {
 
 impl From<HistoryRefusal> for Stop {
     fn from(refusal: HistoryRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<GroupRefusal> for Stop {
+    fn from(refusal: GroupRefusal) -> Self {
         Self::Refused(refusal.into())
     }
 }
@@ -187,9 +195,10 @@ impl<'a> Run<'a> {
         if !self.is_judged_well()? {
             return Ok(self.refuse(fact, Refusal::AccessChanged));
         }
-        let window = Window::open(&self.draft, command, self.timestamp)?;
+        let mut window = Window::open(&self.draft, command, self.timestamp)?;
         match window.as_ref().map_or(Recall::Fresh, Window::recall) {
             Recall::Fresh => {}
+            Recall::Replay(item) if self.is_cancelled(&item.outcome)? => window.iter_mut().for_each(Window::forget_own),
             Recall::Replay(item) => return Ok(self.replay(fact, *item)),
             Recall::Reused => return Ok(self.refuse(fact, Refusal::RequestIdReused)),
         }
@@ -202,6 +211,10 @@ impl<'a> Run<'a> {
                 outcome
             }
             Err(Stop::Read(error)) => return Err(error),
+            // Only the root knows whether a bucket exists.
+            Err(
+                Stop::Refused(Refusal::NoSuchBucket) | Stop::Aborted(Aborted { refusal: Refusal::NoSuchBucket, .. }, _),
+            ) if groups::standing(&self.draft)?.is_some() => self.refuse(fact, Refusal::WrongGroup),
             Err(Stop::Refused(refusal)) => self.refuse(fact, refusal),
             Err(Stop::Unsettled) => self.refuse(fact, Refusal::Unsettled),
             Err(Stop::Condition(refusal)) => {
@@ -247,7 +260,16 @@ impl<'a> Run<'a> {
         Ok(true)
     }
 
+    /// Whether a kept outcome began a task that was given up. The retry must begin another.
+    fn is_cancelled(&self, outcome: &Outcome) -> Result<bool, ReadError> {
+        let Outcome::Pending(task) = outcome else { return Ok(false) };
+        Ok(groups::task(&self.draft, *task)? == TaskStatus::Cancelled)
+    }
+
     fn refuse(&mut self, mut fact: Fact, refusal: Refusal) -> Outcome {
+        if refusal == Refusal::WrongGroup {
+            fact::conceal(&mut fact);
+        }
         fact::refuse(&mut fact, &refusal);
         self.nothing_but(fact);
         Outcome::Refused(refusal)
@@ -291,7 +313,7 @@ fn named_bucket(op: &Op) -> Result<(), Refusal> {
         Op::DeleteObjects(op) => check::is_bucket_name(&op.bucket),
         Op::CopyObject(op) => check::is_bucket_name(&op.bucket) && check::is_bucket_name(&op.source.bucket),
         Op::CreateUpload(op) => check::is_bucket_name(&op.bucket),
-        Op::Autopilot(_) | Op::Batch(_) | Op::Notify(_) | Op::History(_) => true,
+        Op::Autopilot(_) | Op::Batch(_) | Op::Notify(_) | Op::History(_) | Op::Group(_) => true,
         Op::UploadPart(op) => check::is_bucket_name(&op.bucket),
         Op::CompleteUpload(op) => check::is_bucket_name(&op.bucket),
         Op::AbortUpload(op) => check::is_bucket_name(&op.bucket),

@@ -3,6 +3,7 @@
 
 use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
+use types::groups::GroupOp;
 use types::history::Change;
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
@@ -122,6 +123,12 @@ fn of_plain(detail: &mut FactDetail, encrypted: bool, checksum: Option<&Checksum
     detail.checksum = checksum.filter(|_| encrypted).filter(fits).cloned();
 }
 
+/// Removes what a fact says about an object of another group. An erasure would not look for the object in this ledger.
+pub(crate) fn conceal(fact: &mut Fact) {
+    fact.key.clear();
+    fact.detail = FactDetail { principal: core::mem::take(&mut fact.detail.principal), ..FactDetail::default() };
+}
+
 /// Marks a fact as refused.
 pub(crate) fn refuse(fact: &mut Fact, refusal: &Refusal) {
     fact.outcome = FactOutcome::Refused;
@@ -148,7 +155,7 @@ fn kind(op: &Op) -> FactKind {
         Op::SetVersioning(_) | Op::ConfigureBucket(_) | Op::ConfigureStorage(_) | Op::Notify(_) => {
             FactKind::BucketConfigure
         }
-        Op::History(_) => FactKind::BucketConfigure,
+        Op::History(_) | Op::Group(_) => FactKind::BucketConfigure,
         Op::ChangeObject(_) => FactKind::ObjectChange,
         Op::PutObject(_) | Op::Batch(_) => FactKind::Put,
         Op::DeleteObjects(_) => FactKind::Delete,
@@ -206,6 +213,10 @@ fn describe(fact: &mut Fact, command: &Command) {
         }
         Op::Notify(_) => {
             Notify::KEY.clone_into(key);
+            detail.configuration = configuration(&without_secrets(command));
+        }
+        Op::Group(op) => {
+            *key = clip(&group_key(op), KEY_LEN_MAX);
             detail.configuration = configuration(&without_secrets(command));
         }
         Op::PutObject(op) => describe_put(fact, op),
@@ -280,6 +291,20 @@ fn describe(fact: &mut Fact, command: &Command) {
     }
 }
 
+fn group_key(op: &GroupOp) -> String {
+    match op {
+        GroupOp::Add { name, .. } => format!("group/{name}"),
+        GroupOp::Found(founding) => format!("group/{}", founding.group),
+        GroupOp::Remove { group, .. } | GroupOp::Resync(group) => format!("group/{group}"),
+        GroupOp::Confirm(report) => format!("group/{}", report.group),
+        GroupOp::Deliver { delivery, .. } => format!("group/{}", delivery.profile.group),
+        GroupOp::SpendToken { replica, .. } => format!("group/{}", types::GroupId::of(*replica)),
+        GroupOp::PutLocation { location, .. } => format!("location/{}", location.name),
+        GroupOp::RemoveLocation(name) => format!("location/{name}"),
+        GroupOp::Cancel(_) | GroupOp::Restored { .. } | GroupOp::Suspend | GroupOp::Purge(_) => "groups".to_owned(),
+    }
+}
+
 fn describe_put(fact: &mut Fact, op: &PutObject) {
     (fact.bucket, fact.key) = names(&op.bucket, &op.key);
     fact.detail.len = Some(op.len);
@@ -341,6 +366,11 @@ fn without_secrets(command: &Command) -> Command {
     {
         target.sealed.clear();
     }
+    if let Op::Group(op) = &mut command.op
+        && let GroupOp::Deliver { delivery, .. } = &mut **op
+    {
+        delivery.items.iter_mut().for_each(|item| item.rows.clear());
+    }
     command
 }
 
@@ -382,6 +412,8 @@ fn refusal_words(refusal: &Refusal) -> String {
         Refusal::Unsettled => "a key is not settled yet".to_owned(),
         // Not its message, which may be reworded: every build must record the same bytes.
         Refusal::History(refusal) => format!("refused by the history of the bucket, reason {}", *refusal as u8),
+        Refusal::WrongGroup => "another group is responsible".to_owned(),
+        Refusal::Group(refusal) => format!("refused by a rule for groups, reason {}", *refusal as u8),
         Refusal::NoSuchRole => "no such role".to_owned(),
         Refusal::TokenUsed => "the join token was used before".to_owned(),
         Refusal::TokenExpired => "the join token has expired".to_owned(),

@@ -2,10 +2,11 @@
 
 use types::command::{Command, Condition, CreateBucket, CreateUpload, Op, PutObject};
 use types::object::{Body, Metadata};
-use types::{CommandId, Timestamp};
+use types::{CommandId, GroupId, Timestamp};
 
 use crate::execute;
-use crate::testing::MemoryState;
+use crate::rows::StandingRow;
+use crate::testing::{MemoryState, standing_write};
 
 /// Decodes a command and executes it on a small state: twice, since the second finds what the first wrote.
 pub fn command(bytes: &[u8]) {
@@ -13,9 +14,16 @@ pub fn command(bytes: &[u8]) {
     run(&command);
 }
 
-/// Executes a command on a small state, twice.
+/// Executes a command on the small state of a root and of another group, twice each.
 pub fn run(command: &Command) {
+    run_on(small_state(), command);
+    // Only a group other than the root executes a delivery.
     let mut state = small_state();
+    state.apply(&[standing_write(&StandingRow { group: GroupId(2), ..StandingRow::default() })]);
+    run_on(state, command);
+}
+
+fn run_on(mut state: MemoryState, command: &Command) {
     for counter in 100..102 {
         let id = CommandId { counter, ..CommandId::default() };
         let done = execute(&state, Timestamp(counter * 1_000_000), id, command).expect("memory can be read");

@@ -59,6 +59,9 @@ pub fn forks(state: &dyn StateRead, bucket: &str) -> Result<Vec<(String, Base)>,
 /// The position of a point, or why it cannot be read. For a time, the caller must ensure that the state has every write up to it.
 pub fn resolve(state: &dyn StateRead, bucket: &str, point: &Point) -> Result<Result<OrderKey, Refusal>, ReadError> {
     let Some(row) = query::bucket(state, bucket)? else { return Ok(Err(Refusal::NoSuchBucket)) };
+    if let Err(refusal) = row.ensure_unsharded() {
+        return Ok(Err(refusal));
+    }
     let position = match point {
         Point::Snapshot(name) => {
             snapshot(state, bucket, name)?.map(|snapshot| snapshot.position).ok_or(HistoryRefusal::NoSuchSnapshot)

@@ -17,6 +17,7 @@ mod fact;
 mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod groups;
 pub mod history;
 pub mod import;
 pub mod lifecycle;
@@ -39,6 +40,7 @@ pub use execute::{Execution, execute};
 pub use logic::LOGIC_WITH_DISKS;
 pub use logic::LOGIC_WITH_DRAINS;
 pub use logic::LOGIC_WITH_EVENTS_AND_WEBSITES;
+pub use logic::LOGIC_WITH_GROUPS;
 pub use logic::LOGIC_WITH_HISTORY;
 pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::LOGIC_WITH_KEY_STATE;

@@ -49,6 +49,8 @@ pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
 pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
 /// The version that knows bucket snapshots, history windows, rollbacks and forks.
 pub const LOGIC_WITH_HISTORY: u32 = 6;
+/// The version that knows several groups, and locations.
+pub const LOGIC_WITH_GROUPS: u32 = 6;
 /// The version in which a bucket can lower its inline limit.
 const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 /// The version that knows batches.
@@ -117,6 +119,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             ..
         }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
         Op::History(_) => return LOGIC_WITH_HISTORY,
+        Op::Group(_) => return LOGIC_WITH_GROUPS,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {
             return LOGIC_WITH_KEY_STATE;

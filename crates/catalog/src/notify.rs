@@ -187,6 +187,39 @@ pub(crate) fn set_rules(run: &mut Run<'_>, bucket: &str, new: &[Rule]) -> Result
     store_pruned(run, bucket, row)
 }
 
+/// Replaces the rules of a bucket with those that the root has accepted. They cannot be refused, so at the limits the oldest rule
+/// sets are dropped, together with their undelivered events.
+pub(crate) fn copy_rules(run: &mut Run<'_>, bucket: &str, new: &[Rule]) -> Result<(), Stop> {
+    let mut row = rules(&run.draft, bucket)?;
+    if row.current() == new {
+        return Ok(());
+    }
+    row.0.push((run.order(0), new.to_vec()));
+    let len = |row: &RulesRow| row.0.iter().flat_map(|(_, rules)| rules).map(Rule::text_len).sum::<usize>();
+    while row.0.len() > RULE_SETS_MAX || (row.0.len() > 1 && len(&row) > RULE_SETS_LEN_MAX) {
+        row.0.remove(0);
+    }
+    store_pruned(run, bucket, row)
+}
+
+/// Gives a copied target its progress in this group, or removes the progress of a target that is gone.
+pub(crate) fn follow_target(draft: &mut Draft<'_>, name: &str, start: Cursor) -> Result<(), ReadError> {
+    if draft.get(Table::Catalog, &target_key(name))?.is_none() {
+        draft.delete(Table::Catalog, named(PROGRESS, name));
+    } else if progress(draft, name)?.is_none() {
+        draft.put_row(named(PROGRESS, name), &Progress { cursor: start, ..Progress::default() });
+    }
+    Ok(())
+}
+
+pub(crate) fn target_key(name: &str) -> Vec<u8> {
+    named(TARGET, name)
+}
+
+pub(crate) fn rules_key(bucket: &str) -> Vec<u8> {
+    named(RULES, bucket)
+}
+
 fn put_target(run: &mut Run<'_>, target: &Target, start: Cursor, replaces: bool) -> Result<(), Stop> {
     let place = named(TARGET, &target.name);
     if run.draft.row::<TargetRow>(&place)?.is_some() {

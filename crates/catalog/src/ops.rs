@@ -7,6 +7,7 @@ mod complete;
 mod configure;
 mod copy;
 mod erase;
+pub(crate) mod groups;
 pub(crate) mod history;
 mod identity;
 pub(crate) mod object;
@@ -28,16 +29,25 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 pub(crate) use self::object::marker;
 use crate::draft::Draft;
 use crate::execute::{Run, Stop};
+use crate::groups::subject;
 use crate::lock;
 use crate::rows::{BodyAt, BucketRow, body_key, key};
 
 /// Applies a checked command. `fact` describes it; the operation adds what it finds.
 pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop> {
+    let Some(subject) = subject::changed_by(&run.command.op) else { return dispatch(run, fact) };
+    groups::ensure_root(run)?;
+    let outcome = dispatch(run, fact)?;
+    groups::publish(run, &subject)?;
+    Ok(outcome)
+}
+
+fn dispatch(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop> {
     let command = run.command;
     match &command.op {
         Op::Genesis(op) => cluster::genesis(run, op),
-        Op::CreateBucket(op) => bucket::create(run, op),
-        Op::DeleteBucket(op) => bucket::delete(run, op),
+        Op::CreateBucket(op) => bucket::create(run, op, fact),
+        Op::DeleteBucket(op) => bucket::delete(run, op, fact),
         Op::SetVersioning(op) => bucket::set_versioning(run, op),
         Op::PutObject(op) => object::put(run, op, fact).map(Outcome::Written),
         Op::DeleteObjects(op) => object::delete(run, op, fact),
@@ -48,6 +58,7 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
         Op::AbortUpload(op) => upload::abort(run, op, fact),
         Op::Autopilot(op) => crate::autopilot::apply(run, op),
         Op::History(op) => history::apply(run, op, fact),
+        Op::Group(op) => groups::apply(run, op, fact),
         Op::Notify(op) => crate::notify::apply(run, op),
         Op::PutAccessKey(op) => cluster::put_access_key(run, op),
         Op::DeleteAccessKey(op) => cluster::delete_access_key(run, op),
@@ -70,6 +81,13 @@ pub(crate) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop>
 /// The bucket, or the refusal that there is none.
 fn bucket_row(draft: &Draft<'_>, name: &str) -> Result<BucketRow, Stop> {
     Ok(draft.row(&key::bucket(name))?.ok_or(Refusal::NoSuchBucket)?)
+}
+
+/// The bucket, if this group serves the key.
+fn serving_row(draft: &Draft<'_>, bucket: &str, object: &str) -> Result<BucketRow, Stop> {
+    let row = bucket_row(draft, bucket)?;
+    row.admits(Some(object))?;
+    Ok(row)
 }
 
 /// The attributes that a new version gets, of those that a client names now.

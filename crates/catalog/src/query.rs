@@ -82,6 +82,11 @@ pub fn maintenance(state: &dyn StateRead) -> Result<Option<crate::rows::Maintena
     row(state, &key::maintenance())
 }
 
+/// The use of the join token with this name. The row may be gone once the token has expired.
+pub fn token(state: &dyn StateRead, name: &[u8; 32]) -> Result<Option<crate::rows::TokenRow>, ReadError> {
+    row(state, &key::token(name))
+}
+
 /// Whether the gateway token with this ID is revoked.
 pub fn is_token_revoked(state: &dyn StateRead, id: u64) -> Result<bool, ReadError> {
     Ok(row::<crate::rows::RevokedTokenRow>(state, &key::revoked_token(id))?.is_some())

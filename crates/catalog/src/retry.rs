@@ -6,6 +6,7 @@
 
 use minicbor::{Decode, Encode};
 use types::command::{Command, Op, RequestToken};
+use types::groups::GroupOp;
 use types::limits::{RETRY_WINDOW_ITEMS, RETRY_WINDOW_LEN_MAX, RETRY_WINDOW_NS};
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Table};
@@ -125,6 +126,10 @@ impl<'a> Window<'a> {
         if matches!(command.op, Op::Erase(_)) {
             return Ok(None);
         }
+        // Each step of a purge continues where the last one stopped.
+        if matches!(&command.op, Op::Group(op) if matches!(**op, GroupOp::Purge(_))) {
+            return Ok(None);
+        }
         // Settling, restoring and pruning compare before they write, so a repetition finds nothing to do.
         if matches!(&command.op, Op::History(op) if op.keys().is_some()) {
             return Ok(None);
@@ -143,11 +148,21 @@ impl<'a> Window<'a> {
         Ok(Some(Self { place, token, principal, operation, spares_effects, items, dropped }))
     }
 
-    pub(crate) fn recall(&self) -> Recall {
-        let same = |item: &&WindowItem| {
+    fn own_item(&self) -> Option<usize> {
+        self.items.iter().position(|item| {
             item.id == self.token.id && item.operation == self.operation && item.principal == self.principal
-        };
-        match self.items.iter().find(same) {
+        })
+    }
+
+    /// Forgets the outcome of the command's earlier attempt.
+    pub(crate) fn forget_own(&mut self) {
+        if let Some(index) = self.own_item() {
+            self.items.remove(index);
+        }
+    }
+
+    pub(crate) fn recall(&self) -> Recall {
+        match self.own_item().map(|index| &self.items[index]) {
             None => Recall::Fresh,
             Some(item) if item.digest == self.token.digest => Recall::Replay(Box::new(item.clone())),
             Some(_) => Recall::Reused,
@@ -194,7 +209,7 @@ fn is_vain(outcome: &Outcome) -> bool {
 fn is_kept(outcome: &Outcome) -> bool {
     use Refusal::{Invalid, NoSuchBucket, NotEncrypted, PlacementTooOld, RequestIdReused, SourceChanged, TooManyRows};
     let (Outcome::Refused(refusal) | Outcome::Aborted(Aborted { refusal, .. })) = outcome else { return true };
-    if matches!(refusal, Refusal::Unsettled | Refusal::History(_)) {
+    if matches!(refusal, Refusal::Unsettled | Refusal::History(_) | Refusal::WrongGroup | Refusal::Group(_)) {
         return false;
     }
     !matches!(
@@ -236,6 +251,7 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::Autopilot(_) => (46, key::window("", types::command::Autopilot::KEY)),
         Op::Notify(_) => (61, key::window("", types::notify::Notify::KEY)),
         Op::History(op) => (77, key::shared_window(b'b', &op.bucket)),
+        Op::Group(_) => (100, key::shared_window(b'G', "")),
         Op::PutZone(op) => (15, key::shared_window(b'z', &op.zone)),
         Op::ConfigureStorage(_) => (22, key::shared_window(b'V', "")),
         Op::Erase(op) => (21, key::window(&op.bucket, &op.key)),

@@ -3,26 +3,36 @@
 //! A value is one byte, [`ROW_VERSION`], and then CBOR with numbered fields. Rows are written by the state
 //! machine only; everyone reads them through [`crate::query`].
 
+macro_rules! row {
+    ($name:ident, $label:literal) => {
+        impl Row for $name {
+            const NAME: &'static str = $label;
+        }
+    };
+}
+
+mod groups;
 mod history;
 mod identity;
 pub(crate) mod key;
+mod storage;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::attributes::{Attributes, CannedAcl, Document, LockRule, Ownership, Quota};
 use types::command::{Genesis, PutNode, PutZone, QkdPolicy, QkdScope, Told, VersionSelector, Versioning};
 use types::lifecycle::Lifecycle;
-use types::object::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placement, PlacementId, Salt, SealedKey, cbor_bytes,
-};
+use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placement, PlacementId, Salt, SealedKey};
 use types::state::ReadError;
-use types::storage::{Rule, VaultSpec, VaultState};
 use types::{OrderKey, ReplicaId, Timestamp};
 
+pub(crate) use groups::{DirectoryRow, FormerOwnersRow, OutboxRow, TaskRow};
+pub use groups::{GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
 pub use history::{Base, History, Proof, Seal, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
+pub use storage::{RuleRow, StorageRow, VaultRow};
 
 /// The first byte of every row value.
 pub const ROW_VERSION: u8 = 1;
@@ -52,14 +62,6 @@ pub(crate) trait Row: Encode<()> + for<'b> Decode<'b, ()> {
         }
         Ok(row)
     }
-}
-
-macro_rules! row {
-    ($name:ident, $label:literal) => {
-        impl Row for $name {
-            const NAME: &'static str = $label;
-        }
-    };
 }
 
 row!(GenesisRow, "genesis");
@@ -185,65 +187,6 @@ pub struct ZoneRow {
     pub zone: PutZone,
 }
 
-/// The external vaults and the default placement rule (`V`).
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct StorageRow {
-    /// Rises with every change of a vault or of any rule.
-    #[n(0)]
-    pub generation: u64,
-    /// 0, or the timestamp at which a restored or rescued cluster left the folders of its source.
-    #[n(1)]
-    pub lineage: u64,
-    /// The key that encrypts all pieces, sealed under the cluster key; empty before the first vault.
-    #[cbor(n(2), with = "cbor_bytes")]
-    pub sealed_key: Bytes,
-    /// The vaults, oldest first.
-    #[n(3)]
-    pub vaults: Vec<VaultRow>,
-    /// The rule of buckets without one of their own. `None`: the disks of the members.
-    #[n(4)]
-    pub default: Option<Rule>,
-    /// Every code that a rule for the members has ever had, in order. Readers look for shards of these.
-    #[n(5)]
-    pub codes: Option<Vec<(u8, u8)>>,
-}
-
-impl StorageRow {
-    /// The codes that shards on the members may have.
-    #[must_use]
-    pub fn codes(&self) -> &[(u8, u8)] {
-        self.codes.as_deref().unwrap_or_default()
-    }
-
-    /// The vault of this name.
-    #[must_use]
-    pub fn vault(&self, name: &str) -> Option<&VaultRow> {
-        self.vaults.iter().find(|vault| vault.spec.name == name)
-    }
-}
-
-/// An external vault.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct VaultRow {
-    /// Its name and location.
-    #[n(0)]
-    pub spec: VaultSpec,
-    /// What the cluster may do with it.
-    #[n(1)]
-    pub state: VaultState,
-    /// The path below its URL that holds the pieces.
-    #[n(2)]
-    pub folder: String,
-}
-
-/// The placement rule of a bucket (`P`).
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct RuleRow {
-    /// The rule.
-    #[n(0)]
-    pub rule: Rule,
-}
-
 /// A bucket (`b`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct BucketRow {
@@ -286,6 +229,9 @@ pub struct BucketRow {
     /// Its inline limit in bytes, if one was set.
     #[n(12)]
     pub inline_limit: Option<u32>,
+    /// Present if it has a location.
+    #[n(13)]
+    pub hosting: Option<Box<Hosting>>,
 }
 
 impl BucketRow {

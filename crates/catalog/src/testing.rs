@@ -1,13 +1,15 @@
-//! A state in memory, for tests of this crate and for its fuzz target. Not part of the public interface:
+//! A state in memory, for tests of this crate, its fuzz target and the simulator. Not part of the public interface:
 //! `store` has the model that others use.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use types::groups::{Item, Subject};
 use types::state::{ReadError, StateRead, Table, Visit, Write};
 
 use crate::digest::StateDigest;
+use crate::rows::{BucketRow, Row, StandingRow, key};
 
 /// Rows in memory, and their digest.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -43,6 +45,24 @@ impl MemoryState {
     pub fn count(&self, table: Table) -> usize {
         self.rows.get(&table).map_or(0, BTreeMap::len)
     }
+}
+
+/// The write that stores the row of a bucket. With it, a simulation can undo a check.
+#[must_use]
+pub fn bucket_write(name: &str, row: &BucketRow) -> Write {
+    Write { table: Table::Catalog, key: key::bucket(name).into(), value: Some(row.to_value()) }
+}
+
+/// The write that stores the standing of a group.
+#[must_use]
+pub fn standing_write(row: &StandingRow) -> Write {
+    Write { table: Table::Catalog, key: Bytes::from_static(key::groups::STANDING), value: Some(row.to_value()) }
+}
+
+/// The bucket row in an item, if it has one.
+#[must_use]
+pub fn bucket_in(item: &Item) -> Option<BucketRow> {
+    BucketRow::from_value(&item.rows.first().filter(|_| matches!(item.subject, Subject::Bucket(_)))?.0).ok()
 }
 
 impl StateRead for MemoryState {

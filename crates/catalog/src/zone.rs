@@ -49,6 +49,7 @@ pub fn summary(command: &Command) -> Vec<u8> {
         | Op::Operate(_)
         | Op::AdmitNode(_)
         | Op::ConfigureStorage(_)
+        | Op::Group(_)
         | Op::Barrier
         | Op::BeginEpoch(_)
         | Op::PutZone(_)

@@ -213,6 +213,7 @@ fn label(execution: &Execution) -> &'static str {
         Outcome::Refused(_) => "refused",
         Outcome::Snapshot(_) => "snapshot",
         Outcome::Progress(_) => "progress",
+        Outcome::Group(_) | Outcome::Pending(_) => "group",
         Outcome::Batch(_) => "batch",
     }
 }

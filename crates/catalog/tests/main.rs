@@ -10,5 +10,6 @@ mod documented;
 mod codec;
 mod determinism;
 mod formats;
+mod groups;
 mod history;
 mod semantics;

@@ -74,7 +74,7 @@ impl OrderKey {
     }
 }
 
-/// See [`Op::Group`]. The root executes the numbers below 20, and the other groups those from 21 on.
+/// See [`Op::Group`]. The root executes the numbers below 19, and the other groups those from 21 on. Any group executes 19 and 20.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupOp {
     /// Adds a group, and returns [`Outcome::Group`](crate::Outcome::Group). Until the group has a node, a repetition returns the same.
@@ -131,6 +131,23 @@ pub enum GroupOp {
     /// Gives up the deletion of a bucket that this task began, and reopens its shards. Other tasks continue.
     #[n(7)]
     Cancel(#[n(0)] OrderKey),
+    /// Marks a join token as used without admitting a node: the token of a founder or of a restore. A repetition with the same
+    /// identity changes nothing.
+    #[n(19)]
+    SpendToken {
+        /// As in [`AdmitNode`](crate::command::AdmitNode).
+        #[cbor(n(0), with = "minicbor::bytes")]
+        token: [u8; 32],
+        /// When the token expires, in seconds since the Unix epoch.
+        #[n(1)]
+        expires_s: u64,
+        /// The key for the mesh of the node that uses it.
+        #[cbor(n(2), with = "minicbor::bytes")]
+        identity: [u8; 32],
+        /// That node.
+        #[n(3)]
+        replica: ReplicaId,
+    },
     /// Executed by a restore or a rescue. The root begins a new term for every group. Any other group does as for `Suspend`.
     #[n(20)]
     Restored {

@@ -8,7 +8,7 @@ use types::limits::{NODES_MAX, ZONES_MAX};
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal, ReplicaId};
 
-use super::identity;
+use super::{groups, identity};
 use crate::draft::Draft;
 use crate::execute::{Run, Stop};
 use crate::logic::LOGIC_WITH_KEY_STATE;
@@ -32,6 +32,7 @@ pub(super) fn genesis(run: &mut Run<'_>, op: &Genesis) -> Result<Outcome, Stop> 
         return Err(Refusal::Invalid("the group has its first configuration".to_owned()).into());
     }
     run.draft.put_row(place, &GenesisRow { order: run.order(0), genesis: op.clone() });
+    groups::begin(run, op);
     Ok(Outcome::Done)
 }
 
@@ -75,7 +76,9 @@ pub(super) fn put_node(run: &mut Run<'_>, op: &PutNode) -> Result<Outcome, Stop>
     if known.is_none() && count(&run.draft, &key::all_nodes(), NODES_MAX)? >= NODES_MAX {
         return Err(Refusal::Invalid(format!("a cluster has at most {NODES_MAX} nodes")).into());
     }
+    groups::ensure_node(run, op.member.replica, &op.region)?;
     run.draft.put_row(place, &NodeRow { order: run.order(0), node: op.clone() });
+    groups::touch_map(run)?;
     Ok(Outcome::Done)
 }
 
@@ -97,17 +100,9 @@ pub(super) fn put_zone(run: &mut Run<'_>, op: &PutZone) -> Result<Outcome, Stop>
 /// Takes a node in for its token: once, and for who comes again with the same key (its answer was lost), as before. Numbers
 /// rise, and none is given twice: members count what a number has said.
 pub(super) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let now_s = run.timestamp.unix_ms() / 1000;
-    if now_s > op.expires_s {
-        return Err(Refusal::TokenExpired.into());
-    }
-    let place = key::token(&op.token);
-    if let Some(used) = run.draft.row::<TokenRow>(&place)? {
-        if used.identity != op.identity {
-            return Err(Refusal::TokenUsed.into());
-        }
-        fact.key = used.replica.to_string();
-        return Ok(Outcome::Admitted(used.replica));
+    if let Some(replica) = token_user(run, &op.token, op.expires_s, &op.identity)? {
+        fact.key = replica.to_string();
+        return Ok(Outcome::Admitted(replica));
     }
     let Some(founding) = run.draft.row::<GenesisRow>(&key::genesis())? else {
         return Err(Refusal::Invalid("the group has no first configuration".to_owned()).into());
@@ -126,20 +121,43 @@ pub(super) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> 
     let highest = known.chain(founders).chain(ever).max().unwrap_or_default();
     let replica =
         ReplicaId(highest.0.checked_add(1).ok_or_else(|| Refusal::Invalid("numbers are used up".to_owned()))?);
-    // A token is refused once it has expired, with or without the mark of its use.
-    for (gone, _) in
-        rows::<TokenRow>(&run.draft, &key::all_tokens())?.into_iter().filter(|(_, row)| now_s > row.expires_s)
-    {
-        run.draft.delete(Table::Catalog, gone);
-    }
+    groups::ensure_region(run, &op.region)?;
+    groups::ensure_node(run, replica, &op.region)?;
     let order = run.order(0);
     let member = Member { replica, name: Member::name_of(founding.genesis.cluster, replica), key: op.key };
     let node = PutNode { member, region: op.region.clone(), mesh: op.mesh.clone(), label: op.label.clone() };
     run.draft.put_row(key::node(replica), &NodeRow { order, node });
     let used = TokenRow { order, expires_s: op.expires_s, identity: op.identity, replica };
-    run.draft.put_row(place, &used);
+    spend_token(run, &op.token, &used)?;
     fact.key = replica.to_string();
     Ok(Outcome::Admitted(replica))
+}
+
+/// The node that has used a join token with this identity; `None` if the token is unused.
+pub(super) fn token_user(
+    run: &Run<'_>,
+    token: &[u8; 32],
+    expires_s: u64,
+    identity: &[u8; 32],
+) -> Result<Option<ReplicaId>, Stop> {
+    if run.timestamp.unix_secs() > expires_s {
+        return Err(Refusal::TokenExpired.into());
+    }
+    match query::token(&run.draft, token)? {
+        Some(used) if used.identity != *identity => Err(Refusal::TokenUsed.into()),
+        used => Ok(used.map(|used| used.replica)),
+    }
+}
+
+/// Marks a join token as used. An expired token is refused without its mark, so those marks are removed.
+pub(super) fn spend_token(run: &mut Run<'_>, token: &[u8; 32], used: &TokenRow) -> Result<(), ReadError> {
+    for (place, row) in rows::<TokenRow>(&run.draft, &key::all_tokens())? {
+        if run.timestamp.unix_secs() > row.expires_s {
+            run.draft.delete(Table::Catalog, place);
+        }
+    }
+    run.draft.put_row(key::token(token), used);
+    Ok(())
 }
 
 /// All rows under a prefix, with their keys. Only `*` commands may: they span slots.
@@ -171,5 +189,6 @@ pub(super) fn begin_epoch(run: &mut Run<'_>, op: &BeginEpoch) -> Result<Outcome,
     ever.sort_unstable();
     ever.dedup();
     run.draft.put_row(key::epoch(), &EpochRow { order: run.order(0), membership: op.membership.clone(), ever });
+    groups::touch_map(run)?;
     Ok(Outcome::Done)
 }

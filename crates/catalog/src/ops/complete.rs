@@ -19,7 +19,7 @@ const OPERATION: u8 = 9;
 
 /// Makes an object of the parts.
 pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
     let completed = key::completed(&op.bucket, &op.key, op.upload);
     let asked = digest_of(&op.parts);
     let upload = match super::upload::row(&run.draft, &op.bucket, &op.key, op.upload) {

@@ -3,12 +3,13 @@
 use types::attributes::{BucketChange, CannedAcl, ChangeObject, ConfigureBucket, DocumentKind, LockRule, ObjectChange};
 use types::command::Versioning;
 use types::fact::{Effect, Fact};
+use types::groups::GroupRefusal;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
 use crate::execute::{Run, Stop};
 use crate::history::record;
-use crate::rows::{BucketRow, DocumentRow, LifecycleRow, key};
+use crate::rows::{BucketRow, DocumentRow, LifecycleRow, TaskKind, key};
 use crate::versions::{self, Name};
 use crate::{fact, import, lock};
 
@@ -60,6 +61,10 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
 
 /// A lock holds versions, so there have to be some.
 fn turn_lock_on(row: &mut BucketRow, rule: LockRule) -> Result<(), Refusal> {
+    // The bucket's group may already have suspended versioning.
+    if row.task().is_some_and(|task| matches!(task.kind, TaskKind::Versioning(_))) {
+        return Err(GroupRefusal::Busy.into());
+    }
     if row.versioning != Versioning::Enabled {
         return Err(Refusal::VersioningLocked);
     }
@@ -77,7 +82,7 @@ pub(super) fn forget(run: &mut Run<'_>, bucket: &str) {
 
 /// Changes attributes of a version in its place.
 pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
     if let ObjectChange::Import(change) = &op.change {
         return import::change(run, (op, &bucket), change, fact);
     }

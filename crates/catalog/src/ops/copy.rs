@@ -18,8 +18,8 @@ use crate::{check, condition, fact};
 
 /// Writes an object from another one, at the place of its fact.
 pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Result<Written, Stop> {
-    let from = super::bucket_row(&run.draft, &op.source.bucket)?;
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    let from = super::serving_row(&run.draft, &op.source.bucket, &op.source.key)?;
+    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
     let source = source(&run.draft, Name::of(&from, &op.source.bucket, &op.source.key, fact.order), &op.source)?;
     fact.detail.version = Some(source.order);
     fact::of_content(fact, &source);

@@ -5,7 +5,9 @@ mod keys;
 mod seal;
 mod snapshot;
 
-pub(super) use base::{before_bucket_deletion, ensure_no_base};
+pub(super) use base::{
+    attach_fork, before_bucket_deletion, discard, ensure_forkable, ensure_no_base, ensure_unconfigured,
+};
 pub(super) use keys::erase;
 
 use types::fact::Fact;
@@ -18,8 +20,8 @@ use types::{OrderKey, Outcome, Refusal};
 
 use crate::check::{self, ensure, is_bucket_name};
 use crate::execute::{Run, Stop};
-use crate::history;
-use crate::rows::{History, Window, key};
+use crate::rows::{History, ShardState, Window, key};
+use crate::{history, query};
 
 /// Checks what needs no state.
 pub(crate) fn check(op: &HistoryOp) -> Result<(), Refusal> {
@@ -63,13 +65,14 @@ pub(crate) fn check(op: &HistoryOp) -> Result<(), Refusal> {
 
 pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Result<Outcome, Stop> {
     let bucket = op.bucket.as_str();
+    ensure_served(run, op)?;
     match &op.change {
         Change::Create { name, retain_until_ms } => {
             return snapshot::create(run, bucket, name, *retain_until_ms).map(Outcome::Snapshot);
         }
         Change::Tick => return tick(run, bucket),
         Change::Rollback(to) => return base::roll_back(run, bucket, to).map(Outcome::Snapshot),
-        Change::Fork { source, at } => return base::fork(run, bucket, source, at).map(Outcome::Snapshot),
+        Change::Fork { source, at } => return base::fork(run, bucket, (source, at), fact),
         Change::Settle { source, keys } => return keys::settle(run, bucket, source, keys, fact).map(Outcome::Progress),
         Change::Restore { at, keys } => return keys::restore(run, bucket, at, keys, fact).map(Outcome::Progress),
         Change::Prune(rows) => return keys::prune(run, bucket, rows).map(Outcome::Progress),
@@ -85,6 +88,21 @@ pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
         Change::Unseal { name } => seal::remove(run, bucket, name)?,
     }
     Ok(Outcome::Done)
+}
+
+/// Refuses a command for a bucket whose history is not in this group.
+fn ensure_served(run: &Run<'_>, op: &HistoryOp) -> Result<(), Stop> {
+    let Some(row) = query::bucket(&run.draft, &op.bucket)? else { return Ok(()) };
+    match op.change {
+        Change::Fork { .. } | Change::Prune(_) => Ok(()),
+        // Settling writes objects, and a closed shard must stay empty.
+        Change::Settle { .. } if row.shard_state() == ShardState::Closed => Ok(row.admits(None)?),
+        // The members' own jobs also finish their work on a stale or orphaned bucket. A refusal would only make them try again.
+        Change::Settle { .. } | Change::Finish { .. } | Change::Tick | Change::Attest(_) if row.history.is_some() => {
+            Ok(())
+        }
+        _ => Ok(row.admits_history()?),
+    }
 }
 
 fn set_window(run: &mut Run<'_>, bucket: &str, keep_s: Option<u64>, may_shorten: bool) -> Result<(), Stop> {

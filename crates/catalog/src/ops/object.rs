@@ -18,6 +18,7 @@ use crate::{check, condition, fact, import, lifecycle};
 /// Writes an object, at the place of its fact.
 pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
     let bucket = run.bucket(&op.bucket)?.ok_or(Refusal::NoSuchBucket)?;
+    bucket.admits(Some(&op.key))?;
     super::check_age(&op.body, run.timestamp)?;
     let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
     if record::is_blind_overwrite(&bucket, op) {
@@ -78,6 +79,7 @@ pub(super) fn written(bucket: &BucketRow, row: &ObjectRow) -> Written {
 /// Deletes objects or versions: items are independent, and each sees what those before it did.
 pub(super) fn delete(run: &mut Run<'_>, op: &DeleteObjects, whole: &Fact) -> Result<Outcome, Stop> {
     let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    op.items.iter().try_for_each(|item| bucket.admits(Some(&item.key)))?;
     let is_expiry = op.items.iter().any(|item| item.expired.is_some());
     let rules = if is_expiry { lifecycle::of_bucket(&run.draft, &op.bucket)? } else { None };
     let mut results = Vec::with_capacity(op.items.len());

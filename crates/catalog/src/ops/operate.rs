@@ -1,11 +1,14 @@
 //! `*` The maintenance permit, revoked gateway tokens, and QKD policies.
 
 use types::command::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
+use types::groups::GroupState;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
 use super::cluster::count;
+use crate::check::ensure;
 use crate::execute::{Run, Stop};
+use crate::groups;
 use crate::rows::{MaintenanceRow, QkdRow, RevokedTokenRow, key};
 
 /// Repeating any of these commands changes nothing, so a client may retry after an unknown outcome.
@@ -41,6 +44,10 @@ pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
 fn set_qkd_policy(run: &mut Run<'_>, scope: QkdScope, policy: Option<QkdPolicy>) -> Result<(), Stop> {
     if scope.is_some_and(|(low, high)| low >= high) {
         return Err(Refusal::Invalid("a link has two different ends".to_owned()).into());
+    }
+    if (scope, policy) == (None, Some(QkdPolicy::Require)) {
+        let present = groups::groups(&run.draft)?.iter().filter(|row| row.state != GroupState::Removed).count();
+        ensure(present <= 1, "links between groups have no QKD, so a cluster of several groups cannot require it")?;
     }
     let mut rules = run.draft.row::<QkdRow>(&key::qkd())?.map(|row| row.rules).unwrap_or_default();
     rules.retain(|(other, _)| *other != scope);

@@ -14,23 +14,29 @@ use crate::logic::LOGIC_WITH_RETAINED_LIMITS;
 use crate::query;
 use crate::rows::{RetainedQuotaRow, key};
 
-/// Handles the quota and the placement rule of a bucket that is being deleted.
-pub(super) fn retain_or_drop(run: &mut Run<'_>, bucket: &str, quota: Quota) -> Result<(), Stop> {
-    let (has_quota, has_rule) = (quota != Quota::default(), query::rule(&run.draft, bucket)?.is_some());
-    if !has_quota && !has_rule {
+/// Whether the limits of a bucket outlive it if this command deletes it.
+pub(super) fn keeps_limits(run: &Run<'_>, bucket: &str, quota: Quota) -> Result<bool, Stop> {
+    if run.command.logic < LOGIC_WITH_RETAINED_LIMITS || is_by_administrator(run)? {
+        return Ok(false);
+    }
+    ensure(
+        !has_limits(run, bucket, quota)? || has_space(run)?,
+        "too many deleted buckets have a quota or a placement; an administrator must delete this one",
+    )?;
+    Ok(true)
+}
+
+/// Handles the quota and the placement rule of a bucket that is being deleted. If the deletion was a task, other buckets may have
+/// taken the space since it began.
+pub(super) fn retain_if_possible(run: &mut Run<'_>, bucket: &str, quota: Quota, keeps: bool) -> Result<(), ReadError> {
+    if !has_limits(run, bucket, quota)? {
         return Ok(());
     }
-    if run.command.logic < LOGIC_WITH_RETAINED_LIMITS || is_by_administrator(run)? {
-        if has_rule {
+    if !keeps || !has_space(run)? {
+        if query::rule(&run.draft, bucket)?.is_some() {
             run.draft.delete(Table::Catalog, key::rule(bucket));
         }
-        return Ok(());
-    }
-    // Existing buckets account for at most half of the placement rules that are allowed here.
-    let has_space = count(&run.draft, &key::all_retained_quotas(), BUCKETS_MAX)? < BUCKETS_MAX
-        && count(&run.draft, &key::all_rules(), 2 * BUCKETS_MAX)? < 2 * BUCKETS_MAX;
-    ensure(has_space, "too many deleted buckets have a quota or a placement; an administrator must delete this one")?;
-    if has_quota {
+    } else if quota != Quota::default() {
         run.draft.put_row(key::retained_quota(bucket), &RetainedQuotaRow { quota });
     }
     Ok(())
@@ -54,6 +60,16 @@ pub(super) fn change_quota(run: &mut Run<'_>, bucket: &str, quota: Quota) -> Res
         run.draft.put_row(key::retained_quota(bucket), &RetainedQuotaRow { quota });
     }
     Ok(true)
+}
+
+fn has_limits(run: &Run<'_>, bucket: &str, quota: Quota) -> Result<bool, ReadError> {
+    Ok(quota != Quota::default() || query::rule(&run.draft, bucket)?.is_some())
+}
+
+fn has_space(run: &Run<'_>) -> Result<bool, ReadError> {
+    // Existing buckets account for at most half of the placement rules that are allowed here.
+    Ok(count(&run.draft, &key::all_retained_quotas(), BUCKETS_MAX)? < BUCKETS_MAX
+        && count(&run.draft, &key::all_rules(), 2 * BUCKETS_MAX)? < 2 * BUCKETS_MAX)
 }
 
 /// The node itself has no principal. The principal of a session is not an access key ID.

@@ -52,6 +52,7 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
     let mut storage = query::storage(&run.draft)?;
     match op {
         ConfigureStorage::AddVault { vault, sealed_key } => {
+            super::groups::ensure_region(run, &vault.region)?;
             add(&mut storage, vault, run)?;
             if storage.sealed_key.is_empty() {
                 storage.sealed_key = sealed_key.clone();
@@ -76,7 +77,7 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
                 (Some(bucket), rule) => {
                     // A rule may have outlived its bucket.
                     if query::rule(&run.draft, bucket)?.is_none() {
-                        super::bucket_row(&run.draft, bucket)?;
+                        super::bucket_row(&run.draft, bucket)?.admits(None)?;
                     }
                     match rule {
                         Some(rule) => run.draft.put_row(key::rule(bucket), &RuleRow { rule: rule.clone() }),

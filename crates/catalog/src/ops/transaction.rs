@@ -33,7 +33,7 @@ pub(super) fn transact(run: &mut Run<'_>, op: &Transact, whole: &mut Fact) -> Re
 /// Whether a compare holds. Nothing of the transaction is done yet. `whole` tells of the last one that was judged.
 fn judge(run: &Run<'_>, compare: &Compare, whole: &mut Fact) -> Result<(), Stop> {
     fact::compare(whole, compare);
-    let bucket = super::bucket_row(&run.draft, &compare.bucket)?;
+    let bucket = super::serving_row(&run.draft, &compare.bucket, &compare.key)?;
     let current = versions::current(&run.draft, Name::of(&bucket, &compare.bucket, &compare.key, whole.order))?;
     condition::judge(&compare.condition, current.as_ref()).map_err(Stop::Condition)
 }
@@ -46,7 +46,7 @@ fn operate(run: &mut Run<'_>, operation: &Operation, told: &mut Fact) -> Result<
         Operation::Put(put) => super::object::put(run, put, told).map(Changed::Written),
         Operation::Copy(copy) => super::copy::copy(run, copy, told).map(Changed::Written),
         Operation::Delete { bucket, item } => {
-            let row = super::bucket_row(&run.draft, bucket)?;
+            let row = super::serving_row(&run.draft, bucket, &item.key)?;
             super::object::delete_one(run, &row, bucket, item, told).map(Changed::Deleted)
         }
     }
@@ -54,6 +54,8 @@ fn operate(run: &mut Run<'_>, operation: &Operation, told: &mut Fact) -> Result<
 
 fn aborted(stop: Stop, part: Part) -> Stop {
     match stop {
+        // These refuse the request for the group that it reached, not for one of its parts.
+        Stop::Refused(Refusal::WrongGroup | Refusal::Group(_)) => stop,
         Stop::Refused(refusal) => Stop::Aborted(Aborted { part, refusal }, false),
         Stop::Condition(refusal) => Stop::Aborted(Aborted { part, refusal }, true),
         stop @ (Stop::Read(_) | Stop::Unsettled | Stop::Replay(_) | Stop::Aborted(..)) => stop,

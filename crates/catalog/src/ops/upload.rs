@@ -14,7 +14,7 @@ use crate::{check, lifecycle, versions};
 
 /// Starts an upload. Its id is the order key of the command.
 pub(super) fn create(run: &mut Run<'_>, op: &CreateUpload) -> Result<Outcome, Stop> {
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
     // Refused now rather than when all is uploaded.
     super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
     let upload = run.order(0);
@@ -36,7 +36,7 @@ pub(super) fn row(draft: &Draft<'_>, bucket: &str, object: &str, upload: OrderKe
 
 /// Adds or replaces a part.
 pub(super) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Result<Outcome, Stop> {
-    super::bucket_row(&run.draft, &op.bucket)?;
+    super::serving_row(&run.draft, &op.bucket, &op.key)?;
     super::check_age(&op.body, run.timestamp)?;
     let upload = row(&run.draft, &op.bucket, &op.key, op.upload)?;
     super::object::encrypted(upload.encrypted, op.sealed_key.as_ref())?;
@@ -64,7 +64,7 @@ pub(super) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Resul
 
 /// Drops an upload and its parts.
 pub(super) fn abort(run: &mut Run<'_>, op: &AbortUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
-    super::bucket_row(&run.draft, &op.bucket)?;
+    super::serving_row(&run.draft, &op.bucket, &op.key)?;
     row(&run.draft, &op.bucket, &op.key, op.upload)?;
     if op.expired {
         let rules = lifecycle::of_bucket(&run.draft, &op.bucket)?;

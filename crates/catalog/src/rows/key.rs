@@ -3,6 +3,7 @@
 //! A bucket name holds no NUL, so a NUL ends it. An object key may hold any character, NUL too: it either
 //! comes last, or is escaped (`00` becomes `00 ff`) and ended by `00 00`, which keeps the order.
 
+pub(crate) mod groups;
 pub(crate) mod history;
 
 use types::attributes::DocumentKind;

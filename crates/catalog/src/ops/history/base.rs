@@ -1,13 +1,15 @@
 //! `*` Giving a bucket a base, by a rollback or a fork, and taking it away. None of these commands reads an object.
 
-use types::OrderKey;
 use types::command::CreateBucket;
-use types::history::{HistoryRefusal, Origin, Point, Taken};
+use types::fact::Fact;
+use types::history::{HistoryRefusal, Origin, Point, Taken, is_snapshot_name};
+use types::{OrderKey, Outcome};
 
 use super::{snapshot, update};
 use crate::execute::{Run, Stop};
 use crate::ops::bucket_row;
-use crate::rows::{Base, BucketRow, RuleRow, key};
+use crate::ops::groups::{routes, tasks};
+use crate::rows::{Base, BucketRow, RuleRow, TaskKind, key};
 use crate::{history, query};
 
 /// The most gaps in a window. Beyond that the two oldest are merged, and the time between them is no longer readable.
@@ -23,27 +25,54 @@ pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point) -> Result<T
     Ok(undo)
 }
 
-/// Returns the snapshot that the fork starts from.
-pub(super) fn fork(run: &mut Run<'_>, bucket: &str, source: &str, at: &Point) -> Result<Taken, Stop> {
+/// Creates a fork in the group of its source, with which it shares bodies. Returns the snapshot that it starts from, or a task.
+pub(super) fn fork(
+    run: &mut Run<'_>,
+    bucket: &str,
+    (source, at): (&str, &Point),
+    fact: &Fact,
+) -> Result<Outcome, Stop> {
     let from = bucket_row(&run.draft, source)?;
+    from.ensure_unsharded()?;
     let create = CreateBucket {
         bucket: bucket.to_owned(),
-        region: from.region,
+        region: from.region.clone(),
         ownership: from.ownership,
         ..CreateBucket::default()
     };
-    crate::ops::bucket::create(run, &create)?;
+    crate::ops::bucket::insert(run, &create)?;
+    if let Some(route) = from.route() {
+        routes::assign(run, bucket, route.clone(), fact)?;
+    }
     let row = BucketRow { encrypted: from.encrypted, ..bucket_row(&run.draft, bucket)? };
-    run.draft.put_row(key::bucket(bucket), &row);
+    if tasks::remote_groups(&row).is_empty() {
+        run.draft.put_row(key::bucket(bucket), &row);
+        return attach_fork(run, bucket, source, at).map(Outcome::Snapshot);
+    }
+    if matches!(at, Point::Snapshot(name) if !is_snapshot_name(name)) {
+        return Err(HistoryRefusal::NoSuchSnapshot.into());
+    }
+    let kind = TaskKind::Fork { source: source.to_owned(), source_created: from.created, at: at.clone() };
+    tasks::begin(run, bucket, row, kind)
+}
+
+/// Checks whether [`attach_fork`] would succeed, and changes nothing.
+pub(in crate::ops) fn ensure_forkable(run: &Run<'_>, source: &str, at: &Point) -> Result<(), Stop> {
+    if matches!(at, Point::Time(_)) {
+        snapshot::ensure_below_limit(run, source, Origin::Pinned)?;
+    }
+    super::position(run, source, at).map(drop)
+}
+
+/// Gives a new bucket its base. Returns the snapshot that the fork starts from.
+pub(in crate::ops) fn attach_fork(run: &mut Run<'_>, bucket: &str, source: &str, at: &Point) -> Result<Taken, Stop> {
+    ensure_forkable(run, source, at)?;
     // Without the source's rule, repair would copy the shared bodies to the default placement.
     if let (Some(rule), None) = (query::rule(&run.draft, source)?, query::rule(&run.draft, bucket)?) {
         let mut storage = query::storage(&run.draft)?;
         storage.generation += 1;
         run.draft.put_row(key::storage(), &storage);
         run.draft.put_row(key::rule(bucket), &RuleRow { rule });
-    }
-    if matches!(at, Point::Time(_)) {
-        snapshot::ensure_below_limit(run, source, Origin::Pinned)?;
     }
     let base = acquire(run, source, at)?;
     let taken = Taken { name: base.snapshot.clone(), position: base.position };
@@ -70,10 +99,24 @@ pub(super) fn finish(run: &mut Run<'_>, bucket: &str, id: OrderKey) -> Result<()
 /// Refuses to delete a bucket that has snapshots, a window or a schedule. A fork gives up its base: what it inherits stays in the
 /// source. History rows and marks that are left over are pruned later.
 pub(in crate::ops) fn before_bucket_deletion(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
-    if row.history.as_ref().is_some_and(|history| history.is_configured()) {
-        return Err(HistoryRefusal::HasHistory.into());
-    }
+    ensure_unconfigured(row)?;
     row.base().map_or(Ok(()), |base| end(run, bucket, base))
+}
+
+/// Refuses a bucket that has snapshots, a window or a schedule.
+pub(in crate::ops) fn ensure_unconfigured(row: &BucketRow) -> Result<(), HistoryRefusal> {
+    let is_configured = row.history.as_ref().is_some_and(|history| history.is_configured());
+    if is_configured { Err(HistoryRefusal::HasHistory) } else { Ok(()) }
+}
+
+/// Removes the base, the window, the schedule and the snapshots of a bucket, unless a snapshot is retained or in use.
+pub(in crate::ops) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+    let row = bucket_row(&run.draft, bucket)?;
+    row.base().map_or(Ok(()), |base| end(run, bucket, base))?;
+    for (name, snapshot) in history::snapshots(&run.draft, bucket)? {
+        snapshot::remove(run, bucket, &name, &snapshot)?;
+    }
+    update(run, bucket, |history| (history.newest, history.window, history.schedule) = (None, None, None))
 }
 
 /// Refuses a command that needs the stored rows of a bucket to be its contents.

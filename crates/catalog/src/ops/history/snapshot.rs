@@ -35,6 +35,13 @@ pub(super) fn retain(run: &mut Run<'_>, bucket: &str, name: &str, until_ms: u64)
 
 pub(super) fn delete(run: &mut Run<'_>, bucket: &str, name: &str) -> Result<(), Stop> {
     let row = load(run, bucket, name)?;
+    remove(run, bucket, name, &row)?;
+    let newest = history::snapshots(&run.draft, bucket)?.last().map(|(_, row)| row.position);
+    super::update(run, bucket, |history| history.newest = newest)
+}
+
+/// Deletes the rows of a snapshot. The caller updates the bucket's history.
+pub(super) fn remove(run: &mut Run<'_>, bucket: &str, name: &str, row: &SnapshotRow) -> Result<(), Stop> {
     if row.is_retained(run.timestamp) {
         return Err(HistoryRefusal::Retained.into());
     }
@@ -43,8 +50,7 @@ pub(super) fn delete(run: &mut Run<'_>, bucket: &str, name: &str) -> Result<(), 
     }
     run.draft.delete(Table::Catalog, key::history::snapshot(bucket, name));
     run.draft.delete(Table::Catalog, key::history::sealing(bucket, name));
-    let newest = history::snapshots(&run.draft, bucket)?.last().map(|(_, row)| row.position);
-    super::update(run, bucket, |history| history.newest = newest)
+    Ok(())
 }
 
 /// Takes a scheduled snapshot, and deletes those before the newest `keep` unless they are retained, sealed or in use.

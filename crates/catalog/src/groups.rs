@@ -1,0 +1,243 @@
+//! Queries about the groups of a cluster (`docs/formats/groups.md`). Unless a function says otherwise, it reads the root's state.
+
+pub mod exchange;
+pub(crate) mod subject;
+
+use core::ops::ControlFlow;
+
+use types::command::PutNode;
+use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, ORPHANS_MAX, Profile, Route, Subject};
+use types::identity::IdentityChange;
+use types::notify::Notify;
+use types::state::{ReadError, StateRead};
+use types::{GroupId, Op, OrderKey, Outcome, ReplicaId, Timestamp};
+
+use crate::query::{self, row};
+use crate::rows::key::{self, groups as place};
+use crate::rows::{DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, Row, StandingRow, TaskRow};
+
+/// What any group knows about itself; `None` in the root.
+pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError> {
+    row(state, place::STANDING)
+}
+
+/// The group that any state belongs to.
+pub fn own_group(state: &dyn StateRead) -> Result<GroupId, ReadError> {
+    Ok(standing(state)?.map_or(GroupId::ROOT, |standing| standing.group))
+}
+
+/// The first [`ORPHANS_MAX`] orphaned buckets of any group, by name.
+pub fn orphans(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(state, place::ALL_ORPHANS, |place, _| {
+        found.push(key::read_named(&place[1..])?);
+        Ok(if found.len() < ORPHANS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    Ok(found)
+}
+
+/// Whether only the root executes an operation. Other groups refuse it with `WrongGroup`.
+#[must_use]
+pub fn is_root_only(op: &Op) -> bool {
+    use GroupOp::{Deliver, Purge, Restored, SpendToken, Suspend};
+    match op {
+        Op::Group(op) => !matches!(**op, SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_)),
+        _ => subject::changed_by(op).is_some(),
+    }
+}
+
+/// Whether a group or a location was ever added.
+pub fn is_enabled(state: &dyn StateRead) -> Result<bool, ReadError> {
+    Ok(directory(state)?.is_some())
+}
+
+/// All groups by number, including the root and removed ones. Empty unless [`is_enabled`].
+pub fn groups(state: &dyn StateRead) -> Result<Vec<GroupRow>, ReadError> {
+    rows(state, place::ALL_GROUPS)
+}
+
+/// A group, which may have been removed.
+pub fn group(state: &dyn StateRead, group: GroupId) -> Result<Option<GroupRow>, ReadError> {
+    row(state, &place::group(group))
+}
+
+/// The groups that have not reported this cluster version. The root's version must not be raised above theirs.
+pub fn groups_below(state: &dyn StateRead, logic: u32) -> Result<Vec<GroupRow>, ReadError> {
+    Ok(groups(state)?.into_iter().filter(|row| row.is_following() && row.logic < logic).collect())
+}
+
+/// All locations, by name.
+pub fn locations(state: &dyn StateRead) -> Result<Vec<Location>, ReadError> {
+    rows(state, place::ALL_LOCATIONS)
+}
+
+/// The location of buckets that are created without one; `None` for the root.
+pub fn default_location(state: &dyn StateRead) -> Result<Option<String>, ReadError> {
+    Ok(directory(state)?.and_then(|directory| directory.default_location))
+}
+
+/// The route of a bucket; `None` if it has no location or does not exist.
+pub fn route(state: &dyn StateRead, bucket: &str) -> Result<Option<Route>, ReadError> {
+    Ok(query::bucket(state, bucket)?.and_then(|row| row.hosting).map(|hosting| hosting.route))
+}
+
+/// [`Map::version`], with one read; `None` unless [`is_enabled`].
+pub fn map_version(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
+    Ok(directory(state)?.map(|directory| directory.changed))
+}
+
+/// The map. This scans all buckets. Only the consensus core can decode an epoch, so the caller names the root's members.
+pub fn map(state: &dyn StateRead, root_members: &[ReplicaId]) -> Result<Map, ReadError> {
+    let directory = directory(state)?.unwrap_or_default();
+    let root = GroupRow { members: members(state, root_members)?, ..root_row() };
+    let others = groups(state)?.into_iter().filter(|row| row.profile.group != GroupId::ROOT);
+    let present = [root].into_iter().chain(others).filter(|row| row.state != GroupState::Removed);
+    let info = |GroupRow { profile, state, members, .. }| {
+        let Profile { group: id, name, regions, .. } = profile;
+        GroupInfo { id, name, regions, state, members }
+    };
+    let buckets = query::buckets(state)?.into_iter().filter_map(|(name, row)| Some((name, row.hosting?.route)));
+    Ok(Map {
+        version: directory.changed,
+        groups: present.map(info).collect(),
+        locations: locations(state)?,
+        default_location: directory.default_location,
+        buckets: buckets.collect(),
+    })
+}
+
+/// The groups whose state or ledger may name objects of a bucket with this name: its owners, and those of deleted buckets.
+pub fn erasure_groups(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId>, ReadError> {
+    let mut owners = directory(state)?.unwrap_or_default().former_of_any;
+    if let Some(row) = query::bucket(state, bucket)? {
+        owners.extend(row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups));
+    }
+    if crate::is_bucket_name(bucket) {
+        owners.extend(row::<FormerOwnersRow>(state, &place::former_owners(bucket))?.unwrap_or_default().0);
+    }
+    let present = groups(state)?.into_iter().filter(|row| row.state != GroupState::Removed);
+    let found: Vec<GroupId> = present.map(|row| row.profile.group).filter(|group| owners.contains(group)).collect();
+    Ok(if found.is_empty() { vec![GroupId::ROOT] } else { found })
+}
+
+/// When the oldest entry that a group has not confirmed was appended. After an overflow, the oldest that is left.
+pub fn oldest_pending(state: &dyn StateRead, id: GroupId) -> Result<Option<Timestamp>, ReadError> {
+    let Some(outbox) = group(state, id)?.map(|row| row.outbox).filter(|outbox| outbox.pending() > 0) else {
+        return Ok(None);
+    };
+    let oldest = outbox.confirmed.max(outbox.floor()) + 1;
+    Ok(row::<OutboxRow>(state, &place::outbox_entry(id, oldest))?.map(|entry| entry.at))
+}
+
+/// The confirmations that the response to a command waits for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Wait {
+    /// Whether the command must not be acknowledged without them. A new key, role or target takes no right away, and need not wait.
+    pub is_required: bool,
+    /// Each group, and the outbox entry that it must confirm.
+    pub groups: Vec<(GroupId, u64)>,
+}
+
+/// What the response to an executed command waits for. Refusals and retries wait too: `NoSuchAccessKey` also tells the client that
+/// the key is revoked, although the first attempt may still be in an outbox.
+pub fn awaited(state: &dyn StateRead, op: &Op) -> Result<Option<Wait>, ReadError> {
+    // A deletion is a task, and has nothing to wait for if it is refused.
+    let subject = subject::changed_by(op).filter(|_| !matches!(op, Op::DeleteBucket(_)));
+    let Some(subject) = subject else { return Ok(None) };
+    let behind = recipients(state, &subject)?.into_iter().filter(|row| row.outbox.pending() > 0);
+    let groups: Vec<(GroupId, u64)> = behind.map(|row| (row.profile.group, row.outbox.head)).collect();
+    if groups.is_empty() {
+        return Ok(None);
+    }
+    let is_new = match op {
+        Op::PutAccessKey(put) => query::access_key(state, &put.access_key)?.is_some_and(|row| row.created.is_none()),
+        Op::ChangeIdentity(change) => match &**change {
+            IdentityChange::PutKey(put) => put.replaces.is_none(),
+            IdentityChange::PutRole(role) => {
+                query::role(state, &role.name)?.is_some_and(|row| row.created == row.order)
+            }
+            IdentityChange::DeleteRole(_) | IdentityChange::Rotate(_) => false,
+        },
+        Op::Notify(notify) => matches!(**notify, Notify::PutTarget { replaces: false, .. }),
+        _ => false,
+    };
+    Ok(Some(Wait { is_required: !is_new, groups }))
+}
+
+/// The groups that a response still waits for.
+pub fn unconfirmed(state: &dyn StateRead, wait: &Wait) -> Result<Vec<Profile>, ReadError> {
+    let mut behind = Vec::new();
+    for (id, sequence) in &wait.groups {
+        let row = group(state, *id)?.filter(|row| row.is_following() && row.outbox.confirmed < *sequence);
+        behind.extend(row.map(|row| row.profile));
+    }
+    Ok(behind)
+}
+
+/// What became of a command that returned [`Outcome::Pending`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "there is one at a time, for a moment")]
+pub enum TaskStatus {
+    /// These groups have not reported on it.
+    Waiting(Vec<Profile>),
+    /// The outcome for the client.
+    Finished(Outcome),
+    /// It was given up, or so many tasks have finished since that its outcome is forgotten.
+    Cancelled,
+}
+
+/// The status of a task.
+pub fn task(state: &dyn StateRead, task: OrderKey) -> Result<TaskStatus, ReadError> {
+    let Some(row) = row::<TaskRow>(state, &place::task(task))? else { return Ok(TaskStatus::Cancelled) };
+    if let Some(outcome) = row.outcome {
+        return Ok(TaskStatus::Finished(outcome));
+    }
+    let profiles = groups(state)?.into_iter().map(|group| group.profile);
+    Ok(TaskStatus::Waiting(profiles.filter(|profile| row.waiting.contains(&profile.group)).collect()))
+}
+
+pub(crate) fn directory(state: &dyn StateRead) -> Result<Option<DirectoryRow>, ReadError> {
+    row(state, place::DIRECTORY)
+}
+
+/// The root's own row, before it has buckets with a route.
+pub(crate) fn root_row() -> GroupRow {
+    let profile = Profile { group: GroupId::ROOT, name: types::groups::ROOT_NAME.to_owned(), ..Profile::default() };
+    GroupRow { profile, state: GroupState::Complete, size: 1, ..GroupRow::default() }
+}
+
+/// The groups that copy a subject.
+pub(crate) fn recipients(state: &dyn StateRead, subject: &Subject) -> Result<Vec<GroupRow>, ReadError> {
+    if !is_enabled(state)? {
+        return Ok(Vec::new());
+    }
+    let mut rows = groups(state)?;
+    rows.retain(GroupRow::is_following);
+    if let Subject::Bucket(bucket) = subject {
+        let route = route(state, bucket)?.unwrap_or_default();
+        rows.retain(|row| route.has(row.profile.group));
+    }
+    Ok(rows)
+}
+
+/// The directory entries of these replicas in any group. A founder that has none yet gets one without an address.
+pub(crate) fn members(state: &dyn StateRead, replicas: &[ReplicaId]) -> Result<Vec<PutNode>, ReadError> {
+    let founders = query::genesis(state)?.map(|row| row.genesis.members).unwrap_or_default();
+    let mut found = Vec::new();
+    for replica in replicas {
+        let known = row::<crate::rows::NodeRow>(state, &key::node(*replica))?.map(|row| row.node);
+        let founder = founders.iter().find(|member| member.replica == *replica).cloned();
+        let bare = |member| PutNode { member, region: String::new(), mesh: String::new(), label: String::new() };
+        found.extend(known.or_else(|| founder.map(bare)));
+    }
+    Ok(found)
+}
+
+pub(crate) fn rows<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<R>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(state, prefix, |_, value| {
+        found.push(R::from_value(value)?);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}

@@ -1,0 +1,198 @@
+//! The decisions of the exchange between a group and the root. A node adds the transport, and the simulator calls the same functions.
+//!
+//! ```text
+//! group: report ──▶ root: confirmation, execute it, read barrier, reply ──▶ group: proposal, execute it
+//! ```
+
+use core::ops::ControlFlow;
+
+use types::groups::{
+    DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase, Reply, Report, Subject,
+    TASKS_MAX, Verdict,
+};
+use types::identity::Rotation;
+use types::notify::Cursor;
+use types::state::{ReadError, StateRead};
+use types::{Epoch, GroupId, Op, ReplicaId};
+
+use super::subject;
+use crate::query;
+use crate::rows::key::groups as place;
+use crate::rows::{GroupRow, OutboxRow, Row, TaskRow};
+
+/// What a member knows about its group beside the catalog.
+#[derive(Clone, Copy, Debug)]
+pub struct Local<'a> {
+    /// The current epoch.
+    pub epoch: Epoch,
+    /// Its members.
+    pub members: &'a [ReplicaId],
+    /// Its cluster version.
+    pub logic: u32,
+    /// The stage of a key rotation that all members have applied, if it is known.
+    pub rotation: Option<Rotation>,
+}
+
+/// What a group tells the root; `None` in the root.
+pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>, ReadError> {
+    let Some(standing) = super::standing(state)? else { return Ok(None) };
+    let mut verdicts = Vec::new();
+    query::visit_prefix(state, place::ALL_VERDICTS, |_, value| {
+        verdicts.push(Verdict::from_value(value)?);
+        Ok(if verdicts.len() < TASKS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    let known = query::nodes(state)?.into_iter().map(|row| row.node.member.replica);
+    Ok(Some(Report {
+        group: standing.group,
+        added: standing.profile.map(|profile| profile.added),
+        founder: standing.founder,
+        step: standing.step,
+        position: standing.position,
+        verdicts,
+        orphans: super::orphans(state)?,
+        epoch: local.epoch,
+        members: super::members(state, local.members)?,
+        highest: known.chain(local.members.iter().copied()).fold(standing.founder, ReplicaId::max),
+        logic: local.logic,
+        rotation: local.rotation,
+    }))
+}
+
+/// The command that the root executes before it replies; `None` if the report has no news.
+pub fn confirmation(state: &dyn StateRead, report: &Report) -> Result<Option<Op>, ReadError> {
+    let Some(row) = super::group(state, report.group)?.filter(|row| row.recognizes(report)) else { return Ok(None) };
+    let mut has_news = needs_term(&row, report) || updated(&row, report) != row;
+    for verdict in report.verdicts.iter().take(TASKS_MAX) {
+        has_news = has_news || waiting_task(state, report.group, verdict)?.is_some();
+    }
+    Ok(has_news.then(|| GroupOp::Confirm(report.clone()).into()))
+}
+
+/// The root's response. `logic` is its cluster version.
+///
+/// The state must be read after a linearizable barrier that began after the report arrived. An older state could give a restored
+/// group a key whose revocation was acknowledged.
+pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply, ReadError> {
+    let Some(row) = super::group(state, report.group)?.filter(|row| row.recognizes(report)) else {
+        return Ok(Reply::Dismissed);
+    };
+    let (outbox, position) = (row.outbox, &report.position);
+    // Until the root has recorded a later founder, the members before it could still confirm.
+    if (position.term, position.sequence) > (outbox.term, outbox.head) || report.founder > row.fence {
+        return Ok(Reply::Superseded);
+    }
+    if report.logic < logic {
+        return Ok(Reply::Outdated(logic));
+    }
+    let phase = if position.term == outbox.term { &position.phase } else { &Phase::Start };
+    let (sequence, page, items) = match phase {
+        Phase::Complete if position.sequence == outbox.head => return Ok(Reply::Current),
+        Phase::Complete if position.sequence >= outbox.floor() => {
+            let (sequence, items) = changes(state, report.group, position.sequence, outbox.head)?;
+            (sequence, None, items)
+        }
+        Phase::After(after) if subject::check_name(after).is_ok() => {
+            let (page, items) = page(state, report.group, Some(after))?;
+            (position.sequence, Some(page), items)
+        }
+        _ => {
+            let (page, items) = page(state, report.group, None)?;
+            (outbox.head, Some(page), items)
+        }
+    };
+    let delivery = Delivery { follows: report.step, profile: row.profile, term: outbox.term, sequence, page, items };
+    Ok(Reply::Deliver(Box::new(delivery)))
+}
+
+/// The command that a group executes for a reply, if any. `ledger_end` is the end of the group's own ledger.
+pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Result<Option<Op>, ReadError> {
+    let Some(standing) = super::standing(state)? else { return Ok(None) };
+    let is_suspended = standing.is_stale && standing.position.phase == Phase::Start;
+    Ok(match reply {
+        Reply::Deliver(delivery) if delivery.follows == standing.step => {
+            Some(GroupOp::Deliver { delivery: *delivery, ledger_end }.into())
+        }
+        Reply::Dismissed if !is_suspended => Some(GroupOp::Suspend.into()),
+        _ => None,
+    })
+}
+
+/// Whether the group is ahead of the root in a way that only a restore of this root explains. Any other root must not outbid a
+/// later term: that would be the term of its own replacement.
+pub(crate) fn needs_term(row: &GroupRow, report: &Report) -> bool {
+    let (outbox, position) = (row.outbox, &report.position);
+    (position.term > outbox.term && outbox.may_outbid)
+        || (position.term == outbox.term && position.sequence > outbox.head)
+}
+
+/// The row of a group after a report that it recognizes.
+pub(crate) fn updated(row: &GroupRow, report: &Report) -> GroupRow {
+    let mut next = row.clone();
+    let position = &report.position;
+    if position.term == row.outbox.term && position.phase == Phase::Complete && position.sequence <= row.outbox.head {
+        next.outbox.confirmed = row.outbox.confirmed.max(position.sequence);
+        (next.outbox.is_term_confirmed, next.outbox.may_outbid) = (true, false);
+    }
+    // A later founder means that the group was restored after this root's backup, perhaps to an earlier epoch.
+    if (report.founder, report.epoch) >= (row.fence, row.epoch) {
+        (next.fence, next.epoch, next.logic) = (report.founder, report.epoch, report.logic);
+        next.members.clone_from(&report.members);
+        next.orphans.clone_from(&report.orphans);
+        next.rotation = report.rotation.or(row.rotation);
+    }
+    next.highest = row.highest.max(report.highest);
+    if next.outbox.is_term_confirmed && u32::try_from(next.members.len()).is_ok_and(|count| count >= row.size) {
+        next.state = GroupState::Complete;
+    }
+    next
+}
+
+/// The task of a verdict, if it still waits for this group.
+pub(crate) fn waiting_task(
+    state: &dyn StateRead,
+    group: GroupId,
+    verdict: &Verdict,
+) -> Result<Option<TaskRow>, ReadError> {
+    Ok(query::row::<TaskRow>(state, &place::task(verdict.task))?.filter(|task| task.waiting.contains(&group)))
+}
+
+/// The items of a delivery, within its limits.
+#[derive(Default)]
+struct Load {
+    items: Vec<Item>,
+    len: usize,
+}
+
+impl Load {
+    /// Adds an item, and returns whether it fit. The first always fits.
+    fn add(&mut self, item: Item) -> bool {
+        self.len += item.rows_len();
+        let fits = self.items.is_empty() || (self.items.len() < DELIVERY_ITEMS_MAX && self.len <= DELIVERY_LEN_MAX);
+        self.items.extend(fits.then_some(item));
+        fits
+    }
+}
+
+/// The subjects of the outbox entries above `after`, and the last entry that they cover.
+fn changes(state: &dyn StateRead, group: GroupId, after: u64, head: u64) -> Result<(u64, Vec<Item>), ReadError> {
+    let mut load = Load::default();
+    for sequence in after + 1..=head {
+        let entry = query::row::<OutboxRow>(state, &place::outbox_entry(group, sequence))?;
+        let changed = entry.ok_or_else(|| ReadError("an outbox entry is missing".to_owned()))?.subject;
+        if load.items.iter().all(|item| item.subject != changed) && !load.add(subject::read(state, changed, group)?) {
+            return Ok((sequence - 1, load.items));
+        }
+    }
+    Ok((head, load.items))
+}
+
+fn page(state: &dyn StateRead, group: GroupId, after: Option<&Subject>) -> Result<(Page, Vec<Item>), ReadError> {
+    let (mut load, mut is_last) = (Load::default(), true);
+    for subject in subject::list(state, group, after, DELIVERY_ITEMS_MAX + 1)? {
+        is_last = load.add(subject::read(state, subject, group)?);
+        if !is_last {
+            break;
+        }
+    }
+    Ok((Page { after: after.cloned(), is_last }, load.items))
+}

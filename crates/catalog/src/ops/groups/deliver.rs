@@ -1,0 +1,131 @@
+//! `*` A group's copy of the root's rows: applying deliveries, and marking the copy as stale.
+
+use std::collections::BTreeMap;
+
+use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject, Value};
+use types::limits::COMMAND_ROWS_MAX;
+use types::notify::Cursor;
+use types::state::{ReadError, StateRead, Table};
+use types::{GroupId, Refusal};
+
+use super::shard;
+use crate::draft::Draft;
+use crate::execute::{Run, Stop};
+use crate::groups::subject;
+use crate::rows::StandingRow;
+use crate::rows::key::{self, groups as place};
+use crate::{notify, query};
+
+/// The most local subjects that one page is compared with. The next page continues after them.
+const COMPARED_MAX: usize = 1024;
+
+pub(super) fn deliver(
+    run: &mut Run<'_>,
+    mut standing: StandingRow,
+    delivery: &Delivery,
+    ledger_end: Cursor,
+) -> Result<(), Stop> {
+    let is_added = standing.profile.as_ref().is_none_or(|known| known.added == delivery.profile.added);
+    if delivery.profile.group != standing.group || !is_added {
+        return Err(Refusal::WrongGroup.into());
+    }
+    if delivery.follows != standing.step || !continues(&standing.position, delivery) {
+        return Err(GroupRefusal::OutOfOrder.into());
+    }
+    let mut copier = Copier { run, group: standing.group, ledger_end };
+    if let Some(page) = &delivery.page {
+        let phase = copier.page(page, &delivery.items)?;
+        standing.is_stale &= phase != Phase::Complete;
+        standing.position = Position { term: delivery.term, sequence: delivery.sequence, phase };
+    } else if copier.items(&delivery.items)? == delivery.items.len() {
+        // Otherwise the same subjects come again, and those that were applied cost little.
+        standing.position.sequence = delivery.sequence;
+    }
+    (standing.profile, standing.step) = (Some(delivery.profile.clone()), run.order(0));
+    run.draft.put_row(place::STANDING.to_vec(), &standing);
+    Ok(())
+}
+
+/// Marks each bucket too, so that a write needs no other row to be refused.
+pub(super) fn suspend(run: &mut Run<'_>, standing: StandingRow) -> Result<(), ReadError> {
+    for (name, mut row) in query::buckets(&run.draft)? {
+        row.hosting.iter_mut().for_each(|hosting| hosting.is_stale = true);
+        run.draft.put_row(key::bucket(&name), &row);
+    }
+    copy_again(run, StandingRow { is_stale: true, ..standing });
+    Ok(())
+}
+
+/// Makes the root send a full copy. Deliveries that are under way no longer apply.
+pub(super) fn copy_again(run: &mut Run<'_>, mut standing: StandingRow) {
+    (standing.position.phase, standing.step) = (Phase::Start, run.order(0));
+    run.draft.put_row(place::STANDING.to_vec(), &standing);
+}
+
+/// Stores the value of a copied row, or deletes the row. An unchanged row is not written.
+pub(super) fn store(draft: &mut Draft<'_>, place: Vec<u8>, Value(value): &Value) -> Result<(), ReadError> {
+    if draft.get(Table::Catalog, &place)?.unwrap_or_default() == value {
+        return Ok(());
+    }
+    if value.is_empty() {
+        draft.delete(Table::Catalog, place);
+    } else {
+        draft.put(Table::Catalog, place, value.clone());
+    }
+    Ok(())
+}
+
+fn continues(position: &Position, delivery: &Delivery) -> bool {
+    let (term, sequence) = (delivery.term, delivery.sequence);
+    match (&delivery.page, &position.phase) {
+        (Some(Page { after: None, .. }), _) => (term, sequence) >= (position.term, position.sequence),
+        (Some(Page { after: Some(after), .. }), Phase::After(reached)) => {
+            after == reached && (term, sequence) == (position.term, position.sequence)
+        }
+        (None, Phase::Complete) => term == position.term && sequence > position.sequence,
+        _ => false,
+    }
+}
+
+struct Copier<'r, 'a> {
+    run: &'r mut Run<'a>,
+    group: GroupId,
+    ledger_end: Cursor,
+}
+
+impl Copier<'_, '_> {
+    /// Replaces the subjects of a page's interval, or of a first part of it. Returns how far the copy has come.
+    fn page(&mut self, page: &Page, items: &[Item]) -> Result<Phase, Stop> {
+        let local = subject::list(&self.run.draft, self.group, page.after.as_ref(), COMPARED_MAX)?;
+        let sent_until = items.last().filter(|_| !page.is_last).map(|item| item.subject.clone());
+        let listed_until = local.last().filter(|_| local.len() == COMPARED_MAX).cloned();
+        let end = sent_until.into_iter().chain(listed_until).min();
+        let merged = local.into_iter().map(subject::absent).chain(items.iter().cloned());
+        let by_subject: BTreeMap<Subject, Item> = merged.map(|item| (item.subject.clone(), item)).collect();
+        let inside = by_subject.into_values().take_while(|item| end.as_ref().is_none_or(|end| item.subject <= *end));
+        let inside: Vec<Item> = inside.collect();
+        let applied = self.items(&inside)?;
+        let reached = if applied < inside.len() { Some(inside[applied - 1].subject.clone()) } else { end };
+        Ok(reached.map_or(Phase::Complete, Phase::After))
+    }
+
+    /// Applies items until the command has changed as many rows as it may. Returns their number, which is at least one if there are any.
+    fn items(&mut self, items: &[Item]) -> Result<usize, Stop> {
+        for (index, item) in items.iter().enumerate() {
+            if index > 0 && self.run.draft.changed() >= COMMAND_ROWS_MAX {
+                return Ok(index);
+            }
+            if let Subject::Bucket(name) = &item.subject {
+                shard::copy(self.run, self.group, name, item)?;
+                continue;
+            }
+            for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {
+                store(&mut self.run.draft, place, value)?;
+            }
+            if let Subject::Target(name) = &item.subject {
+                notify::follow_target(&mut self.run.draft, name, self.ledger_end)?;
+            }
+        }
+        Ok(items.len())
+    }
+}

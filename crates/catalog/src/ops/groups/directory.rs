@@ -1,0 +1,216 @@
+//! `*` The root's groups and locations, and the reports of the groups.
+
+use types::command::QkdPolicy;
+use types::fact::Fact;
+use types::groups::{
+    Founding, GROUP_ID_MAX, GROUPS_MAX, GroupRefusal, GroupState, LOCATIONS_MAX, Location, Profile, Report, Route, Term,
+};
+use types::state::{ReadError, Table};
+use types::{GroupId, Refusal};
+
+use super::{outbox, tasks, touch_map};
+use crate::check::ensure;
+use crate::execute::{Run, Stop};
+use crate::groups::{self, exchange};
+use crate::ops::cluster::count;
+use crate::query;
+use crate::rows::key::groups as place;
+use crate::rows::{DirectoryRow, GroupRow};
+
+pub(super) fn add(run: &mut Run<'_>, name: &str, regions: &[String], size: u32) -> Result<GroupId, Stop> {
+    enable(run)?;
+    let qkd = query::qkd(&run.draft)?.map(|row| row.rules).unwrap_or_default();
+    ensure(!qkd.contains(&(None, QkdPolicy::Require)), "the cluster requires QKD, which links between groups lack")?;
+    let mut all = groups::groups(&run.draft)?;
+    let id = GroupId(all.last().map_or(1, |row| row.profile.group.0) + 1);
+    all.retain(|row| row.state != GroupState::Removed);
+    if let Some(row) = all.iter().find(|row| row.profile.name == name) {
+        let is_repeated = row.state == GroupState::Waiting && row.profile.regions == regions && row.size == size;
+        return if is_repeated { Ok(row.profile.group) } else { Err(GroupRefusal::Exists.into()) };
+    }
+    ensure(all.len() < GROUPS_MAX, "a cluster has at most 64 groups")?;
+    ensure(id.0 <= GROUP_ID_MAX, "a cluster can add at most 1,023 groups, including removed ones")?;
+    let profile = Profile { group: id, added: run.order(0), name: name.to_owned(), regions: regions.to_vec() };
+    run.draft.put_row(place::group(id), &GroupRow { profile, size, ..GroupRow::default() });
+    touch_map(run)?;
+    Ok(id)
+}
+
+pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> {
+    ensure(founding.group != GroupId::ROOT, "the root has no founder to record")?;
+    let mut row = load(run, founding.group)?;
+    let member = &founding.founder.member;
+    if row.founded.as_ref().is_some_and(|(_, last)| last.founder.member == *member && last.epoch == founding.epoch) {
+        return Ok(());
+    }
+    let is_next = match founding.epoch.0 {
+        1 => row.state == GroupState::Waiting && member.replica == founding.group.first_replica(),
+        // A report of the restored group may have come first.
+        _ => {
+            let is_recorded =
+                row.founded.as_ref().is_some_and(|(_, last)| last.founder.member.replica == member.replica);
+            member.replica > row.highest || (member.replica == row.fence && !is_recorded)
+        }
+    };
+    if !is_next {
+        return Err(GroupRefusal::Replaced.into());
+    }
+    ensure_region(&row.profile, &founding.founder.region)?;
+    if row.state == GroupState::Waiting {
+        row.state = GroupState::Forming;
+    }
+    (row.fence, row.highest, row.epoch) = (member.replica, row.highest.max(member.replica), founding.epoch);
+    (row.members, row.rotation) = (vec![founding.founder.clone()], None);
+    row.founded = Some((run.order(0), founding.clone()));
+    restart(run, row, Term::default())?;
+    Ok(touch_map(run)?)
+}
+
+pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(), Stop> {
+    ensure(group != GroupId::ROOT, "the root group cannot be removed")?;
+    let mut row = load(run, group)?;
+    let name = &row.profile.name;
+    if row.buckets > 0 {
+        return Err(invalid(format!("the group {name} holds buckets ({}); delete them first", row.buckets)));
+    }
+    if let Some(location) = groups::locations(&run.draft)?.iter().find(|location| location.groups.contains(&group)) {
+        return Err(invalid(format!("the group {name} is in the location {}; remove that first", location.name)));
+    }
+    if let Some(orphan) = row.orphans.first().filter(|_| !force) {
+        return Err(invalid(format!("the group {name} holds the orphaned bucket {orphan}; purge it first")));
+    }
+    outbox::clear(run, group, &mut row);
+    // The row stays for its founder, from whom the group's ledger is verified.
+    let removed = GroupRow { state: GroupState::Removed, members: Vec::new(), orphans: Vec::new(), ..row };
+    run.draft.put_row(place::group(group), &removed);
+    Ok(touch_map(run)?)
+}
+
+pub(super) fn put_location(
+    run: &mut Run<'_>,
+    location: &Location,
+    (is_default, replaces): (bool, bool),
+    s3_region: &str,
+) -> Result<(), Stop> {
+    let mut directory = enable(run)?;
+    for group in &location.groups {
+        let Profile { name, regions, .. } = load(run, *group)?.profile;
+        if location.strict && regions.is_empty() {
+            return Err(invalid(format!("a strict location needs groups with regions, and {name} has none")));
+        }
+    }
+    let place = place::location(&location.name);
+    if run.draft.row::<Location>(&place)?.is_none() {
+        let has_space = count(&run.draft, place::ALL_LOCATIONS, LOCATIONS_MAX)? < LOCATIONS_MAX;
+        ensure(has_space, "a cluster has at most 256 locations")?;
+    } else if !replaces {
+        return Err(GroupRefusal::Exists.into());
+    }
+    let fits = |route: &Route| {
+        route.strict == location.strict && route.shards.iter().all(|shard| location.groups.contains(&shard.group))
+    };
+    if let Some(bucket) = find_bucket(run, &location.name, |route| !fits(route))? {
+        return Err(invalid(format!("the bucket {bucket} needs the location's present groups and strictness")));
+    }
+    run.draft.put_row(place, location);
+    directory.default_location.take_if(|default| *default == location.name);
+    if is_default {
+        directory.default_location = Some(location.name.clone());
+    }
+    (directory.changed, directory.s3_region) = (run.order(0), s3_region.to_owned());
+    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    Ok(())
+}
+
+pub(super) fn remove_location(run: &mut Run<'_>, name: &str) -> Result<(), Stop> {
+    run.draft.row::<Location>(&place::location(name))?.ok_or(GroupRefusal::NoSuchLocation)?;
+    if let Some(bucket) = find_bucket(run, name, |_| true)? {
+        return Err(invalid(format!("the location {name} holds the bucket {bucket}; delete its buckets first")));
+    }
+    run.draft.delete(Table::Catalog, place::location(name));
+    let mut directory = enable(run)?;
+    directory.default_location.take_if(|default| default == name);
+    directory.changed = run.order(0);
+    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    Ok(())
+}
+
+pub(super) fn resync(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
+    let mut row = load(run, group)?;
+    ensure(row.is_following(), "only a group with a node, other than the root, copies rows")?;
+    row.outbox.may_outbid = true;
+    restart(run, row, Term::default())
+}
+
+pub(super) fn resync_all(run: &mut Run<'_>) -> Result<(), Stop> {
+    for row in groups::groups(&run.draft)?.iter().filter(|row| row.is_following()) {
+        // Cancelling the closes of one group appends to the outboxes of others, so each row is read again.
+        resync(run, row.profile.group)?;
+    }
+    Ok(touch_map(run)?)
+}
+
+pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result<(), Stop> {
+    let row = load(run, report.group)?;
+    if !row.recognizes(report) {
+        return Err(GroupRefusal::Replaced.into());
+    }
+    let next = exchange::updated(&row, report);
+    if (next.state, &next.members) != (row.state, &row.members) {
+        touch_map(run)?;
+    }
+    if exchange::needs_term(&row, report) {
+        restart(run, next, report.position.term)?;
+    } else if report.founder > row.fence {
+        // A later founder has restored the group, so the verdicts of the earlier members no longer hold.
+        restart(run, next, Term::default())?;
+    } else {
+        run.draft.put_row(place::group(report.group), &next);
+    }
+    tasks::record(run, report.group, &report.verdicts, fact)
+}
+
+pub(super) fn ensure_region(profile: &Profile, region: &str) -> Result<(), Refusal> {
+    if profile.regions.is_empty() || profile.regions.iter().any(|allowed| allowed == region) {
+        return Ok(());
+    }
+    let allowed = profile.regions.join(", ");
+    Err(Refusal::Invalid(format!("the group {} is limited to the regions {allowed}, not \"{region}\"", profile.name)))
+}
+
+/// A group that was not removed.
+pub(super) fn load(run: &Run<'_>, group: GroupId) -> Result<GroupRow, Stop> {
+    let row = groups::group(&run.draft, group)?.filter(|row| row.state != GroupState::Removed);
+    Ok(row.ok_or(GroupRefusal::NoSuchGroup)?)
+}
+
+/// Stores the row with a new term. One side may have gone back in time, so a shard that was reported as closed may have objects.
+fn restart(run: &mut Run<'_>, row: GroupRow, above: Term) -> Result<(), Stop> {
+    let group = row.profile.group;
+    outbox::begin_term(run, row, above);
+    tasks::cancel_closes(run, group)
+}
+
+/// The directory, which the first group or location creates.
+fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
+    if let Some(directory) = groups::directory(&run.draft)? {
+        return Ok(directory);
+    }
+    let are_own = query::nodes(&run.draft)?.iter().all(|row| GroupId::of(row.node.member.replica) == GroupId::ROOT);
+    ensure(are_own, "a node has a number of 200,000 or more, and those numbers belong to other groups")?;
+    let directory = DirectoryRow { changed: run.order(0), ..DirectoryRow::default() };
+    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    run.draft.put_row(place::group(GroupId::ROOT), &groups::root_row());
+    Ok(directory)
+}
+
+/// The first bucket of a location whose route matches.
+fn find_bucket(run: &Run<'_>, location: &str, matches: impl Fn(&Route) -> bool) -> Result<Option<String>, ReadError> {
+    let mut buckets = query::buckets(&run.draft)?.into_iter();
+    let found = buckets.find(|(_, row)| row.route().is_some_and(|route| route.location == location && matches(route)));
+    Ok(found.map(|(name, _)| name))
+}
+
+fn invalid(reason: String) -> Stop {
+    Refusal::Invalid(reason).into()
+}

@@ -1,0 +1,72 @@
+//! `*` Deleting an orphaned bucket with its contents, on an administrator's request.
+
+use core::ops::ControlFlow;
+
+use types::history::Progress;
+use types::limits::{COMMAND_ROWS_MAX, DELETE_ITEMS_MAX};
+use types::state::{ReadError, Table};
+use types::{Outcome, Refusal};
+
+use super::{deliver, shard};
+use crate::draft::Draft;
+use crate::execute::{Run, Stop};
+use crate::lock::Removal;
+use crate::ops::{bucket, bucket_row, history};
+use crate::query;
+use crate::rows::{ShardState, StandingRow, key};
+use crate::versions::{self, Name};
+
+pub(super) fn purge(run: &mut Run<'_>, standing: StandingRow, name: &str) -> Result<Outcome, Stop> {
+    let state = query::bucket(&run.draft, name)?.map(|row| row.shard_state());
+    if !matches!(state, Some(ShardState::Orphaned | ShardState::Blocking)) {
+        return Err(Refusal::Invalid(format!("the group has no orphaned bucket {name}")).into());
+    }
+    history::discard(run, name)?;
+    let row = bucket_row(&run.draft, name)?;
+    let mut deleted = 0;
+    for place in first_rows(&run.draft, &key::objects(name, ""))? {
+        let (_, object) = key::read_object(&place)?;
+        // History rows that are not pruned yet keep the bytes that they need.
+        let object = Name::of(&row, name, &object, run.order(0));
+        while let Some(current) = versions::current(&run.draft, object)? {
+            if is_exhausted(run, deleted) {
+                return Ok(progress(deleted));
+            }
+            let (order, removal) = (current.order, Removal { now: run.timestamp, bypass: false });
+            versions::remove(&mut run.draft, object, current, order, removal)?;
+            deleted += 1;
+        }
+    }
+    for place in first_rows(&run.draft, &key::uploads(name, ""))? {
+        if is_exhausted(run, deleted) {
+            return Ok(progress(deleted));
+        }
+        bucket::drop_upload(&mut run.draft, place)?;
+        deleted += 1;
+    }
+    shard::remove(run, name, &row)?;
+    if state == Some(ShardState::Blocking) {
+        // The new bucket of this name was delivered while the orphan was in its way.
+        deliver::copy_again(run, standing);
+    }
+    Ok(Outcome::Done)
+}
+
+fn is_exhausted(run: &Run<'_>, deleted: usize) -> bool {
+    deleted >= DELETE_ITEMS_MAX || (deleted > 0 && run.draft.changed() >= COMMAND_ROWS_MAX)
+}
+
+fn progress(deleted: usize) -> Outcome {
+    let deleted = u32::try_from(deleted).unwrap_or(u32::MAX);
+    Outcome::Progress(Progress { handled: deleted, written: 0, deleted })
+}
+
+/// The keys under a prefix, up to one more than a command deletes.
+fn first_rows(draft: &Draft<'_>, prefix: &[u8]) -> Result<Vec<Vec<u8>>, ReadError> {
+    let mut places = Vec::new();
+    draft.scan_prefix(Table::Catalog, prefix, &mut |place, _| {
+        places.push(place.to_vec());
+        if places.len() <= DELETE_ITEMS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(places)
+}

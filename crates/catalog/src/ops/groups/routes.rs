@@ -1,0 +1,97 @@
+//! `*` The routes of buckets at the root: choosing the groups of a new bucket, and remembering those of a deleted one.
+
+use types::GroupId;
+use types::fact::{Fact, FactDetail, FactKind};
+use types::groups::{GroupRefusal, GroupState, Location, Route, is_name};
+use types::limits::BUCKETS_MAX;
+use types::state::Table;
+
+use super::{directory, touch_map};
+use crate::execute::{Run, Stop};
+use crate::groups;
+use crate::ops::bucket_row;
+use crate::rows::key::{self, groups as place};
+use crate::rows::{BucketRow, FormerOwnersRow, Hosting};
+
+/// The route for a `LocationConstraint`; `None` for the root.
+pub(in crate::ops) fn choose(run: &Run<'_>, constraint: Option<&str>) -> Result<Option<Route>, Stop> {
+    let Some(directory) = groups::directory(&run.draft)? else { return Ok(None) };
+    let find = |name: Option<&str>| match name.filter(|name| is_name(name)) {
+        Some(name) => run.draft.row::<Location>(&place::location(name)),
+        None => Ok(None),
+    };
+    let is_neutral = constraint.is_none_or(|name| name.is_empty() || name == directory.s3_region);
+    let location = match find(constraint)? {
+        Some(location) => Some(location),
+        None if is_neutral => find(directory.default_location.as_deref())?,
+        // A typing error must not put the bucket outside the region that was meant.
+        None if run.draft.any(Table::Catalog, place::ALL_LOCATIONS)? => {
+            return Err(GroupRefusal::UnknownLocation.into());
+        }
+        None => None,
+    };
+    let Some(location) = location else { return Ok(None) };
+    let mut candidates = groups::groups(&run.draft)?;
+    candidates.retain(|row| row.state == GroupState::Complete && location.groups.contains(&row.profile.group));
+    candidates.sort_by_key(|row| (row.buckets, row.profile.group));
+    let chosen = candidates.get(..usize::from(location.shards)).ok_or(GroupRefusal::Forming)?;
+    let mut chosen: Vec<GroupId> = chosen.iter().map(|row| row.profile.group).collect();
+    chosen.sort_unstable();
+    Ok(Some(Route::over(&location, &chosen)))
+}
+
+/// Gives a new bucket its route, and records the route in a ledger entry after the command's own.
+pub(in crate::ops) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact: &Fact) -> Result<(), Stop> {
+    for group in route.groups() {
+        let mut row = directory::load(run, group)?;
+        row.buckets += 1;
+        run.draft.put_row(place::group(group), &row);
+    }
+    let (principal, configuration) = (fact.detail.principal.clone(), minicbor::to_vec(&route).ok());
+    let recorded = Fact {
+        order: run.order(1),
+        kind: FactKind::BucketConfigure,
+        bucket: String::new(),
+        key: format!("route/{bucket}"),
+        detail: FactDetail { principal, configuration, ..FactDetail::default() },
+        ..fact.clone()
+    };
+    run.facts = vec![fact.clone(), recorded];
+    let hosting = Some(Box::new(Hosting { route, here: GroupId::ROOT, ..Hosting::default() }));
+    let row = BucketRow { hosting, ..bucket_row(&run.draft, bucket)? };
+    run.draft.put_row(key::bucket(bucket), &row);
+    Ok(touch_map(run)?)
+}
+
+/// Notes that a bucket is deleted. The ledgers of its groups still name its objects, so an erasure must find those groups.
+pub(in crate::ops) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+    let Some(mut directory) = groups::directory(&run.draft)? else { return Ok(()) };
+    let owners = row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups);
+    if row.hosting.is_some() {
+        directory.changed = run.order(0);
+        for group in &owners {
+            let mut row = directory::load(run, *group)?;
+            row.buckets = row.buckets.saturating_sub(1);
+            run.draft.put_row(place::group(*group), &row);
+        }
+    }
+    let add = |known: &mut Vec<GroupId>| {
+        known.extend(&owners);
+        known.sort_unstable();
+        known.dedup();
+    };
+    let mut former = run.draft.row::<FormerOwnersRow>(&place::former_owners(bucket))?;
+    if former.is_none() && directory.former_names < BUCKETS_MAX as u64 {
+        directory.former_names += 1;
+        former = Some(FormerOwnersRow::default());
+    }
+    match &mut former {
+        Some(former) => {
+            add(&mut former.0);
+            run.draft.put_row(place::former_owners(bucket), former);
+        }
+        None => add(&mut directory.former_of_any),
+    }
+    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! `*` A group's part of a bucket: following the root's row, deciding tasks, and setting orphans aside.
+
+use bytes::Bytes;
+use types::attributes::Quota;
+use types::groups::{GroupRefusal, Item, Verdict};
+use types::history::Taken;
+use types::state::{ReadError, StateRead, Table};
+use types::{GroupId, Outcome, Refusal};
+
+use super::deliver::store;
+use crate::execute::{Run, Stop};
+use crate::groups::subject;
+use crate::notify::{self, RulesRow};
+use crate::ops::{bucket, configure, history, retained};
+use crate::query;
+use crate::rows::key::{self, groups as place};
+use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
+
+/// Applies the checked item of a bucket.
+pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -> Result<(), Stop> {
+    let value = item.rows.first().filter(|value| !value.0.is_empty());
+    let sent = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
+    let task = sent.as_ref().and_then(BucketRow::task).cloned();
+    // A task is decided once: the root may already have acted on the verdict.
+    let stored = run.draft.row::<Verdict>(&place::verdict(name))?;
+    let decided = stored.clone().filter(|verdict| task.as_ref().is_some_and(|task| task.order == verdict.task));
+    if stored != decided {
+        run.draft.delete(Table::Catalog, place::verdict(name));
+    }
+
+    let mut local = query::bucket(&run.draft, name)?;
+    let mut is_blocked = false;
+    // The name alone does not identify a bucket: it may have been deleted and created again since this group last heard of it.
+    if let Some(earlier) = local.take_if(|row| sent.as_ref().is_none_or(|sent| sent.created != row.created)) {
+        is_blocked = !retire(run, name, earlier, sent.is_some())?;
+    }
+    let Some(sent) = sent else { return Ok(()) };
+
+    let mut outcome = match (&task, decided) {
+        (None, _) => None,
+        (Some(_), Some(verdict)) => Some(verdict.outcome),
+        (Some(task), None) => Some(decide(run, name, task, (local.as_ref(), is_blocked))?),
+    };
+    let accepted = task.as_ref().filter(|_| !matches!(outcome, Some(Outcome::Refused(_)))).map(|task| &task.kind);
+    let is_fork = matches!(task, Some(Task { kind: TaskKind::Fork { .. }, .. }));
+    if !is_blocked && (accepted.is_some() || !is_fork) {
+        let is_new = local.is_none();
+        install(run, name, item, &merge(sent, local, group, accepted))?;
+        if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
+            outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
+        }
+    }
+    if let Some((task, outcome)) = task.zip(outcome) {
+        run.draft.put_row(place::verdict(name), &Verdict { task: task.order, outcome });
+    }
+    Ok(())
+}
+
+/// Deletes a bucket that has no contents, and the mark of an orphan.
+pub(super) fn remove(run: &mut Run<'_>, name: &str, row: &BucketRow) -> Result<(), Stop> {
+    let keeps_rule = !matches!(row.task(), Some(Task { kind: TaskKind::Close { keeps_limits: false }, .. }));
+    // The root keeps the quota.
+    retained::retain_if_possible(run, name, Quota::default(), keeps_rule)?;
+    run.draft.delete(Table::Catalog, place::orphan(name));
+    bucket::remove_checked(run, name, row)
+}
+
+/// Deletes a bucket that the root no longer has here, or hides it if it has contents. Returns whether it is gone.
+fn retire(run: &mut Run<'_>, name: &str, mut row: BucketRow, has_successor: bool) -> Result<bool, Stop> {
+    if refusal(bucket::ensure_deletable(&run.draft, name, &row))?.is_none() {
+        return remove(run, name, &row).map(|()| true);
+    }
+    if let Some(hosting) = &mut row.hosting {
+        hosting.state = if has_successor { ShardState::Blocking } else { ShardState::Orphaned };
+        hosting.task = None;
+    }
+    run.draft.put_row(key::bucket(name), &row);
+    run.draft.put(Table::Catalog, place::orphan(name), Bytes::new());
+    // Without its lifecycle and its rules, an orphan neither loses objects nor sends events.
+    configure::forget(run, name);
+    notify::copy_rules(run, name, &[])?;
+    Ok(false)
+}
+
+/// The verdict on a new task. `local` is this group's row of the same bucket. An accepted fork still has to be made.
+fn decide(
+    run: &Run<'_>,
+    name: &str,
+    task: &Task,
+    (local, is_blocked): (Option<&BucketRow>, bool),
+) -> Result<Outcome, ReadError> {
+    let checked = match (&task.kind, local) {
+        (TaskKind::Close { .. }, Some(row)) => bucket::ensure_deletable(&run.draft, name, row),
+        (TaskKind::Versioning(_), Some(row)) => history::ensure_no_base(name, row).map_err(Stop::from),
+        (TaskKind::Close { .. } | TaskKind::Versioning(_), None) => Ok(()),
+        // A restored root asks for a fork that was made before.
+        (TaskKind::Fork { .. }, Some(row)) => {
+            let taken = row.base().map(|base| Taken { name: base.snapshot.clone(), position: base.position });
+            return Ok(taken.map_or(Outcome::Done, Outcome::Snapshot));
+        }
+        (TaskKind::Fork { .. }, None) if is_blocked => Err(GroupRefusal::Orphaned.into()),
+        (TaskKind::Fork { source, source_created, at }, None) => {
+            let row = query::bucket(&run.draft, source)?.filter(|row| row.created == *source_created);
+            row.map_or(Err(Refusal::NoSuchBucket.into()), |_| history::ensure_forkable(run, source, at))
+        }
+    };
+    Ok(refusal(checked)?.map_or(Outcome::Done, Outcome::Refused))
+}
+
+/// The root's row, with what belongs to this group.
+fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted: Option<&TaskKind>) -> BucketRow {
+    let root_access = sent.access();
+    sent.history = None;
+    if let Some(local) = local {
+        if local.hosting.is_some_and(|hosting| hosting.root_access == root_access) {
+            sent.access_changed = local.access_changed;
+        }
+        sent.history = local.history;
+    }
+    if let Some(TaskKind::Versioning(versioning)) = accepted {
+        sent.versioning = *versioning;
+    }
+    if let Some(hosting) = &mut sent.hosting {
+        let is_closed = matches!(accepted, Some(TaskKind::Close { .. }));
+        hosting.state = if is_closed { ShardState::Closed } else { ShardState::Open };
+        (hosting.here, hosting.is_stale, hosting.root_access) = (group, false, root_access);
+    }
+    sent
+}
+
+fn install(run: &mut Run<'_>, name: &str, item: &Item, row: &BucketRow) -> Result<(), Stop> {
+    // A root that was restored from a later backup knows an orphan again.
+    if run.draft.get(Table::Catalog, &place::orphan(name))?.is_some() {
+        run.draft.delete(Table::Catalog, place::orphan(name));
+    }
+    run.draft.put_row(key::bucket(name), row);
+    let [_, copied @ .., rules] = &item.rows[..] else { return Ok(()) };
+    for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(copied) {
+        store(&mut run.draft, place, value)?;
+    }
+    let rules = if rules.0.is_empty() { RulesRow::default() } else { RulesRow::from_value(&rules.0)? };
+    notify::copy_rules(run, name, rules.current())
+}
+
+/// Separates the refusal of a check from a failed read.
+fn refusal(checked: Result<(), Stop>) -> Result<Option<Refusal>, ReadError> {
+    match checked {
+        Ok(()) => Ok(None),
+        Err(Stop::Read(error)) => Err(error),
+        Err(Stop::Refused(refusal)) => Ok(Some(refusal)),
+        Err(_) => Err(ReadError("the check of a task has no result".to_owned())),
+    }
+}

@@ -1,0 +1,141 @@
+//! `*` Tasks at the root: changes to a bucket that depend on rows which only its groups have.
+
+use core::ops::ControlFlow;
+
+use types::fact::{Fact, FactDetail, FactKind};
+use types::groups::{GroupRefusal, TASKS_MAX, Verdict};
+use types::limits::COMMAND_ROWS_MAX;
+use types::state::{ReadError, Table};
+use types::{GroupId, OrderKey, Outcome};
+
+use super::{outbox, routes};
+use crate::execute::{Run, Stop};
+use crate::groups::exchange;
+use crate::ops::{bucket, bucket_row, retained};
+use crate::query;
+use crate::rows::key::{self, groups as place};
+use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind, TaskRow};
+
+/// The most buckets that one report deletes. Each has a ledger entry.
+const DELETIONS_MAX: usize = 256;
+
+/// The groups other than the root that hold a bucket.
+pub(in crate::ops) fn remote_groups(row: &BucketRow) -> Vec<GroupId> {
+    let mut groups = row.route().map(|route| route.groups()).unwrap_or_default();
+    groups.retain(|group| *group != GroupId::ROOT);
+    groups
+}
+
+/// Begins a task for a bucket with [`remote_groups`], or returns the same task if it is pending. The caller publishes the bucket.
+pub(in crate::ops) fn begin(
+    run: &mut Run<'_>,
+    bucket: &str,
+    mut row: BucketRow,
+    kind: TaskKind,
+) -> Result<Outcome, Stop> {
+    if let Some(task) = row.task() {
+        return if task.kind == kind { Ok(Outcome::Pending(task.order)) } else { Err(GroupRefusal::Busy.into()) };
+    }
+    let tasks = all(run)?;
+    if tasks.len() >= TASKS_MAX {
+        let (oldest, _) = tasks.iter().find(|(_, task)| task.outcome.is_some()).ok_or(GroupRefusal::Busy)?;
+        run.draft.delete(Table::Catalog, place::task(*oldest));
+    }
+    let order = run.order(0);
+    let task = TaskRow { bucket: bucket.to_owned(), waiting: remote_groups(&row), outcome: None };
+    run.draft.put_row(place::task(order), &task);
+    if let Some(hosting) = &mut row.hosting {
+        if matches!(kind, TaskKind::Close { .. }) {
+            hosting.state = ShardState::Closed;
+        }
+        hosting.task = Some(Task { order, kind });
+    }
+    run.draft.put_row(key::bucket(bucket), &row);
+    Ok(Outcome::Pending(order))
+}
+
+/// Counts the verdicts of a group. Those that exceed the limits of one command are reported again.
+pub(super) fn record(run: &mut Run<'_>, group: GroupId, verdicts: &[Verdict], whole: &Fact) -> Result<(), Stop> {
+    run.facts.push(whole.clone());
+    for verdict in verdicts {
+        if run.facts.len() > DELETIONS_MAX || run.draft.changed() >= COMMAND_ROWS_MAX {
+            break;
+        }
+        let Some(mut task) = exchange::waiting_task(&run.draft, group, verdict)? else { continue };
+        let is_accepted = !matches!(verdict.outcome, Outcome::Refused(_));
+        task.waiting.retain(|other| is_accepted && *other != group);
+        if task.waiting.is_empty() {
+            task.outcome = Some(verdict.outcome.clone());
+            finish(run, &task.bucket, is_accepted, whole)?;
+        }
+        run.draft.put_row(place::task(verdict.task), &task);
+    }
+    Ok(())
+}
+
+/// Gives up a close. A group may already have forked a bucket or changed its versioning, so those tasks continue.
+pub(super) fn cancel(run: &mut Run<'_>, task: OrderKey) -> Result<(), Stop> {
+    let pending = run.draft.row::<TaskRow>(&place::task(task))?.filter(|row| row.outcome.is_none());
+    let Some(TaskRow { bucket, .. }) = pending else { return Ok(()) };
+    let row = bucket_row(&run.draft, &bucket)?;
+    if matches!(row.task(), Some(Task { kind: TaskKind::Close { .. }, .. })) {
+        run.draft.delete(Table::Catalog, place::task(task));
+        reopen(run, &bucket, row)?;
+    }
+    Ok(())
+}
+
+/// Gives up the closes of all buckets that have a shard in a group.
+pub(super) fn cancel_closes(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
+    for (order, task) in all(run)?.into_iter().filter(|(_, task)| task.outcome.is_none()) {
+        if remote_groups(&bucket_row(&run.draft, &task.bucket)?).contains(&group) {
+            cancel(run, order)?;
+        }
+    }
+    Ok(())
+}
+
+fn finish(run: &mut Run<'_>, name: &str, is_accepted: bool, whole: &Fact) -> Result<(), Stop> {
+    let mut row = bucket_row(&run.draft, name)?;
+    match (row.task().map(|task| task.kind.clone()), is_accepted) {
+        (Some(TaskKind::Close { keeps_limits }), true) => delete(run, name, &row, keeps_limits, whole),
+        // The fork may have taken the retained quota of its name.
+        (Some(TaskKind::Fork { .. }), false) => delete(run, name, &row, true, whole),
+        (Some(TaskKind::Versioning(versioning)), true) => {
+            row.versioning = versioning;
+            Ok(reopen(run, name, row)?)
+        }
+        _ => Ok(reopen(run, name, row)?),
+    }
+}
+
+/// Stores the row without its task.
+fn reopen(run: &mut Run<'_>, bucket: &str, mut row: BucketRow) -> Result<(), ReadError> {
+    if let Some(hosting) = &mut row.hosting {
+        (hosting.task, hosting.state) = (None, ShardState::Open);
+    }
+    run.draft.put_row(key::bucket(bucket), &row);
+    outbox::publish_bucket(run, bucket)
+}
+
+fn delete(run: &mut Run<'_>, name: &str, row: &BucketRow, keeps_limits: bool, whole: &Fact) -> Result<(), Stop> {
+    outbox::publish_bucket(run, name)?;
+    routes::release(run, name, row)?;
+    retained::retain_if_possible(run, name, row.quota, keeps_limits)?;
+    bucket::remove_checked(run, name, row)?;
+    let (order, bucket, key) = (run.order(run.facts.len()), name.to_owned(), String::new());
+    let detail = FactDetail::default();
+    run.facts.push(Fact { order, kind: FactKind::BucketDelete, bucket, key, detail, ..whole.clone() });
+    Ok(())
+}
+
+/// All tasks, oldest first.
+fn all(run: &Run<'_>) -> Result<Vec<(OrderKey, TaskRow)>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(&run.draft, place::ALL_TASKS, |place, value| {
+        let order = place.last_chunk().map(OrderKey::from_bytes).ok_or_else(|| key::foreign(place))?;
+        found.push((order, TaskRow::from_value(value)?));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}

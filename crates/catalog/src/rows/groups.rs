@@ -1,0 +1,307 @@
+//! The rows for several groups (`docs/formats/groups.md`).
+
+use minicbor::{Decode, Encode};
+use types::command::{PutNode, Versioning};
+use types::groups::{
+    Founding, GroupRefusal, GroupState, Location, OUTBOX_MAX, Position, Profile, Report, Route, Subject, Term, Verdict,
+};
+use types::history::Point;
+use types::identity::Rotation;
+use types::{Epoch, GroupId, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
+
+use super::{BucketRow, Row};
+
+/// What the root knows about a group (`Gg`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct GroupRow {
+    /// Its number, name and regions.
+    #[n(0)]
+    pub profile: Profile,
+    /// Its state.
+    #[n(1)]
+    pub state: GroupState,
+    /// The members that it needs to become complete.
+    #[n(2)]
+    pub size: u32,
+    /// The command that started or last restored it.
+    #[n(3)]
+    pub founded: Option<(OrderKey, Founding)>,
+    /// Its members as last reported. Empty for the root.
+    #[n(4)]
+    pub members: Vec<PutNode>,
+    /// The epoch of those members.
+    #[n(5)]
+    pub epoch: Epoch,
+    /// The highest replica number that it has reported.
+    #[n(6)]
+    pub highest: ReplicaId,
+    /// Its cluster version; 0 before its first report.
+    #[n(7)]
+    pub logic: u32,
+    /// The stage of a key rotation that all its members have applied.
+    #[n(8)]
+    pub rotation: Option<Rotation>,
+    /// Its orphaned buckets.
+    #[n(9)]
+    pub orphans: Vec<String>,
+    /// The buckets whose route names it.
+    #[n(10)]
+    pub buckets: u32,
+    /// The changes that it has to copy.
+    #[n(11)]
+    pub outbox: Outbox,
+    /// Reports with a lower [`Report::founder`] come from members that a restore has replaced.
+    #[n(12)]
+    pub fence: ReplicaId,
+}
+
+impl GroupRow {
+    /// Whether the group copies rows from the root.
+    #[must_use]
+    pub fn is_following(&self) -> bool {
+        self.profile.group != GroupId::ROOT && matches!(self.state, GroupState::Forming | GroupState::Complete)
+    }
+
+    /// Whether a report comes from this group as it is now.
+    pub(crate) fn recognizes(&self, report: &Report) -> bool {
+        let is_same = report.added.is_none_or(|added| added == self.profile.added);
+        self.is_following() && is_same && report.founder >= self.fence
+    }
+}
+
+/// The state of a group's outbox. Entries are numbered from 1.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Outbox {
+    /// The current term.
+    #[n(0)]
+    pub term: Term,
+    /// The newest entry.
+    #[n(1)]
+    pub head: u64,
+    /// The group has applied the changes of all entries up to this one.
+    #[n(2)]
+    pub confirmed: u64,
+    /// Whether it has confirmed anything in the current term.
+    #[n(3)]
+    pub is_term_confirmed: bool,
+    /// Whether the term is raised above a later one that the group reports: from a restore of the root until a confirmation.
+    #[n(4)]
+    pub may_outbid: bool,
+}
+
+impl Outbox {
+    /// The changes that the group has not confirmed.
+    #[must_use]
+    pub fn pending(&self) -> u64 {
+        self.head.saturating_sub(self.confirmed)
+    }
+
+    /// The newest entry that was overwritten, or 0.
+    #[must_use]
+    pub fn floor(&self) -> u64 {
+        self.head.saturating_sub(OUTBOX_MAX)
+    }
+}
+
+/// What a group other than the root knows about itself (`Gs`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct StandingRow {
+    /// Its number.
+    #[n(0)]
+    pub group: GroupId,
+    /// The node that started it or last restored it.
+    #[n(1)]
+    pub founder: ReplicaId,
+    /// Present after the first delivery.
+    #[n(2)]
+    pub profile: Option<Profile>,
+    /// The last command that changed its position.
+    #[n(3)]
+    pub step: OrderKey,
+    /// How much it has copied.
+    #[n(4)]
+    pub position: Position,
+    /// Whether its copied rows may lack acknowledged changes. It must not serve clients then.
+    #[n(5)]
+    pub is_stale: bool,
+}
+
+/// The route of a bucket, and the state of one group's part of it. Part of the bucket's row.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Hosting {
+    /// Where its keys are.
+    #[n(0)]
+    pub route: Route,
+    /// The group that stores this row.
+    #[n(1)]
+    pub here: GroupId,
+    /// The state of that group's shards.
+    #[n(2)]
+    pub state: ShardState,
+    /// Whether the row has yet to be copied again after a restore or a suspension.
+    #[n(3)]
+    pub is_stale: bool,
+    /// The root's unfinished task.
+    #[n(4)]
+    pub task: Option<Task>,
+    /// Outside the root: [`BucketRow::access`] of the root's row. The history of a bucket changes the local one.
+    #[n(5)]
+    pub root_access: OrderKey,
+}
+
+/// See [`Hosting::state`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+#[cbor(index_only)]
+pub enum ShardState {
+    /// They are served.
+    #[default]
+    #[n(0)]
+    Open,
+    /// They are empty, and the root is deleting the bucket.
+    #[n(1)]
+    Closed,
+    /// They have contents, but the root does not know the bucket in this group.
+    #[n(2)]
+    Orphaned,
+    /// The same, and the root has given this group another bucket of the name.
+    #[n(3)]
+    Blocking,
+}
+
+/// A change that the groups of a bucket must accept.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Task {
+    /// The root's command that began it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The change.
+    #[n(1)]
+    pub kind: TaskKind,
+}
+
+/// See [`Task`].
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum TaskKind {
+    /// Close the shards if they are empty, so that the bucket can be deleted.
+    #[n(0)]
+    Close {
+        /// Whether the quota and the placement rule outlive the bucket.
+        #[n(0)]
+        keeps_limits: bool,
+    },
+    /// Create the bucket as a fork.
+    #[n(1)]
+    Fork {
+        /// The source bucket.
+        #[n(0)]
+        source: String,
+        /// The command that created the source.
+        #[n(1)]
+        source_created: OrderKey,
+        /// The point in its history.
+        #[n(2)]
+        at: Point,
+    },
+    /// Change the versioning, unless the bucket has a base.
+    #[n(2)]
+    Versioning(#[n(0)] Versioning),
+}
+
+impl BucketRow {
+    /// Its route; `None` for a bucket of the root without a location.
+    #[must_use]
+    pub fn route(&self) -> Option<&Route> {
+        self.hosting.as_ref().map(|hosting| &hosting.route)
+    }
+
+    /// Whether the group that stores this row serves a key of the bucket, or with `None` any part of the bucket.
+    #[inline]
+    pub fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
+        self.hosting.as_ref().map_or(Ok(()), |hosting| hosting.admits(key))
+    }
+
+    /// Whether that group serves the snapshots and the history of the bucket.
+    pub fn admits_history(&self) -> Result<(), Refusal> {
+        self.ensure_unsharded()?;
+        self.admits(None)
+    }
+
+    pub(crate) fn ensure_unsharded(&self) -> Result<(), Refusal> {
+        if self.route().is_some_and(Route::is_sharded) { Err(GroupRefusal::Sharded.into()) } else { Ok(()) }
+    }
+
+    pub(crate) fn task(&self) -> Option<&Task> {
+        self.hosting.as_ref()?.task.as_ref()
+    }
+
+    pub(crate) fn shard_state(&self) -> ShardState {
+        self.hosting.as_ref().map_or(ShardState::Open, |hosting| hosting.state)
+    }
+}
+
+impl Hosting {
+    fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
+        let is_owner = || key.map_or_else(|| self.route.has(self.here), |key| self.route.owner(key) == self.here);
+        match self.state {
+            // The route of an orphan is obsolete.
+            ShardState::Orphaned => Err(Refusal::WrongGroup),
+            ShardState::Blocking => Err(GroupRefusal::Orphaned.into()),
+            _ if !is_owner() => Err(Refusal::WrongGroup),
+            _ if self.is_stale => Err(GroupRefusal::Stale.into()),
+            ShardState::Closed => Err(GroupRefusal::Closing.into()),
+            ShardState::Open => Ok(()),
+        }
+    }
+}
+
+/// Exists in the root once a group or a location was added (`Gd`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct DirectoryRow {
+    /// The last command that changed the map.
+    #[n(0)]
+    pub(crate) changed: OrderKey,
+    #[n(1)]
+    pub(crate) default_location: Option<String>,
+    #[n(2)]
+    pub(crate) s3_region: String,
+    /// The number of [`FormerOwnersRow`]s.
+    #[n(3)]
+    pub(crate) former_names: u64,
+    /// Former owners that got no row because of the limit. They count for every name.
+    #[n(4)]
+    pub(crate) former_of_any: Vec<GroupId>,
+}
+
+/// An entry of an outbox (`Go`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct OutboxRow {
+    #[n(0)]
+    pub(crate) subject: Subject,
+    #[n(1)]
+    pub(crate) at: Timestamp,
+}
+
+/// The progress of a [`Task`] (`Gt`). It outlives the task, for the node that waits for the outcome.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct TaskRow {
+    #[n(0)]
+    pub(crate) bucket: String,
+    /// The groups that have not accepted it; empty once it is finished.
+    #[n(1)]
+    pub(crate) waiting: Vec<GroupId>,
+    #[n(2)]
+    pub(crate) outcome: Option<Outcome>,
+}
+
+/// The groups that held deleted buckets of a name (`Gf`). Their ledgers may still name the objects.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct FormerOwnersRow(#[n(0)] pub(crate) Vec<GroupId>);
+
+row!(GroupRow, "group");
+row!(StandingRow, "standing");
+row!(DirectoryRow, "group directory");
+row!(OutboxRow, "outbox");
+row!(TaskRow, "task");
+row!(FormerOwnersRow, "former owners");
+row!(Location, "location");
+row!(Verdict, "verdict");

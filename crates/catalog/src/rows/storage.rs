@@ -1,0 +1,65 @@
+//! The rows of external vaults and placement rules.
+
+use bytes::Bytes;
+use minicbor::{Decode, Encode};
+use types::object::cbor_bytes;
+use types::storage::{Rule, VaultSpec, VaultState};
+
+/// The external vaults and the default placement rule (`V`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct StorageRow {
+    /// Rises with every change of a vault or of any rule.
+    #[n(0)]
+    pub generation: u64,
+    /// 0, or the timestamp at which a restored or rescued cluster left the folders of its source.
+    #[n(1)]
+    pub lineage: u64,
+    /// The key that encrypts all pieces, sealed under the cluster key; empty before the first vault.
+    #[cbor(n(2), with = "cbor_bytes")]
+    pub sealed_key: Bytes,
+    /// The vaults, oldest first.
+    #[n(3)]
+    pub vaults: Vec<VaultRow>,
+    /// The rule of buckets without one of their own. `None`: the disks of the members.
+    #[n(4)]
+    pub default: Option<Rule>,
+    /// Every code that a rule for the members has ever had, in order. Readers look for shards of these.
+    #[n(5)]
+    pub codes: Option<Vec<(u8, u8)>>,
+}
+
+impl StorageRow {
+    /// The codes that shards on the members may have.
+    #[must_use]
+    pub fn codes(&self) -> &[(u8, u8)] {
+        self.codes.as_deref().unwrap_or_default()
+    }
+
+    /// The vault of this name.
+    #[must_use]
+    pub fn vault(&self, name: &str) -> Option<&VaultRow> {
+        self.vaults.iter().find(|vault| vault.spec.name == name)
+    }
+}
+
+/// An external vault.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct VaultRow {
+    /// Its name and location.
+    #[n(0)]
+    pub spec: VaultSpec,
+    /// What the cluster may do with it.
+    #[n(1)]
+    pub state: VaultState,
+    /// The path below its URL that holds the pieces.
+    #[n(2)]
+    pub folder: String,
+}
+
+/// The placement rule of a bucket (`P`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RuleRow {
+    /// The rule.
+    #[n(0)]
+    pub rule: Rule,
+}

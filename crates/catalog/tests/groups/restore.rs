@@ -1,0 +1,112 @@
+//! Groups and roots that go back in time.
+
+use types::attributes::ObjectChange;
+
+use super::*;
+
+impl Cluster {
+    fn restore(&mut self, group: GroupId, backup: MemoryState) {
+        self.at(group).state = backup;
+        let founder = node(ReplicaId(group.first_replica().0 + 100), "eu");
+        self.done(group, GroupOp::Restored { founder: founder.member.replica });
+        if group != ROOT {
+            self.done(ROOT, found(group, founder, 2));
+        }
+    }
+}
+
+#[test]
+fn a_restored_group_serves_nothing_until_it_has_the_revocations() {
+    let mut cluster = Cluster::with_bucket("eu");
+    cluster.done(ROOT, ops::put_key("other"));
+    cluster.sync(EU);
+    let backup = cluster.state(EU).clone();
+    cluster.done(ROOT, ops::delete_key("other"));
+    cluster.sync(EU);
+    let replaced = cluster.report(EU);
+
+    cluster.restore(EU, backup);
+    assert!(cluster.has_key(EU, "other") && cluster.standing(EU).is_stale);
+    assert_eq!(cluster.refused(EU, ops::put("key", "body")), because(GroupRefusal::Stale));
+    assert_eq!(cluster.ask(&replaced), Reply::Dismissed);
+    assert_eq!(cluster.refused(ROOT, GroupOp::Confirm(replaced)), because(GroupRefusal::Replaced));
+    cluster.sync(EU);
+    assert!(!cluster.has_key(EU, "other"));
+    cluster.at(EU).written(ops::put("key", "body"));
+}
+
+#[test]
+fn an_orphan_is_hidden_and_kept_until_it_is_purged() {
+    let mut cluster = Cluster::with_bucket("eu");
+    cluster.bulk(EU, (0..1100).map(|number| ops::put(&format!("old-{number}"), "body")));
+    let (backup, now) = (cluster.state(EU).clone(), cluster.at(EU).now);
+    cluster.bulk(EU, (0..1100).map(|number| ops::delete(BUCKET, &format!("old-{number}"), None)));
+    assert_eq!(cluster.finish(ops::delete_bucket(BUCKET)), Outcome::Done);
+    cluster.at(EU).state = backup;
+    cluster.at(EU).run(history::snapshot());
+    cluster.at(EU).written(ops::put("old-0", "newer"));
+    let upload = cluster.at(EU).upload("upload");
+    cluster.at(EU).run(Op::UploadPart(ops::part("upload", upload, 1, 1, 10, now)));
+    let backup = cluster.state(EU).clone();
+
+    cluster.restore(EU, backup);
+    cluster.sync(EU);
+    assert_eq!(cluster.row(EU).orphans, [BUCKET]);
+    assert_eq!(cluster.refused(EU, ops::put("key", "body")), Refusal::WrongGroup);
+    cluster.done(ROOT, create(BUCKET, "eu"));
+    cluster.sync(EU);
+    assert_eq!(cluster.bucket(EU, BUCKET).unwrap().admits(Some("old-1")), Err(because(GroupRefusal::Orphaned)));
+
+    let purge = GroupOp::Purge(BUCKET.into());
+    assert!(
+        matches!(cluster.at(EU).run(purge.clone().into()), Outcome::Progress(progress) if progress.deleted == 1000)
+    );
+    cluster.done(EU, purge.clone());
+    cluster.sync(EU);
+    assert!(cluster.row(EU).orphans.is_empty());
+    cluster.at(EU).written(ops::put("key", "body"));
+    assert_eq!((cluster.at(EU).read("old-0"), cluster.at(EU).read("old-999")), (None, None));
+    cluster.invalid(EU, purge, "no orphaned bucket");
+}
+
+#[test]
+fn a_restored_root_with_a_slow_clock_takes_over_from_the_old_one() {
+    let mut cluster = Cluster::new();
+    let (backup, then) = (cluster.state(ROOT).clone(), cluster.at(ROOT).now);
+    let locked =
+        CreateBucket { bucket: BUCKET.into(), region: Some("eu".into()), lock: true, ..CreateBucket::default() };
+    cluster.done(ROOT, Op::CreateBucket(locked));
+    cluster.done(ROOT, ops::put_key("lost"));
+    cluster.done(ROOT, GroupOp::Resync(EU));
+    cluster.sync(EU);
+    cluster.at(EU).written(ops::put("key", "body"));
+    cluster.at(EU).run(ops::change("key", None, ObjectChange::LegalHold(true)));
+    let old_root = cluster.state(ROOT).clone();
+
+    cluster.at(ROOT).now = then;
+    cluster.restore(ROOT, backup);
+    cluster.sync(EU);
+    assert!(!cluster.has_key(EU, "lost"));
+    assert_eq!((cluster.row(EU).outbox.pending(), cluster.row(EU).orphans), (0, vec![BUCKET.to_owned()]));
+    assert_eq!(cluster.refused(EU, GroupOp::Purge(BUCKET.into())), Refusal::Locked);
+    assert_eq!(steps::reply(&old_root, &cluster.report(EU), LOGIC_VERSION).unwrap(), Reply::Superseded);
+
+    // A later backup knows the bucket, which then is served again.
+    cluster.restore(ROOT, old_root);
+    cluster.sync(EU);
+    assert!(cluster.row(EU).orphans.is_empty());
+    cluster.at(EU).written(ops::put("other", "body"));
+}
+
+#[test]
+fn a_restore_cancels_a_deletion() {
+    let mut cluster = Cluster::with_bucket("both");
+    let task = cluster.begin(ops::delete_bucket(BUCKET));
+    cluster.sync(EU);
+    let backup = cluster.state(ROOT).clone();
+    cluster.restore(ROOT, backup);
+    assert_eq!(groups::task(cluster.state(ROOT), task).unwrap(), TaskStatus::Cancelled);
+    cluster.sync_all();
+    let key = cluster.key_in(EU);
+    cluster.at(EU).written(ops::put(&key, "body"));
+}
