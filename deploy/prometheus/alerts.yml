@@ -195,6 +195,24 @@ groups:
           summary: "Events wait for the notification target {{ $labels.target }}"
           runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
 
+      - alert: EntangleGroupBehind
+        expr: max by (job, group) (entangle_group_outbox_lag_seconds and on (job, instance) entangle_ready == 1) > 60
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The group {{ $labels.group }} lacks changes to keys or bucket settings"
+          runbook_url: docs/troubleshooting.md#entanglegroupbehind
+
+      - alert: EntangleGroupCutOff
+        expr: min by (job, group) (entangle_group_root_contact_age_seconds * on (job, instance) group_left (group) entangle_group_info) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} cannot reach the root group"
+          runbook_url: docs/troubleshooting.md#entanglegroupcutoff
+
       - alert: EntangleScrubBehind
         expr: entangle_scrub_behind == 1
         for: 1h
@@ -206,8 +224,10 @@ groups:
 
       - alert: EntangleQuotaNearlyFull
         expr: |-
-          max by (job, bucket) (entangle_bucket_bytes / entangle_bucket_quota_bytes) > 0.9
-            or max by (job, bucket) (entangle_bucket_objects / entangle_bucket_quota_objects) > 0.9
+          sum by (job, bucket) (max by (job, bucket, group) (entangle_bucket_bytes * on (job, instance) group_left (group) entangle_group_info))
+            / max by (job, bucket) (entangle_bucket_quota_bytes) > 0.9
+            or sum by (job, bucket) (max by (job, bucket, group) (entangle_bucket_objects * on (job, instance) group_left (group) entangle_group_info))
+            / max by (job, bucket) (entangle_bucket_quota_objects) > 0.9
         for: 15m
         labels:
           severity: warning

@@ -330,6 +330,41 @@ tests:
               summary: Events wait for the notification target bad
               runbook_url: docs/troubleshooting.md#entanglenotificationsbehind
 
+  - name: EntangleGroupBehind
+    interval: 1m
+    input_series:
+      - { series: 'entangle_ready{job="e",instance="a"}', values: 1+0x90 }
+      - { series: 'entangle_ready{job="e",instance="cut-off"}', values: 0+0x90 }
+      - { series: 'entangle_group_outbox_lag_seconds{job="e",instance="a",group="bad"}', values: 0+60x90 }
+      - { series: 'entangle_group_outbox_lag_seconds{job="e",instance="a",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_group_outbox_lag_seconds{job="e",instance="cut-off",group="good"}', values: 0+60x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupBehind
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: e, group: bad }
+            exp_annotations:
+              summary: The group bad lacks changes to keys or bucket settings
+              runbook_url: docs/troubleshooting.md#entanglegroupbehind
+
+  - name: EntangleGroupCutOff
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_info{job="e",instance="a",group="bad"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{job="e",instance="b",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{job="e",instance="c",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_group_root_contact_age_seconds{job="e",instance="a"}', values: 0+60x90 }
+      - { series: 'entangle_group_root_contact_age_seconds{job="e",instance="b"}', values: 0+60x90 }
+      - { series: 'entangle_group_root_contact_age_seconds{job="e",instance="c"}', values: 1+0x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupCutOff
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, group: bad }
+            exp_annotations:
+              summary: The group bad cannot reach the root group
+              runbook_url: docs/troubleshooting.md#entanglegroupcutoff
+
   - name: EntangleScrubBehind
     interval: 1m
     input_series:
@@ -347,10 +382,16 @@ tests:
   - name: EntangleQuotaNearlyFull
     interval: 1m
     input_series:
-      - { series: 'entangle_bucket_bytes{instance="bad",bucket="logs"}', values: 95+0x90 }
-      - { series: 'entangle_bucket_quota_bytes{instance="bad",bucket="logs"}', values: 100+0x90 }
-      - { series: 'entangle_bucket_bytes{instance="good",bucket="photos"}', values: 85+0x90 }
-      - { series: 'entangle_bucket_quota_bytes{instance="good",bucket="photos"}', values: 100+0x90 }
+      - { series: 'entangle_group_info{instance="a1",group="a"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{instance="a2",group="a"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{instance="b1",group="b"}', values: 1+0x90 }
+      # The shards of a bucket add up, and the members of a group do not.
+      - { series: 'entangle_bucket_bytes{instance="a1",bucket="logs"}', values: 50+0x90 }
+      - { series: 'entangle_bucket_bytes{instance="b1",bucket="logs"}', values: 45+0x90 }
+      - { series: 'entangle_bucket_quota_bytes{instance="a1",bucket="logs"}', values: 100+0x90 }
+      - { series: 'entangle_bucket_bytes{instance="a1",bucket="photos"}', values: 85+0x90 }
+      - { series: 'entangle_bucket_bytes{instance="a2",bucket="photos"}', values: 85+0x90 }
+      - { series: 'entangle_bucket_quota_bytes{instance="a1",bucket="photos"}', values: 100+0x90 }
     alert_rule_test:
       - alertname: EntangleQuotaNearlyFull
         eval_time: 90m

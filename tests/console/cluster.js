@@ -46,6 +46,20 @@ export class Cluster {
     return node;
   }
 
+  /** Adds a group of one member. */
+  async addGroup(name, region) {
+    const { tokens } = await this.run("group", "add", name, "--regions", region, "--members", "1");
+    return this.joinGroup(name, region, tokens[0].token);
+  }
+
+  /** Starts the only member of a group, and waits until the group can get buckets. */
+  async joinGroup(name, region, token) {
+    const node = await this.serve(name, "--region", region, "--mesh", await freeUdpAddress(), "--join", token);
+    const state = async () => (await this.native("GET", "groups")).groups.find((group) => group.name === name).state;
+    await expect.poll(state).toBe("active");
+    return node;
+  }
+
   async gateway() {
     const { token } = await this.native("POST", "tokens", { role: "gateway" });
     return this.spawn("gateway", "--join", token, "--s3", ANY, "--admin", ANY);

@@ -30,7 +30,7 @@ test("promtool accepts the rules, and each has a test that fires it and an entry
   );
 });
 
-test.describe("a Prometheus that scrapes three members and a gateway", () => {
+test.describe("a Prometheus that scrapes three members, a second group and a gateway", () => {
   let cluster, address, gateway;
   const api = async (route, parameters) => {
     const response = await (await fetch(`http://${address}/api/v1/${route}?${new URLSearchParams(parameters)}`)).json();
@@ -44,6 +44,7 @@ test.describe("a Prometheus that scrapes three members and a gateway", () => {
   test.beforeAll(async () => {
     cluster = new Cluster();
     await cluster.start(["us-east", "eu-west", "ap-north"]);
+    await cluster.addGroup("second", "eu-west");
     gateway = await cluster.gateway();
     await cluster.request("PUT", "/data");
     await cluster.native("PUT", "quotas/data", { bytes: 1e12, objects: 1e6 });
@@ -75,7 +76,7 @@ test.describe("a Prometheus that scrapes three members and a gateway", () => {
       "--log.level=error",
     ];
     cluster.adopt(spawn("prometheus", flags, { cwd: cluster.directory, stdio: "inherit" }));
-    await expect(async () => expect(await query("up == 1")).toHaveLength(4)).toPass();
+    await expect(async () => expect(await query("up == 1")).toHaveLength(5)).toPass();
   });
 
   test("every query of the dashboard returns data", async () => {

@@ -3,11 +3,25 @@
 const TOKEN = "entangle-csrf-token";
 /** A read that takes longer counts as failed. Changes have no limit: adding a member can take minutes. */
 const READ_TIMEOUT_MS = 20_000;
+/** The native routes that describe or change one group. The others span the cluster, or follow their bucket. */
+const OF_ONE_GROUP = /^(status|activity|members|tokens$|storage|scrub|autopilot|zones|checkpoint|policy|log)/;
 // DOMParser needs a Trusted Types policy even for XML. No other code can use or create one.
 const xmlPolicy = globalThis.trustedTypes?.createPolicy("s3-xml", { createHTML: (text) => text });
 
 /** @typedef {Record<string, string | number | null | undefined>} Query */
 /** @typedef {{ body?: string, headers?: Record<string, string>, signal?: AbortSignal, stream?: boolean }} Options */
+
+/** The group that the user has chosen to look at; empty for that of this node. */
+export const chosen = { group: "" };
+
+/**
+ * @param {string} route
+ * @param {string | number} [group] Instead of the chosen group; empty to let the node decide.
+ * @returns {Record<string, string>}
+ */
+function groupHeader(route, group = OF_ONE_GROUP.test(route) ? chosen.group : "") {
+  return group ? { "x-entangle-group": String(group) } : {};
+}
 
 /** An S3 error, or the status 0 if no response came. */
 export class ApiError extends Error {
@@ -107,26 +121,30 @@ export function encode(text) {
  * @param {string} route
  * @param {unknown} [body]
  * @param {AbortSignal} [signal]
+ * @param {string | number} [group] See `groupHeader`.
  * @returns {Promise<T>}
  */
-export async function native(method, route, body, signal) {
-  const text = await (await request(method, `/_entangle/v1/${route}`, { body: JSON.stringify(body), signal })).text();
-  return JSON.parse(text || "null");
+export async function native(method, route, body, signal, group) {
+  const options = { body: JSON.stringify(body), headers: groupHeader(route, group), signal };
+  return JSON.parse((await (await request(method, `/_entangle/v1/${route}`, options)).text()) || "null");
 }
 
 /**
  * @template T
  * @param {string} route
  * @param {AbortSignal} [signal]
+ * @param {string | number} [group] See `groupHeader`.
  * @returns {Promise<T>}
  */
-export const get = (route, signal) => native("GET", route, undefined, signal);
+export const get = (route, signal, group) => native("GET", route, undefined, signal, group);
 
 /**
  * @param {string} route
  * @param {AbortSignal} [signal]
+ * @param {string | number} [group] See `groupHeader`.
  */
-export const getText = async (route, signal) => (await request("GET", `/_entangle/v1/${route}`, { signal })).text();
+export const getText = async (route, signal, group) =>
+  (await request("GET", `/_entangle/v1/${route}`, { headers: groupHeader(route, group), signal })).text();
 
 /** @returns {Promise<Session | { principal: null, may_sign_in: boolean }>} */
 export const readSession = async () => (await send("GET", "session")).json();
@@ -155,11 +173,15 @@ export const presign = async (link) => (await send("POST", "share", { body: JSON
 
 /**
  * @param {string} receipt
- * @param {string} [policy] Instead of the node's own.
+ * @param {string} [policy] Instead of the current one of the receipt's group.
  * @returns {Promise<Verdict>}
  */
-export const verify = async (receipt, policy) =>
-  (await send("POST", "verify", { body: JSON.stringify({ receipt, policy }) })).json();
+export async function verify(receipt, policy) {
+  /** @type {Verdict} */
+  const verdict = await (await send("POST", "verify", { body: JSON.stringify({ receipt, policy }) })).json();
+  if (verdict.verified || !verdict.group || policy) return verdict;
+  return verify(receipt, await getText("policy", undefined, verdict.group));
+}
 
 /**
  * The URL of a download. Its ticket stands in for the token header, which a link cannot send.

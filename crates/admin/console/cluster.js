@@ -1,13 +1,15 @@
 // The status of the node, polled once for all pages, and what it means for the cluster.
 
-import { ApiError, get, repeat, unreachable } from "./api.js";
-import { bytes, counted, offset } from "./format.js";
+import { ApiError, chosen, get, repeat, unreachable } from "./api.js";
+import { bytes, counted, duration, offset } from "./format.js";
 
 const POLL_MS = 2000;
 const ACTIVITY_POLL_MS = 3000;
 /** Clocks that differ by more may keep a member from writing. */
 const CLOCK_OFFSET_MS_MAX = 500;
 const TARGET_LAG_MS_MAX = 60_000;
+/** A change that has waited longer for a group, or a longer silence of the root, is a problem. */
+export const GROUP_LAG_MS_MAX = 30_000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
@@ -31,6 +33,16 @@ export const activity = { members: [] };
 export const isFull = (report) => report.disk_free < report.disk_reserve;
 
 /**
+ * Makes the pages about members, storage and the ledger show another group.
+ * @param {string} group Empty for that of this node.
+ */
+export function chooseGroup(group) {
+  chosen.group = group;
+  activity.members = [];
+  dispatchEvent(new Event("groupchosen"));
+}
+
+/**
  * @param {AbortSignal} signal
  * @param {() => void} changed Called after each poll.
  */
@@ -39,12 +51,13 @@ export function watchStatus(signal, changed) {
     /** @type {Promise<Status>} */ (get("status", AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]))).catch(
       (error) => Promise.reject(error instanceof ApiError ? error : unreachable()),
     );
-  latest = read();
-  latest.then(changed, changed);
+  const restart = () => void (latest = read()).then(changed, changed);
+  restart();
+  addEventListener("groupchosen", restart, { signal });
   void repeat(POLL_MS, signal, async () => {
-    const next = read();
+    const [group, next] = [chosen.group, read()];
     await next.catch(() => {});
-    latest = next;
+    if (group === chosen.group) latest = next;
     if (!signal.aborted) changed();
   });
   // This has its own loop, because a member that has just died delays it.
@@ -190,6 +203,18 @@ export function problemsOf(status) {
     if (trouble) add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`);
     else if (lag_ms > TARGET_LAG_MS_MAX)
       add("warn", `The notification target ${name} is behind`, "Check whether it keeps up, under Events.");
+  }
+  const silence_ms = status.groups?.root_contact_age_ms ?? 0;
+  if (silence_ms > GROUP_LAG_MS_MAX) {
+    const advice = "Its keys and bucket settings may be out of date. Check the root's members, and the network.";
+    add("warn", `This group has not heard from the root group for ${duration(silence_ms / 1000)}`, advice);
+  }
+  for (const { group, pending_changes, lag_ms, orphans } of status.groups?.outboxes ?? []) {
+    if (lag_ms > GROUP_LAG_MS_MAX) {
+      const advice = "It may still accept revoked keys. Check its members, and their network path to the root.";
+      add("warn", `The group ${group.name} has not confirmed ${counted(pending_changes, "change")}`, advice);
+    }
+    if (orphans) add("warn", `The group ${group.name} holds ${counted(orphans, "orphaned bucket")}`, "See Groups.");
   }
   for (const witness of status.witnesses) {
     if (witness.contradicted)

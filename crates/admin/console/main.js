@@ -1,12 +1,14 @@
 // The entry point: signs in, draws the frame around the pages, and shows the page that the address names.
 
-import { readSession, signOut } from "./api.js";
-import { status, verdictOf, watchStatus } from "./cluster.js";
+import { chosen, readSession, signOut } from "./api.js";
+import { chooseGroup, status, verdictOf, watchStatus } from "./cluster.js";
+import { select } from "./dialogs.js";
 import { fill, h, patch } from "./dom.js";
 import { icon } from "./icons.js";
 import { accessPage } from "./pages/access.js";
 import { autopilotPage } from "./pages/autopilot.js";
 import { bucketsPage } from "./pages/buckets.js";
+import { groupsPage } from "./pages/groups.js";
 import { membersPage } from "./pages/members.js";
 import { overviewPage } from "./pages/overview.js";
 import { proofsPage } from "./pages/proofs.js";
@@ -29,6 +31,7 @@ const PAGES = [
   { path: "proofs", title: "Proofs", symbol: "proof", draw: proofsPage },
   { path: "autopilot", title: "Autopilot", symbol: "autopilot", needs: "admin", draw: autopilotPage },
   { path: "members", title: "Members", symbol: "members", needs: "monitor", draw: membersPage },
+  { path: "groups", title: "Groups", symbol: "groups", needs: "monitor", draw: groupsPage },
   { path: "storage", title: "Storage", symbol: "vault", needs: "monitor", draw: storagePage },
   { path: "events", title: "Events", symbol: "bell", needs: "monitor", draw: targetsPage },
   { path: "access", title: "Access", symbol: "key", draw: accessPage },
@@ -62,11 +65,13 @@ function enter(session) {
     h("nav", { "aria-label": "Main" }),
     h("div", { class: "health", role: "status" }),
   ];
+  const chooser = h("div", "group-choice");
   let visit = new AbortController();
 
   /** @type {(message: string | undefined, farewell?: () => Promise<void>) => Promise<void>} */
   const leave = async (message, farewell) => {
     lifetime.abort();
+    chooseGroup("");
     clearUploads();
     closeDialogs();
     await farewell?.();
@@ -95,7 +100,7 @@ function enter(session) {
     focusPage();
   };
 
-  if (session.monitor) watchStatus(signal, () => void drawHealth(health));
+  if (session.monitor) watchStatus(signal, () => void Promise.all([drawHealth(health), drawChooser(chooser)]));
   const account = h(
     "div",
     "account",
@@ -109,9 +114,10 @@ function enter(session) {
     button("Sign out", () => leave(undefined, signOut), { icon: "leave", style: "quiet" }),
   );
   const skip = button("Skip to content", focusPage, { style: "skip" });
-  fill(app, h("div", "frame", h("header", "", skip, brand(), nav, uploadPanel, health, account), main));
+  fill(app, h("div", "frame", h("header", "", skip, brand(), chooser, nav, uploadPanel, health, account), main));
   addEventListener("hashchange", navigate, { signal });
   addEventListener("reload", draw, { signal });
+  addEventListener("groupchosen", draw, { signal });
   addEventListener("signedout", () => leave("Your session has ended. Sign in again."), { signal });
   draw();
 }
@@ -123,6 +129,26 @@ async function drawHealth(element) {
     () => /** @type {const} */ ({ tone: "bad", word: "No response" }),
   );
   patch(element, h("a", { href: href("overview") }, badge(tone, word)));
+}
+
+/**
+ * In a cluster of several groups, lets the user choose the one that the pages show. It stays while a group does not respond.
+ * @param {Element} element
+ */
+async function drawChooser(element) {
+  const now = await status().catch(() => undefined);
+  const menu = element.querySelector("select");
+  if (!now) return void (menu && chosen.group && (menu.value = chosen.group));
+  if (!now.groups) return fill(element);
+  const names = now.groups.known.map(({ name }) => name);
+  if (menu && [...menu.options].map(({ value }) => value).join() === names.join()) {
+    menu.value = chosen.group || now.groups.name;
+    return;
+  }
+  const onchange = () => chooseGroup(created.value);
+  const options = names.map((name) => /** @type {[string, string]} */ ([name, `Group ${name}`]));
+  const created = select({ "aria-label": "Group to show", onchange }, options, chosen.group || now.groups.name);
+  fill(element, created);
 }
 
 /** @param {boolean} exists */

@@ -127,6 +127,12 @@ interface Status {
   }[];
   health: Health;
   targets?: Target[];
+  groups?: {
+    name: string;
+    known: GroupName[];
+    root_contact_age_ms: number | null;
+    outboxes: { group: GroupName; pending_changes: number; lag_ms: number; orphans: number }[];
+  };
   mesh?: {
     certificate_days_left: number;
     topology: { nodes: MeshNode[] };
@@ -174,6 +180,43 @@ interface Usage {
   quota: { bytes: number | null; objects: number | null };
   public?: { list: boolean; read: boolean; write: boolean };
   inline_limit?: number | null;
+  location?: string;
+  shards?: { group: GroupName }[];
+}
+
+interface GroupName {
+  id: number;
+  name: string;
+}
+
+interface GroupNames {
+  groups: GroupName[];
+  waiting: GroupName[];
+  locations: string[];
+  default_location: string | null;
+}
+
+interface Group extends GroupName {
+  regions: string[];
+  state: string;
+  members: { replica: number }[];
+  size: number | null;
+  buckets: number | null;
+  pending_changes: number | null;
+  lag_ms: number | null;
+  orphans: string[];
+  health: { ready: boolean; reachable: number } | null;
+  trouble: string | null;
+}
+
+interface BucketLocation {
+  name: string;
+  groups: GroupName[];
+  regions: string[];
+  shards: number;
+  strict: boolean;
+  default: boolean;
+  buckets: number;
 }
 
 type HistoryPoint = { snapshot: string } | { time_ms: number };
@@ -344,7 +387,7 @@ interface Proven {
   predecessor: string | null;
 }
 
-type Verdict = Proven | { verified: false; reason: string };
+type Verdict = Proven | { verified: false; reason: string; group?: number };
 
 /** An object, a version or a delete marker in a listing. */
 interface Listed {

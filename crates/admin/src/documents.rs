@@ -13,7 +13,7 @@ macro_rules! convert {
     }};
 }
 
-/// The status without `member_health` and `mesh`, which do not come from [`node::NodeStatus`].
+/// The status without `groups`, `member_health` and `mesh`, which do not come from [`node::NodeStatus`].
 pub(crate) fn status(node: node::NodeStatus) -> status::Status {
     let node::NodeStatus {
         version,
@@ -70,6 +70,7 @@ pub(crate) fn status(node: node::NodeStatus) -> status::Status {
         watchers,
         health: Some(self::health(health)),
         counters: self::counters(counters),
+        groups: None,
         member_health: None,
         targets: None,
         mesh: None,

@@ -5,6 +5,7 @@
 
 mod console;
 mod documents;
+mod groups;
 pub mod limits;
 mod metrics;
 mod native;

@@ -26,3 +26,7 @@ pub const WATCH_RETRY: Duration = Duration::from_secs(1);
 pub const IDENTITY_REQUEST_LEN_MAX: usize = 256 * 1024;
 /// Keys in one page of the differences between two snapshots.
 pub const DIFF_PAGE_KEYS_MAX: usize = 1000;
+/// Time that a route waits for another group's part of its response.
+pub const GROUP_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Commands that one request spends on deleting an orphaned bucket.
+pub const PURGE_STEPS_MAX: usize = 32;

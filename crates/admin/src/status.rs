@@ -7,7 +7,7 @@ use api::mesh::Mesh;
 use api::status::Status;
 use node::Node;
 
-use crate::documents;
+use crate::{documents, groups};
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
 #[derive(Clone)]
@@ -40,7 +40,8 @@ impl fmt::Debug for LinksReport {
 /// The status of a node, with its links if it belongs to a cluster.
 pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Status {
     let targets = events::targets::list(node).ok().filter(|targets| !targets.is_empty());
-    Status { mesh: links.map(LinksReport::read), targets, ..documents::status(node.status()) }
+    let status = documents::status(node.status());
+    Status { mesh: links.map(LinksReport::read), targets, groups: groups::status(node, status.started_ms), ..status }
 }
 
 /// Like [`of`], and also asks every member for its health.

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::groups::GroupName;
+
 /// The response of `GET usage`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Usage {
@@ -9,6 +11,9 @@ pub struct Usage {
     pub buckets: Vec<Bucket>,
     /// The quotas of deleted buckets, for callers with the monitor right. Since 0.3.0.
     pub retained_quotas: Option<Vec<RetainedQuota>>,
+    /// The groups that did not respond; absent if all did. Without the root group, buckets may be missing too. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_groups: Option<Vec<GroupName>>,
 }
 
 /// The quota that the next bucket of a name gets.
@@ -27,9 +32,9 @@ pub struct Bucket {
     pub name: String,
     /// When it was created; 0 for the retained quota of a deleted bucket.
     pub created_ms: u64,
-    /// Its objects; `null` while the node is counting.
+    /// Its objects; `null` while a node is counting, or one of its groups does not respond.
     pub objects: Option<u64>,
-    /// Their bytes; `null` while the node is counting.
+    /// Their bytes; `null` likewise.
     pub bytes: Option<u64>,
     /// Bytes that only its snapshots and its window hold; `null` while the node is counting. Since 0.3.0.
     pub retained_bytes: Option<u64>,
@@ -39,6 +44,25 @@ pub struct Bucket {
     pub public: Option<Public>,
     /// The bytes up to which new objects are stored on every member; `null` is the default of 128 KiB. Since 0.3.0.
     pub inline_limit: Option<u32>,
+    /// The location in which it was created; absent if it has none. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The groups that hold it; absent for a bucket without a location, which is in the root group. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shards: Option<Vec<Shard>>,
+}
+
+/// The part of a bucket that one group holds. The counts are `null` if that group has not reported them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Shard {
+    /// The group.
+    pub group: GroupName,
+    /// Its objects.
+    pub objects: Option<u64>,
+    /// Their bytes.
+    pub bytes: Option<u64>,
+    /// Bytes that only snapshots and the window hold.
+    pub retained_bytes: Option<u64>,
 }
 
 /// What anonymous clients may do with at least some of a bucket's objects. The ACLs of single objects do not count.

@@ -150,6 +150,9 @@ pub struct TokenRequest {
     /// The `host:port` that its holder contacts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// The number of the group that a node joins. The default is the group of the responding node. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
 }
 
 /// What a token is for.
@@ -178,6 +181,8 @@ pub struct Token {
     pub addresses: Vec<String>,
     /// When it expires; `null` if it does not.
     pub expires_s: Option<u64>,
+    /// The group that it belongs to. Since 0.3.0.
+    pub group: Option<u32>,
 }
 
 /// The response of `DELETE tokens/ID`.

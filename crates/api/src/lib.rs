@@ -21,6 +21,7 @@ pub mod check;
 pub mod cluster;
 pub mod disks;
 pub mod gateway;
+pub mod groups;
 pub mod identity;
 pub mod import;
 pub mod mesh;

@@ -119,6 +119,10 @@ pub struct Erasure {
     pub entries: Option<u64>,
     /// The progress of each member.
     pub members: Vec<ErasureProgress>,
+    /// In the response of `POST erasures`: the erasures in other groups whose ledgers can name the object. Each has its own
+    /// progress, and all must become final. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub others: Option<Vec<String>>,
 }
 
 /// The progress of an erasure at one member.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::autopilot::AutopilotStatus;
+use crate::groups::GroupStatus;
 use crate::mesh::Mesh;
 use crate::storage::Health;
 use crate::targets::Target;
@@ -20,6 +21,9 @@ pub struct Status {
     pub cluster: String,
     /// The consensus group.
     pub group: u32,
+    /// The node's view of the other groups; absent in a cluster of one group. Since 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups: Option<GroupStatus>,
     /// The newest epoch that the node knows.
     pub epoch: u32,
     /// The members of that epoch.

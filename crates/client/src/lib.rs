@@ -12,6 +12,7 @@ mod credentials;
 mod encoding;
 mod endpoint;
 mod error;
+mod groups;
 mod native;
 mod operate;
 mod request;

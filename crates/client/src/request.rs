@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::groups::GROUP_HEADER;
 use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::connection::{Connection, Pool};
 use crate::encoding::{encode_path, encode_query};
+use crate::native::ROOT;
 use crate::sign::{Target, UNSIGNED_PAYLOAD, sha256_hex};
 use crate::{Credentials, Endpoint, Error, Refused, SignTime, Signer, tls};
 
@@ -115,6 +117,8 @@ impl Request {
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// See [`Client::for_group`].
+    group: Option<HeaderValue>,
 }
 
 struct Inner {
@@ -133,7 +137,22 @@ impl Client {
         let mut session_token = token.transpose().map_err(|error| Error::Malformed(error.to_string()))?;
         session_token.iter_mut().for_each(|token| token.set_sensitive(true));
         let signer = credentials.map(|credentials| Mutex::new(Signer::new(credentials, region)));
-        Ok(Self { inner: Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, session_token, timeout }) })
+        let inner = Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, session_token, timeout });
+        Ok(Self { inner, group: None })
+    }
+
+    /// A client on the same connections whose native requests the node passes to the group with this name or number.
+    /// S3 requests always go to the group that holds the bucket.
+    pub fn for_group(&self, group: &str) -> Result<Self, Error> {
+        let value = HeaderValue::from_str(group).ok().filter(|value| !value.is_empty() && value.to_str().is_ok());
+        let value = value.ok_or_else(|| Error::Malformed(format!("{group:?} is not the name of a group")))?;
+        Ok(Self { inner: Arc::clone(&self.inner), group: Some(value) })
+    }
+
+    /// The group that [`Client::for_group`] has chosen.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        self.group.as_ref()?.to_str().ok()
     }
 
     /// Where the node is.
@@ -188,6 +207,9 @@ impl Client {
         headers.insert(HOST, host);
         if let Some(token) = &self.inner.session_token {
             headers.insert("x-amz-security-token", token.clone());
+        }
+        if let Some(group) = self.group.as_ref().filter(|_| path.starts_with(ROOT)) {
+            headers.entry(GROUP_HEADER).or_insert_with(|| group.clone());
         }
         if let Some(signer) = &self.inner.signer {
             let signed = match payload {

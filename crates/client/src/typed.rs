@@ -29,7 +29,7 @@ use crate::{Client, Error, Request};
 /// The typed methods of a [`Client`]. A response that lacks a required field is an [`Error::Unexpected`].
 #[derive(Clone, Copy)]
 pub struct Api<'a> {
-    client: &'a Client,
+    pub(crate) client: &'a Client,
 }
 
 /// A response as its type, to which it dereferences, and as the JSON that the node sent.
@@ -364,7 +364,7 @@ impl Api<'_> {
         self.call(with_body(native(method, route), body)?).await
     }
 
-    async fn call<T: DeserializeOwned>(self, request: Request) -> Result<Parsed<T>, Error> {
+    pub(crate) async fn call<T: DeserializeOwned>(self, request: Request) -> Result<Parsed<T>, Error> {
         Parsed::from_json(self.client.json(request).await?)
     }
 }

@@ -9,6 +9,7 @@ mod disks;
 mod erase;
 mod evidence;
 mod gateway;
+mod groups;
 mod identity;
 mod import;
 mod mesh;
@@ -26,7 +27,7 @@ use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
 pub(crate) use self::import::{CompareMode, ImportArgs};
-pub(crate) use backup::{BackupArgs, BucketRestoreArgs, RepositoryArgs, RestoreArgs};
+pub(crate) use backup::{BackupArgs, BucketRestoreArgs, GroupRepositoryArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
@@ -37,6 +38,9 @@ pub(crate) use disks::{DiskArgs, DiskCommand};
 pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
+pub(crate) use groups::{
+    BucketCreateArgs, GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupTokenArgs, LocationCommand, TokenArgs,
+};
 pub(crate) use identity::{
     BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,
     KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
@@ -80,6 +84,12 @@ pub(crate) enum Command {
     /// Create a cluster and manage its members
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Add groups of nodes, which give a cluster more capacity or keep buckets in a region
+    #[command(subcommand)]
+    Group(GroupCommand),
+    /// Manage the locations that buckets can be created in
+    #[command(subcommand)]
+    Location(LocationCommand),
     /// Show node status and peer link health
     Status(StatusArgs),
     /// Read every copy of large objects now, repair what can be repaired, and name lost objects
@@ -127,7 +137,7 @@ pub(crate) enum Command {
     /// Manage roles, which give temporary credentials
     #[command(subcommand)]
     Roles(RolesCommand),
-    /// Show usage, and set quotas and placement
+    /// Create buckets, show their usage, and set quotas and placement
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Take snapshots of a bucket, roll it back, fork it, and prove what it held
@@ -183,6 +193,9 @@ pub(crate) struct RemoteArgs {
     /// CA certificate (PEM) to trust for HTTPS instead of the system's [env: ENTANGLE_CA, AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
+    /// Name or number of the group to administer; the node passes the requests on
+    #[arg(long, value_name = "NAME")]
+    pub(crate) group: Option<String>,
 }
 
 /// `entangle status`
@@ -249,16 +262,16 @@ pub(crate) struct ReceiptVerifyArgs {
 /// Whom to trust.
 #[derive(Args, Debug, Default)]
 pub(crate) struct PolicyArgs {
-    /// Policy file with the cluster's public keys and quorum [env: ENTANGLE_POLICY] [default:
-    /// entangle-data-keys/policy]
-    #[arg(long, value_name = "FILE")]
+    /// Policy file with the cluster's public keys and quorum, or a directory with one for each group [env:
+    /// ENTANGLE_POLICY] [default: entangle-data-keys/policy]
+    #[arg(long, value_name = "PATH")]
     pub(crate) policy: Option<PathBuf>,
 }
 
 /// `entangle ledger …`
 #[derive(Subcommand, Debug)]
 pub(crate) enum LedgerCommand {
-    /// Verify the whole ledger of a running node or a stopped data directory
+    /// Verify the whole ledger of every group of a running cluster, or a stopped data directory
     Verify(LedgerVerifyArgs),
     /// List who wrote what, oldest first
     Log(LedgerLogArgs),
@@ -297,8 +310,12 @@ pub(crate) struct LedgerPolicyArgs {
     /// Write the policy to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
-    /// Derive the policy from this trusted earlier one, verifying every membership change since
-    #[arg(long, value_name = "FILE")]
+    /// Write the policy of every group to a file in this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "out")]
+    pub(crate) out_dir: Option<PathBuf>,
+    /// Derive the policy from this trusted earlier one, the root's, or a directory of them, verifying every membership
+    /// change since
+    #[arg(long, value_name = "PATH")]
     pub(crate) from: Option<PathBuf>,
     /// Make the policy require this many witness cosignatures
     #[arg(long, value_name = "COUNT")]

@@ -3,8 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(crate) use api::groups::GroupName;
 use client::{Api, Client, Credentials, Endpoint, Error, Options};
 use server::credentials;
+use types::GroupId;
+use types::groups::ROOT_NAME;
 
 use crate::cli::RemoteArgs;
 use crate::exit::{Exit, Failure};
@@ -52,7 +55,71 @@ impl Remote {
         let client = Client::new(options).map_err(|error| {
             Failure::failed(format!("{error}; name a PEM file with the certificate of the node in --ca"))
         })?;
-        Ok(Self { client, origin, ca_given })
+        let chosen = args.group.as_deref().map(|group| client.for_group(group)).transpose();
+        let chosen =
+            chosen.map_err(|_| Failure::usage("--group takes a name or a number from `entangle group list`"))?;
+        Ok(Self { client: chosen.unwrap_or(client), origin, ca_given })
+    }
+
+    /// The same connection, with native requests going to one group.
+    pub(crate) fn for_group(&self, id: u32) -> Result<Self, Failure> {
+        let client = self.client.for_group(&id.to_string()).map_err(|error| self.failure(&error))?;
+        Ok(Self { client, origin: self.origin.clone(), ca_given: self.ca_given })
+    }
+
+    /// The groups that a command for the whole cluster visits: the chosen one, or else all that have a node, by number.
+    pub(crate) async fn groups(&self) -> Result<Vec<GroupName>, Failure> {
+        match self.client.group() {
+            Some(chosen) => Ok(vec![self.group_named(chosen).await?]),
+            None => Ok(self.group_names().await?.0),
+        }
+    }
+
+    /// Like [`Remote::groups`], but only the groups that hold a bucket.
+    pub(crate) async fn groups_of(&self, bucket: &str) -> Result<Vec<GroupName>, Failure> {
+        if self.client.group().is_some() {
+            return self.groups().await;
+        }
+        match self.client.api().bucket_groups(bucket).await {
+            Err(error) if is_unknown_route(&error) => Ok(vec![root()]),
+            found => Ok(found.map_err(|error| self.failure(&error))?.into_inner().groups),
+        }
+    }
+
+    /// The group with this name or number, even if it has no node yet.
+    pub(crate) async fn group_named(&self, text: &str) -> Result<GroupName, Failure> {
+        let (started, waiting) = self.group_names().await?;
+        let found = started.into_iter().chain(waiting).find(|group| group.name == text || text.parse() == Ok(group.id));
+        found.ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("the cluster has no group {text:?}; `entangle group list` shows them"))
+        })
+    }
+
+    /// Refuses a name that is not a location. A cluster without locations accepts every `LocationConstraint`, and ignores it.
+    pub(crate) async fn expect_location(&self, name: &str) -> Result<(), Failure> {
+        let locations = match self.client.api().group_names().await {
+            Err(error) if is_unknown_route(&error) => Vec::new(),
+            names => names.map_err(|error| self.failure(&error))?.into_inner().locations,
+        };
+        if locations.iter().any(|location| location == name) {
+            return Ok(());
+        }
+        let sentence = format!("the cluster has no location {name:?}; `entangle location list` shows them");
+        Err(Failure::new(Exit::NotFound, sentence))
+    }
+
+    /// The groups that have a node, and those that wait for their first.
+    async fn group_names(&self) -> Result<(Vec<GroupName>, Vec<GroupName>), Failure> {
+        match self.client.api().group_names().await.map(client::Parsed::into_inner) {
+            Ok(names) => Ok((names.groups, names.waiting)),
+            Err(error) if is_unknown_route(&error) => Ok((vec![root()], Vec::new())),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
+    /// Whether the requests go unsigned.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.origin.is_none()
     }
 
     /// Calls a typed route, as in `remote.request(|api| api.status())`, and explains an error to the user.
@@ -119,12 +186,23 @@ impl Remote {
                 "the node refuses {asked_by} ({message}); the key may lack the right for this request; to use another \
                  key, {advice}"
             )),
-            (404, "NoSuchNode") => Failure::new(Exit::NotFound, format!("{message} (NoSuchNode)")),
+            (404, code @ ("NoSuchNode" | "NoSuchGroup" | "NoSuchLocation")) => {
+                Failure::new(Exit::NotFound, format!("{message} ({code})"))
+            }
             (404, code) => Failure::new(Exit::NotFound, format!("{message} ({code}); check the name and the version")),
             (429 | 503, code) => Failure::new(Exit::Unavailable, format!("{message} ({code}); try again in a moment")),
             (_, code) => Failure::failed(format!("the node refuses: {message} ({code})")),
         }
     }
+}
+
+fn root() -> GroupName {
+    GroupName { id: GroupId::ROOT.0, name: ROOT_NAME.to_owned() }
+}
+
+/// Whether the node's release lacks the route. Such a node belongs to a cluster of one group.
+fn is_unknown_route(error: &Error) -> bool {
+    matches!(error, Error::Refused(refused) if refused.code == "NoSuchRoute")
 }
 
 /// Where the certificates are that are trusted, if not those of the system.

@@ -20,6 +20,8 @@ pub(crate) const PACED_LEN: usize = 64 << 10;
 pub struct Options {
     /// The buckets; empty for all.
     pub buckets: Vec<String>,
+    /// The location of the buckets that the import creates.
+    pub location: Option<String>,
     /// Write nothing, and report what would be done.
     pub dry_run: bool,
     /// Remove imported versions that the source no longer has.

@@ -92,7 +92,7 @@ async fn bucket(import: &Arc<Import>, name: &str) -> Result<(), Fault> {
     let Import { source, target, options, findings, .. } = &**import;
     let mut settings =
         settings::Bucket { source, target, name, dry_run: options.dry_run, switch_over: false, findings };
-    let prepared = match settings::prepare(&settings).await {
+    let prepared = match settings::prepare(&settings, options.location.as_deref()).await {
         Ok(prepared) => prepared,
         Err(error) => {
             cluster::probe(target).await.map_err(Fault::Target)?;

@@ -5,7 +5,7 @@ mod document;
 mod lifecycle;
 
 use api::buckets::{Quota, SetQuota};
-use client::{Error, Request};
+use client::{Error, Refused, Request};
 use http::Method;
 use serde_json::Value;
 
@@ -63,20 +63,11 @@ pub(crate) struct Prepared {
 }
 
 /// Creates the bucket, with the settings that must precede its objects.
-pub(crate) async fn prepare(bucket: &Bucket<'_>) -> Result<Prepared, Error> {
+pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Result<Prepared, Error> {
     let versioning = bucket.if_readable(VERSIONING).await?;
     let lock = bucket.if_readable(LOCK).await?.filter(|lock| lock.value("ObjectLockEnabled") == Some("Enabled"));
     let encryption = bucket.if_readable(ENCRYPTION).await?;
-    let exists = match bucket.target.document(&bucket.path(), &[("location", "")]).await {
-        Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => false,
-        found => found.map(|_| true)?,
-    };
-    if !exists {
-        match bucket.send(Request::new(Method::PUT, bucket.path())).await {
-            Err(Error::Refused(refused)) if refused.code == "BucketAlreadyOwnedByYou" => {}
-            created => created?,
-        }
-    }
+    let exists = create(bucket, location).await?;
     let status = versioning.as_ref().and_then(|versioning| versioning.value("Status"));
     if let Some(status) = status {
         bucket.apply(VERSIONING, &branch(VERSIONING.1, vec![leaf("Status", status)])).await?;
@@ -99,6 +90,39 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>) -> Result<Prepared, Error> {
         bucket.apply(ENCRYPTION, &branch(ENCRYPTION.1, vec![branch("Rule", vec![default])])).await?;
     }
     Ok(Prepared { exists: exists || !bucket.dry_run, versioned: status.is_some(), locked: lock.is_some() })
+}
+
+/// Creates the bucket unless it exists, and returns whether it did exist. Objects must not go to another location than was asked for.
+async fn create(bucket: &Bucket<'_>, location: Option<&str>) -> Result<bool, Error> {
+    let exists = match bucket.target.document(&bucket.path(), &[("location", "")]).await {
+        Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => false,
+        found => found.map(|_| true)?,
+    };
+    if !exists && bucket.dry_run {
+        return Ok(false);
+    }
+    let client = bucket.target.client();
+    if !exists {
+        let created = match location {
+            Some(location) => retry(|| client.create_bucket_in(bucket.name, location)).await,
+            None => retry(|| client.create_bucket(bucket.name)).await,
+        };
+        match created {
+            Err(Error::Refused(refused)) if refused.code == "BucketAlreadyOwnedByYou" => {}
+            created => created?,
+        }
+    }
+    if let Some(wanted) = location
+        && retry(|| client.api().bucket_groups(bucket.name)).await?.location.as_deref() != Some(wanted)
+    {
+        return Err(Error::Refused(Refused {
+            status: 409,
+            code: "OtherLocation".to_owned(),
+            message: format!("the bucket exists outside the location {wanted}; delete it, or leave out --location"),
+            request_id: String::new(),
+        }));
+    }
+    Ok(exists)
 }
 
 /// Carries the other settings over, and reports those that cannot be.

@@ -28,7 +28,9 @@ export function bucketPage(view, bucket) {
     const { buckets } = await get("usage", signal).catch(() => ({ buckets: [] }));
     const usage = buckets.find(({ name }) => name === bucket);
     const retained = usage?.retained_bytes ? ` · ${bytes(usage.retained_bytes)} retained` : "";
-    if (usage?.objects != null) fill(summary, `${counted(usage.objects, "object")} · ${bytes(usage.bytes)}${retained}`);
+    const size = usage?.objects != null && `${counted(usage.objects, "object")} · ${bytes(usage.bytes)}${retained}`;
+    const parts = [size, usage?.location && `in ${locationOf(usage)}`].filter(Boolean);
+    if (parts.length) fill(summary, parts.join(" · "));
     const settings = h("a", { href: href(`buckets/${bucket}/settings`) }, "Review its access");
     fill(exposure, publicNotice(usage, tab !== "settings" && settings));
     return usage;
@@ -59,6 +61,14 @@ export function bucketPage(view, bucket) {
     ]),
     content(),
   ];
+}
+
+/**
+ * Where a bucket is.
+ * @param {Usage} usage
+ */
+export function locationOf({ location, shards = [] }) {
+  return shards.length > 1 ? `${location} (${shards.length} shards)` : (location ?? "root group");
 }
 
 /**

@@ -1,15 +1,15 @@
 // The list of buckets.
 
 import { get, request } from "../api.js";
-import { ask, checkbox, field } from "../dialogs.js";
+import { ask, checkbox, field, labelled, select } from "../dialogs.js";
 import { fill, h } from "../dom.js";
 import { publicBadge } from "../exposure.js";
 import { bytes, count, counted, date } from "../format.js";
 import { icon } from "../icons.js";
 import { go, href } from "../router.js";
-import { address, listBuckets } from "../s3.js";
+import { address, listBuckets, xml } from "../s3.js";
 import { button, empty, explain, heading, loaded, table, toast } from "../ui.js";
-import { bucketPage, grantsIn } from "./bucket.js";
+import { bucketPage, grantsIn, locationOf } from "./bucket.js";
 import { setVersioning } from "./settings.js";
 
 /** @param {View} view */
@@ -31,6 +31,7 @@ export function bucketsPage(view) {
       return empty("bucket", "No buckets yet", advice);
     }
     const usageOf = new Map(usage.buckets.map((bucket) => [bucket.name, bucket]));
+    const hasLocations = usage.buckets.some(({ location }) => location);
     const rows = h("div");
     const draw = () => {
       const matching = buckets.filter(({ name }) => name.includes(filter.value.trim().toLowerCase()));
@@ -41,6 +42,7 @@ export function bucketsPage(view) {
         const link = h("a", { class: "entry", href: href(`buckets/${name}`, { prefix }) }, icon("bucket"), name);
         return [
           h("div", "inline", link, publicBadge(used)),
+          ...(hasLocations ? [used ? locationOf(used) : "–"] : []),
           count(used?.objects),
           bytes(used?.bytes),
           quota(used),
@@ -49,6 +51,7 @@ export function bucketsPage(view) {
       };
       const columns = /** @type {[string, string?][]} */ ([
         ["Name", "wide"],
+        ...(hasLocations ? [["Location"]] : []),
         ["Objects", "number"],
         ["Size", "number"],
         ["Quota"],
@@ -85,13 +88,23 @@ function quota(usage) {
   return shares.some(Boolean) ? shares : h("span", "muted", usage ? "None" : "–");
 }
 
-function createBucket() {
+async function createBucket() {
+  /** @type {GroupNames} */
+  const { locations, default_location } = await get("group-names");
+  const options = locations.map((location) => /** @type {[string, string]} */ ([location, location]));
+  if (!default_location) options.unshift(["", "The root group"]);
   const fields = [
     field(
       "Name",
       { name: "name", required: true, pattern: "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]" },
       "3 to 63 lower-case letters, digits, dots and hyphens.",
     ),
+    locations.length > 0 &&
+      labelled(
+        "Location",
+        select({ name: "location" }, options, default_location ?? ""),
+        "Where its objects are stored. It cannot be changed later.",
+      ),
     checkbox("Keep every version of each object", { name: "versioning" }),
     checkbox("Allow object lock (also keeps versions, and cannot be turned off)", { name: "lock" }),
   ];
@@ -103,7 +116,9 @@ function createBucket() {
       () => false,
     );
     if (exists) throw new Error("A bucket with this name exists. Choose another name.");
+    const constraint = xml("LocationConstraint", value("location"));
     await request("PUT", address(bucket), {
+      body: value("location") ? xml("CreateBucketConfiguration", [constraint]) : undefined,
       headers: value("lock") ? { "x-amz-bucket-object-lock-enabled": "true" } : {},
     });
     if (value("versioning")) {

@@ -94,7 +94,7 @@ function verifier() {
     labelled(
       "Policy file (optional)",
       h("input", { type: "file", name: "policy" }),
-      "The keys that you trust. The default is this node’s current policy.",
+      "The keys that you trust. The default is the cluster’s current policy.",
     ),
   ];
   const submit = form(fields, submitButton("Verify"), async (_, data) => {

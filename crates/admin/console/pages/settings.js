@@ -142,7 +142,7 @@ export function settingsTab({ session, signal }, bucket, usage) {
       session.monitor &&
         row("Placement", "Where objects over the inline limit are stored.", async () => {
           /** @type {StorageDocument} */
-          const storage = await get("storage", signal);
+          const storage = await get("storage", signal, (await usage)?.shards?.[0]?.group.id ?? 1);
           const own = Object.hasOwn(storage.buckets, bucket) ? storage.buckets[bucket] : undefined;
           const action = session.admin && button("Edit", () => editPlacement(storage, bucket), { about: "placement" });
           return [[placement(own ?? storage.default), !own && h("span", "muted", " (default)")], action];

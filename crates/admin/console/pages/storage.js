@@ -303,9 +303,9 @@ export function editPlacement(storage, bucket) {
       if (value("kind") === "vaults" && !data.has("vault")) throw new Error("Choose at least one vault.");
       const inVaults = { vaults: data.getAll("vault"), data: Number(value("data")), parity: Number(value("parity")) };
       const shards = { vaults: [], data: Number(value("k")), parity: Number(value("m")) };
-      await native("POST", "storage", {
-        placement: { bucket, ...{ default: {}, members: { vaults: [] }, shards, vaults: inVaults }[value("kind")] },
-      });
+      const wanted = { default: {}, members: { vaults: [] }, shards, vaults: inVaults }[value("kind")];
+      // The node passes the placement of a bucket to the groups that hold it.
+      await native("POST", "storage", { placement: { bucket, ...wanted } }, undefined, bucket ? "" : undefined);
       reload();
     },
   );

@@ -46,6 +46,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/buckets.js",
     "pages/changes.js",
     "pages/disks.js",
+    "pages/groups.js",
     "pages/members.js",
     "pages/object.js",
     "pages/objects.js",

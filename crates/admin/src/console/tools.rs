@@ -2,9 +2,9 @@
 
 use access::auth::{Login, presign_get};
 use access::limits::PRESIGNED_SECONDS_MAX;
-use ledger::Policy;
 use ledger::policy::{WITNESSED, asking};
 use ledger::receipt::{Level, receipt_in};
+use ledger::{Policy, origin};
 use percent_encoding::utf8_percent_encode;
 use s3s::{S3Result, s3_error};
 use s3wire::names::is_readable_name;
@@ -65,6 +65,16 @@ pub(super) fn verify(wanted: &Verify, own_policy: &str) -> S3Result<Value> {
         Ok(receipt) => receipt,
         Err(error) => return refused(&error),
     };
+    // The page then fetches the policy of that group, and asks again.
+    let own_log = origin::of_policy(&policy).next().filter(|_| wanted.policy.is_none());
+    if let Some((own, claimed)) = own_log.zip(origin::claimed_by(as_issued(&wanted.receipt).as_bytes()))
+        && let Some(group) = origin::group_of(&claimed)
+        && claimed != own
+        && origin::of_sibling(own, group) == Some(claimed)
+    {
+        let reason = format!("it belongs to group {group}, whose policy this node does not have");
+        return Ok(json!({ "verified": false, "reason": reason, "group": group.0 }));
+    }
     let verified = match receipt.verify(&policy) {
         Ok(verified) => verified,
         Err(error) => return refused(&error),

@@ -1,6 +1,7 @@
 //! The metrics of a node, which the admin port exports with those of the S3 port. `docs/metrics.md` lists the names.
 
 mod autopilot;
+mod groups;
 mod health;
 mod links;
 mod targets;
@@ -68,6 +69,7 @@ impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let status = self.0.status();
         autopilot::encode(&status.autopilot, &mut encoder)?;
+        groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;

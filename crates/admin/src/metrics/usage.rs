@@ -1,4 +1,4 @@
-//! The usage and the quota of each bucket, as metrics.
+//! The usage and the quota of each bucket, as metrics. A sharded bucket's usage is that of the node's group.
 
 use std::fmt;
 
@@ -44,7 +44,9 @@ impl fmt::Debug for UsageCollector {
 impl Collector for UsageCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         // The other metrics matter most when the state cannot be read.
-        let buckets = query::buckets(&self.0.read()).unwrap_or_default();
+        let mut buckets = query::buckets(&self.0.read()).unwrap_or_default();
+        // The root also has the rows of the buckets in other groups.
+        buckets.retain(|(_, row)| row.route().is_none_or(|route| route.has(self.0.group_id())));
         for (name, help, value) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (bucket, row) in &buckets {

@@ -5,26 +5,70 @@ use access::{Action, RequestContext};
 use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
 use http::StatusCode;
 use node::{Wait, WriteRequest};
-use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use types::command::Erase;
-use types::{Op, OrderKey, Outcome, Refusal};
+use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
-use super::{NativeRoutes, document, json, keys};
+use super::others::{Others, trouble};
+use super::{NativeRoutes, document, json};
+use crate::groups::name_of;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
-    pub(super) async fn erase(&self, context: &RequestContext, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        let principal = keys::principal(&request).to_owned();
-        let EraseRequest { bucket, key } = document(context, ("object", SMALL_DOCUMENT_LEN_MAX))?;
+    /// Erases an object in every group whose ledger can name it: those of its bucket, and of earlier buckets of that name.
+    pub(super) async fn erase(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+    ) -> S3Result<S3Response<Body>> {
+        let request: EraseRequest = document(context, ("object", SMALL_DOCUMENT_LEN_MAX))?;
+        let Some(others) = others else {
+            return json(StatusCode::ACCEPTED, &self.erase_here(context, &request).await?);
+        };
+        let (own, mut started) = (self.node.group_id(), Vec::new());
+        let groups = self.node.erasure_groups(&request.bucket).await;
+        // A group that never held the bucket must not get the key into its journal.
+        if !groups.as_ref().is_ok_and(|groups| !groups.is_empty() && !groups.contains(&own)) {
+            started.push(self.erase_here(context, &request).await?);
+        }
+        let groups = groups.map_err(|reason| incomplete(&format!("the root group cannot say where else: {reason}")))?;
+        let mut failures = Vec::new();
+        for group in groups.into_iter().filter(|group| *group != own) {
+            match others.repeat::<Erasure>(group, "erasures").await {
+                Ok(erasure) => started.push(erasure),
+                Err(error) if error.status_code().is_some_and(|status| status.is_client_error()) => return Err(error),
+                Err(error) => {
+                    let (name, reason) = (name_of(&self.node.map(), group).name, trouble(&error));
+                    failures.push(format!("the group {name} has not begun ({})", reason.trim_end_matches('.')));
+                }
+            }
+        }
+        let mut started = started.into_iter();
+        let first = started.next().filter(|_| failures.is_empty()).ok_or_else(|| incomplete(&failures.join("; ")))?;
+        let others: Vec<String> = started.map(|erasure| erasure.erasure).collect();
+        let others = (!others.is_empty()).then_some(others);
+        json(StatusCode::ACCEPTED, &Erasure { r#final: first.r#final && others.is_none(), others, ..first })
+    }
+
+    async fn erase_here(
+        &self,
+        context: &RequestContext,
+        EraseRequest { bucket, key }: &EraseRequest,
+    ) -> S3Result<Erasure> {
         // Erasure deletes every version, so it needs the permission to delete versions.
         let permission = context.native_permission();
-        let permission = permission.to(Action::DeleteObjectVersion, &bucket, &key);
+        let permission = permission.to(Action::DeleteObjectVersion, bucket, key);
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
-            judged.push(self.authorizer.authorize(&permission).await?);
+            // A former owner has neither the bucket's rules nor its objects, only their traces.
+            let is_former_owner = self.node.group_id() != GroupId::ROOT
+                && self.node.bucket(bucket).map_err(|error| error::read(&error))?.is_none();
+            if !is_former_owner {
+                judged.push(self.authorizer.authorize(&permission).await?);
+            }
             let request = WriteRequest {
-                principal: principal.clone(),
+                principal: context.caller.name().to_owned(),
                 request: None,
                 op: Op::Erase(Erase { bucket: bucket.clone(), key: key.clone(), told: None }),
                 wait: Wait::Commit,
@@ -34,7 +78,7 @@ impl NativeRoutes {
             match written.outcome {
                 Outcome::Refused(Refusal::AccessChanged) => {}
                 Outcome::Refused(refusal) => return Err(refused(&refusal)),
-                _ => return self.progress(StatusCode::ACCEPTED, written.order).await,
+                _ => return self.progress(written.order).await,
             }
         }
         Err(error::refusal(&Refusal::AccessChanged))
@@ -43,10 +87,10 @@ impl NativeRoutes {
     pub(super) async fn erasure(&self, order: &str) -> S3Result<S3Response<Body>> {
         let unnamed = || s3_error!(InvalidArgument, "An erasure is named by an order key: 56 hex digits.");
         let order = OrderKey::from_hex(order).ok_or_else(unnamed)?;
-        self.progress(StatusCode::OK, order).await
+        json(StatusCode::OK, &self.progress(order).await?)
     }
 
-    async fn progress(&self, status: StatusCode, order: OrderKey) -> S3Result<S3Response<Body>> {
+    async fn progress(&self, order: OrderKey) -> S3Result<Erasure> {
         let erasure = self.node.erasure(order).await.map_err(|error| error::read(&error))?;
         let no_such = || error::custom("NoSuchErasure", StatusCode::NOT_FOUND, "No erasure has this order key.");
         let erasure = erasure.ok_or_else(no_such)?;
@@ -57,8 +101,15 @@ impl NativeRoutes {
             waits_for: member.done.err(),
         });
         let members = members.collect();
-        json(status, &Erasure { erasure: order.to_hex(), r#final, entries: erasure.entries, members })
+        Ok(Erasure { erasure: order.to_hex(), r#final, entries: erasure.entries, members, others: None })
     }
+}
+
+fn incomplete(reason: &str) -> S3Error {
+    s3_error!(
+        ServiceUnavailable,
+        "The object is not erased in every group that may name it: {reason}. Repeat the request."
+    )
 }
 
 fn refused(refusal: &Refusal) -> S3Error {

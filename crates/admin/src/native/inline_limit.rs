@@ -11,11 +11,17 @@ use types::attributes::{BucketChange, ConfigureBucket};
 use types::limits::INLINE_BODY_LEN_MAX;
 
 use super::keys::accept;
+use super::others::Others;
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
-    pub(super) async fn put_inline_limit(&self, context: &RequestContext, bucket: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn put_inline_limit(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        bucket: &str,
+    ) -> S3Result<S3Response<Body>> {
         let SetInlineLimit { bytes } = document(context, ("inline limit", SMALL_DOCUMENT_LEN_MAX))?;
         let checked = |len: u64| {
             let len = u32::try_from(len).ok().filter(|len| *len as usize <= INLINE_BODY_LEN_MAX);
@@ -35,6 +41,6 @@ impl NativeRoutes {
         reads::catch_up_shared(&self.node).await?;
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         let row = row.ok_or_else(|| s3_error!(NoSuchBucket, "The bucket was deleted meanwhile."))?;
-        json(StatusCode::OK, &self.describe_bucket(bucket, &row)?)
+        json(StatusCode::OK, &self.describe_whole_bucket(others, bucket, &row).await?)
     }
 }

@@ -1,5 +1,6 @@
 //! Access keys: list, show, add, update, rotate, remove. And the rotation of the cluster's own keys.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
@@ -18,6 +19,7 @@ use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
 
+use super::others::Others;
 use super::rights::{describe_rights, describe_with_warnings, parse_rights};
 use super::{NativeRoutes, document, json};
 use crate::limits::{IDENTITY_REQUEST_LEN_MAX, SMALL_DOCUMENT_LEN_MAX};
@@ -29,16 +31,26 @@ const SECRET_LEN: usize = 40;
 const EXPIRES_MS_MAX: u64 = 253_402_300_799_999;
 
 impl NativeRoutes {
-    pub(super) async fn list_keys(&self) -> S3Result<S3Response<Body>> {
+    pub(super) async fn list_keys(&self, others: Option<&Others<'_>>) -> S3Result<S3Response<Body>> {
         let uses = self.node.key_uses(None).await;
         let rows = self.node.access_keys().map_err(|error| error::read(&error))?;
-        let keys = rows.iter().map(|(id, row)| summary(id, row, &uses)).collect();
-        json(StatusCode::OK, &Keys { keys, last_used_missing_members: Some(missing_members(&uses)) })
+        let mut keys: Vec<KeySummary> = rows.iter().map(|(id, row)| summary(id, row, &uses)).collect();
+        let mut missing = missing_members(&uses);
+        missing.extend(
+            add_uses(others, "keys", &mut keys, |part: Keys| (part.keys, part.last_used_missing_members)).await,
+        );
+        json(StatusCode::OK, &Keys { keys, last_used_missing_members: Some(missing) })
     }
 
-    pub(super) async fn show_key(&self, id: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn show_key(&self, others: Option<&Others<'_>>, id: &str) -> S3Result<S3Response<Body>> {
         reads::catch_up_shared(&self.node).await?;
-        json(StatusCode::OK, &self.describe_key(id, false).await?)
+        let mut key = self.describe_key(id, false).await?;
+        // The key exists, so its ID has no character that a path must escape.
+        let (route, keys) = (format!("keys/{id}"), std::slice::from_mut(&mut key.summary));
+        let missing =
+            add_uses(others, &route, keys, |part: Key| (vec![part.summary], part.last_used_missing_members)).await;
+        key.last_used_missing_members.get_or_insert_default().extend(missing);
+        json(StatusCode::OK, &key)
     }
 
     pub(super) async fn add_key(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
@@ -79,7 +91,12 @@ impl NativeRoutes {
         json(StatusCode::CREATED, &self.describe_with_secret(&id, &secret, Some(replaced)).await?)
     }
 
-    pub(super) async fn update_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn update_key(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        id: &str,
+    ) -> S3Result<S3Response<Body>> {
         let update: KeyUpdate = document(context, ("change of an access key", IDENTITY_REQUEST_LEN_MAX))?;
         let rights = update.rights.map(|rights| parse_rights(rights, &self.node)).transpose()?;
         check_attributes(update.description.as_deref().unwrap_or_default(), update.expires_ms.flatten())?;
@@ -91,6 +108,9 @@ impl NativeRoutes {
             ..key
         };
         self.change_key(context, id, false, |before| before.map(change).ok_or_else(no_such_key)).await?;
+        if others.is_some() {
+            return self.show_key(others, id).await;
+        }
         json(StatusCode::OK, &self.describe_key(id, false).await?)
     }
 
@@ -218,6 +238,32 @@ pub(super) fn accept(outcome: &Outcome) -> S3Result<()> {
 
 fn no_such_key() -> S3Error {
     error::refusal(&Refusal::NoSuchAccessKey)
+}
+
+/// Takes the later uses that the other groups report at `route`. Returns their members that did not report.
+async fn add_uses<T: serde::de::DeserializeOwned>(
+    others: Option<&Others<'_>>,
+    route: &str,
+    keys: &mut [KeySummary],
+    parts_of: fn(T) -> (Vec<KeySummary>, Option<Vec<u32>>),
+) -> Vec<u32> {
+    let Some(others) = others else { return Vec::new() };
+    let (mut missing, mut last_ms) = (Vec::new(), BTreeMap::<_, Option<u64>>::new());
+    for (group, report) in others.read(route).await {
+        let Ok((reported, absent)) = report.map(parts_of) else {
+            missing.extend(group.members.iter().map(|node| node.member.replica.0));
+            continue;
+        };
+        missing.extend(absent.into_iter().flatten());
+        for key in reported {
+            let last = last_ms.entry((key.access_key, key.created_ms)).or_default();
+            *last = key.last_used_ms.max(*last);
+        }
+    }
+    for key in keys {
+        key.last_used_ms = key.last_used_ms.max(last_ms.remove(&(key.access_key.clone(), key.created_ms)).flatten());
+    }
+    missing
 }
 
 fn missing_members(uses: &KeyUses) -> Vec<u32> {

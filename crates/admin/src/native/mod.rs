@@ -6,12 +6,15 @@ mod backup;
 mod check;
 mod disks;
 mod erase;
+mod groups;
 mod import;
 mod inline_limit;
 mod keys;
+mod locations;
 mod members;
 mod objects;
 mod operate;
+mod others;
 mod outcome;
 mod qkd;
 mod receipt;
@@ -45,6 +48,7 @@ use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
 pub use objects::rewrite_object_request;
+use others::Others;
 use rights::Right;
 pub(crate) use rights::describe_rights;
 
@@ -80,6 +84,7 @@ enum Route<'a> {
     Tile(&'a str),
     Policy,
     Handover(Epoch),
+    Founding(u32),
     Receipt(&'a str),
     Proof(&'a str),
     Place(&'a str),
@@ -97,6 +102,12 @@ enum Route<'a> {
     Quota(&'a str),
     Snapshots(&'a str),
     InlineLimit(&'a str),
+    Groups,
+    Group(&'a str),
+    GroupNames,
+    BucketGroups(&'a str),
+    Locations,
+    Location(&'a str),
     Members,
     Maintenance,
     Qkd,
@@ -129,6 +140,9 @@ impl<'a> Route<'a> {
             "rotation" => Self::Rotation,
             "log" => Self::Log,
             "usage" => Self::Usage,
+            "groups" => Self::Groups,
+            "group-names" => Self::GroupNames,
+            "locations" => Self::Locations,
             "members" => Self::Members,
             "maintenance" => Self::Maintenance,
             "qkd" => Self::Qkd,
@@ -148,9 +162,13 @@ impl<'a> Route<'a> {
             _ => match rest.split_once('/') {
                 Some(("receipt", object)) => Self::Receipt(object),
                 Some(("handover", epoch)) => Self::Handover(Epoch(epoch.parse().ok()?)),
+                Some(("founding", group)) => Self::Founding(group.parse().ok()?),
                 Some(("proof", order)) => Self::Proof(order),
                 Some(("place", order)) => Self::Place(order),
                 Some(("erasures", order)) => Self::Erasure(order),
+                Some(("groups", path)) => Self::Group(path),
+                Some(("bucket-groups", bucket)) => Self::BucketGroups(bucket),
+                Some(("locations", name)) => Self::Location(name),
                 Some(("tokens", id)) => Self::Token(id),
                 Some(("keys", key)) => key.strip_suffix("/secret").map_or(Self::Key(key), Self::KeySecret),
                 Some(("roles", name)) => Self::Role(name),
@@ -170,7 +188,7 @@ impl<'a> Route<'a> {
             Self::Activity => "NativeActivity",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
-            Self::Policy | Self::Handover(_) => "NativePolicy",
+            Self::Policy | Self::Handover(_) | Self::Founding(_) => "NativePolicy",
             Self::Receipt(_) => "NativeReceipt",
             Self::Proof(_) => "NativeProof",
             Self::Place(_) => "NativePlace",
@@ -184,6 +202,8 @@ impl<'a> Route<'a> {
             Self::Quota(_) => "NativeQuota",
             Self::Snapshots(_) => "NativeSnapshots",
             Self::InlineLimit(_) => "NativeInlineLimit",
+            Self::Groups | Self::Group(_) | Self::GroupNames | Self::BucketGroups(_) => "NativeGroups",
+            Self::Locations | Self::Location(_) => "NativeLocations",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup => "NativeBackup",
@@ -202,8 +222,9 @@ impl<'a> Route<'a> {
     /// Whether the route belongs to the data API, which every gateway offers.
     fn is_data(self) -> bool {
         self.is_ledger()
-            || matches!(self, Self::Policy | Self::Handover(_) | Self::Receipt(_))
+            || matches!(self, Self::Policy | Self::Handover(_) | Self::Founding(_) | Self::Receipt(_))
             || matches!(self, Self::Watch | Self::Transaction | Self::Outcome | Self::Usage | Self::Snapshots(_))
+            || self == Self::GroupNames
     }
 
     /// The right that the route needs. A new route also needs a row in `frontend`'s `tests/s3/matrix.rs`.
@@ -213,9 +234,12 @@ impl<'a> Route<'a> {
                 Right::Authenticated
             }
             Self::Transaction | Self::Outcome | Self::Receipt(_) | Self::Watch | Self::Usage => Right::PerResource,
+            Self::Founding(_) | Self::GroupNames => Right::Authenticated,
             Self::Snapshots(_) => Right::PerResource,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
+            Self::Groups | Self::BucketGroups(_) | Self::Locations => Right::MonitorToRead,
+            Self::Group(_) | Self::Location(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
@@ -238,6 +262,8 @@ impl NativeRoutes {
         if forwarded.is_some_and(|forwarded| !forwarded.allows_administration) && !route.is_data() {
             return Err(refused_at_gateway());
         }
+        let others = Others::of(&self.node, &context, &request.headers);
+        let others = others.as_ref();
         // Rare routes with large futures are boxed. Otherwise every request would allocate and copy the largest future.
         match (request.method.clone(), route) {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
@@ -261,6 +287,7 @@ impl NativeRoutes {
             }
             (Method::GET, Route::Policy) => Ok(text(self.node.policy().into_bytes())),
             (Method::GET, Route::Handover(epoch)) => self.node.handover(epoch).map(text).ok_or_else(not_in_ledger),
+            (Method::GET, Route::Founding(group)) => Box::pin(self.founding(types::GroupId(group))).await,
             (Method::GET, Route::Tile(path)) => {
                 let tile = self.node.tile(path).map_err(|error| proof(&error))?;
                 let mut response = S3Response::new(Body::from(tile));
@@ -273,12 +300,12 @@ impl NativeRoutes {
             (Method::GET, Route::Receipt(object)) => self.receipt(&context, object, request.uri.query()).await,
             (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
             (Method::GET, Route::Place(order)) => self.place(order).await,
-            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, request)).await,
+            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, others)).await,
             (Method::GET, Route::Erasure(order)) => self.erasure(order).await,
-            (Method::GET, Route::Keys) => Box::pin(self.list_keys()).await,
+            (Method::GET, Route::Keys) => Box::pin(self.list_keys(others)).await,
             (Method::POST, Route::Keys) => Box::pin(self.add_key(&context)).await,
-            (Method::GET, Route::Key(key)) => Box::pin(self.show_key(&decode(key)?)).await,
-            (Method::PUT, Route::Key(key)) => Box::pin(self.update_key(&context, &decode(key)?)).await,
+            (Method::GET, Route::Key(key)) => Box::pin(self.show_key(others, &decode(key)?)).await,
+            (Method::PUT, Route::Key(key)) => Box::pin(self.update_key(&context, others, &decode(key)?)).await,
             (Method::POST, Route::KeySecret(key)) => Box::pin(self.rotate_secret(&context, &decode(key)?)).await,
             (Method::POST, Route::AccessCheck) => Box::pin(self.check_request(&context)).await,
             (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,
@@ -287,11 +314,21 @@ impl NativeRoutes {
             (Method::DELETE, Route::Role(name)) => Box::pin(self.remove_role(&context, &decode(name)?)).await,
             (Method::POST, Route::Rotation) => Box::pin(self.rotate_cluster_keys(&context)).await,
             (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
-            (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context)).await,
-            (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, &decode(bucket)?)).await,
+            (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context, others)).await,
+            (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, others, &decode(bucket)?)).await,
             (Method::PUT, Route::InlineLimit(bucket)) => {
-                Box::pin(self.put_inline_limit(&context, &decode(bucket)?)).await
+                Box::pin(self.put_inline_limit(&context, others, &decode(bucket)?)).await
             }
+            (Method::GET, Route::Groups) => Box::pin(self.list_groups(others)).await,
+            (Method::POST, Route::Groups) => Box::pin(self.add_group(&context)).await,
+            (method, Route::Group(path)) => {
+                Box::pin(self.change_group(&context, others, (method, &request.uri, path))).await
+            }
+            (Method::GET, Route::GroupNames) => Box::pin(self.group_names()).await,
+            (Method::GET, Route::BucketGroups(bucket)) => Box::pin(self.bucket_groups(&decode(bucket)?)).await,
+            (Method::GET, Route::Locations) => Box::pin(self.list_locations()).await,
+            (Method::POST, Route::Locations) => Box::pin(self.add_location(&context)).await,
+            (Method::DELETE, Route::Location(name)) => Box::pin(self.remove_location(&context, decode(name)?)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
@@ -304,14 +341,14 @@ impl NativeRoutes {
             (Method::GET, Route::Scrub) => self.scrub_status(),
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
-            (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, keys::principal(&request))).await,
+            (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, others)).await,
             (Method::GET, Route::Disks) => self.list_disks(),
             (Method::POST, Route::Disks) => {
                 let is_forwarded = forwarded.is_some() && request.extensions.get::<FromConsole>().is_none();
                 Box::pin(self.change_disk(&context, is_forwarded)).await
             }
-            (Method::GET, Route::Targets) => self.list_targets(),
-            (Method::POST, Route::Targets) => Box::pin(self.change_target(&context)).await,
+            (Method::GET, Route::Targets) => Box::pin(self.list_targets(others)).await,
+            (Method::POST, Route::Targets) => Box::pin(self.change_target(&context, others)).await,
             (Method::GET, Route::Watch) => self.watch(&context, &request).await,
             (Method::GET, Route::Zones) => self.list_zones(),
             (Method::POST, Route::Zones) => Box::pin(self.put_zone(&context, request)).await,

@@ -10,6 +10,8 @@ use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use types::storage::{Rule, VaultSpec};
 
+use super::groups::holders;
+use super::others::Others;
 use super::{NativeRoutes, document, json};
 use crate::documents;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
@@ -45,9 +47,24 @@ impl NativeRoutes {
         )
     }
 
-    pub(super) async fn change_storage(&self, context: &RequestContext, principal: &str) -> S3Result<S3Response<Body>> {
-        let node = &self.node;
-        let changed = match document(context, ("change of storage", SMALL_DOCUMENT_LEN_MAX))? {
+    pub(super) async fn change_storage(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+    ) -> S3Result<S3Response<Body>> {
+        let (node, principal) = (&self.node, context.caller.name());
+        let change: StorageChange = document(context, ("change of storage", SMALL_DOCUMENT_LEN_MAX))?;
+        // Each group that holds a bucket has its own placement for it.
+        if let (Some(others), StorageChange::Placement(PlacementChange { bucket: Some(bucket), .. })) =
+            (others, &change)
+        {
+            let (groups, mut last) = (holders(&*self.current_map().await?, bucket), None);
+            for group in groups {
+                last = Some(others.repeat::<Storage>(group, "storage").await?);
+            }
+            return json(StatusCode::OK, &last);
+        }
+        let changed = match change {
             StorageChange::Add(NewVault { name, url, region, endpoint }) => {
                 Box::pin(node.add_vault(principal, VaultSpec { name, url, region, endpoint })).await
             }

@@ -1,30 +1,67 @@
 //! The targets of bucket notifications.
 
 use access::RequestContext;
-use api::targets::{TargetChange, TargetName, TargetRemoval, Targets};
+use api::targets::{Target, TargetChange, TargetName, TargetRemoval, Targets};
 use events::targets::{self, TargetError};
 use http::StatusCode;
 use s3s::{Body, S3Error, S3Response, S3Result};
 use s3wire::error;
 
+use super::others::{Others, trouble};
 use super::{NativeRoutes, document, json, watch};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
-    pub(super) fn list_targets(&self) -> S3Result<S3Response<Body>> {
-        json(StatusCode::OK, &Targets { targets: targets::list(&self.node).map_err(|error| error::read(&error))? })
+    /// Each group delivers its own events. The response has their sum, the longest lag and the first failure.
+    pub(super) async fn list_targets(&self, others: Option<&Others<'_>>) -> S3Result<S3Response<Body>> {
+        let mut targets = targets::list(&self.node).map_err(|error| error::read(&error))?;
+        if let Some(others) = others.filter(|_| !targets.is_empty()) {
+            for (group, report) in others.read::<Targets>("targets").await {
+                targets.iter_mut().for_each(|target| add(target, &group.name, &report));
+            }
+        }
+        json(StatusCode::OK, &Targets { targets })
     }
 
-    pub(super) async fn change_target(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+    pub(super) async fn change_target(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+    ) -> S3Result<S3Response<Body>> {
         let (node, principal) = (&self.node, context.caller.name());
-        let changed = match document(context, ("change of a target", SMALL_DOCUMENT_LEN_MAX))? {
+        let change: TargetChange = document(context, ("change of a target", SMALL_DOCUMENT_LEN_MAX))?;
+        let is_per_group = matches!(change, TargetChange::Test(_) | TargetChange::Skip(_));
+        let changed = match change {
             TargetChange::Add(new) => targets::add(node, principal, *new).await,
             TargetChange::Test(TargetName { name }) => targets::test(node, &name).await,
             TargetChange::Skip(TargetName { name }) => targets::skip(node, principal, &name).await,
             TargetChange::Remove(TargetRemoval { name, force }) => targets::remove(node, principal, &name, force).await,
         };
         changed.map_err(|error| refused(&error))?;
-        self.list_targets()
+        if let Some(others) = others.filter(|_| is_per_group) {
+            let groups: Vec<_> = others.groups().map(|group| (group.id, group.name.clone())).collect();
+            for (id, name) in groups {
+                others.repeat::<Targets>(id, "targets").await.map_err(|mut error| {
+                    error.set_message(format!("In the group {name}: {}", trouble(&error)));
+                    error
+                })?;
+            }
+        }
+        self.list_targets(others).await
+    }
+}
+
+fn add(target: &mut Target, group: &str, report: &S3Result<Targets>) {
+    let failure = match report {
+        Ok(report) => report.targets.iter().find(|part| part.name == target.name).and_then(|part| {
+            target.delivered = target.delivered.saturating_add(part.delivered);
+            target.lag_ms = target.lag_ms.max(part.lag_ms);
+            part.trouble.clone()
+        }),
+        Err(error) => Some(trouble(error)),
+    };
+    if target.trouble.is_none() {
+        target.trouble = failure.map(|failure| format!("in the group {group}: {failure}"));
     }
 }
 

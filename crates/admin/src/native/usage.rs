@@ -1,24 +1,42 @@
 //! The usage of buckets, and their quotas.
 
+mod sum;
+
 use access::{Action, Exposure, RequestContext};
-use api::buckets::{Bucket, Public, RetainedQuota, SetQuota, Usage};
+use api::buckets::{Bucket, Public, RetainedQuota, SetQuota, Shard, Usage};
 use catalog::query;
 use catalog::rows::BucketRow;
 use http::StatusCode;
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Response, S3Result};
 use s3wire::{error, reads};
-use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket, Quota};
+use types::groups::GroupRefusal;
 use types::identity::ClusterRight;
+use types::{Op, Refusal};
 
 use super::keys::accept;
+use super::others::Others;
 use super::{NativeRoutes, document, json};
+use crate::groups::name_of;
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
+    pub(super) async fn list_usage(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+    ) -> S3Result<S3Response<Body>> {
+        let own = self.own_usage(context).await?;
+        let Some(others) = others else { return json(StatusCode::OK, &own) };
+        let map = self.node.map();
+        let reports = others.read("usage").await.into_iter().map(|(group, report)| (group.id, report.ok()));
+        let reports = reports.chain([(self.node.group_id(), Some(own))]);
+        json(StatusCode::OK, &sum::merge(reports.map(|(id, report)| (name_of(&map, id), report)).collect()))
+    }
+
     /// Principals with the monitor right see all buckets. Others see the buckets that they may list without a prefix.
-    pub(super) async fn list_usage(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+    async fn own_usage(&self, context: &RequestContext) -> S3Result<Usage> {
         reads::catch_up_shared(&self.node).await?;
         let sees_all = self.authorizer.identities.principal(&context.caller)?.cluster_right() >= ClusterRight::Monitor;
         let base = context.native_permission();
@@ -30,12 +48,18 @@ impl NativeRoutes {
         let retained_quotas = retained.map(|quotas| quotas.into_iter().map(describe).collect());
         let visible = rows
             .iter()
+            .filter(|(_, row)| row.admits(None) != Err(Refusal::Group(GroupRefusal::Orphaned)))
             .filter(|(name, _)| sees_all || self.authorizer.still_grants(&base.to_bucket(Action::ListBucket, name)));
         let buckets = visible.map(|(name, row)| self.describe_bucket(name, row)).collect::<S3Result<_>>()?;
-        json(StatusCode::OK, &Usage { buckets, retained_quotas })
+        Ok(Usage { buckets, retained_quotas, missing_groups: None })
     }
 
-    pub(super) async fn put_quota(&self, context: &RequestContext, bucket: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn put_quota(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        bucket: &str,
+    ) -> S3Result<S3Response<Body>> {
         let SetQuota { bytes, objects } = document(context, ("quota", SMALL_DOCUMENT_LEN_MAX))?;
         let quota = Quota { bytes, objects };
         let change = BucketChange::Quota(quota);
@@ -49,7 +73,7 @@ impl NativeRoutes {
         accept(&self.node.write(request).await.map_err(|error| error::write(&error))?.outcome)?;
         reads::catch_up_shared(&self.node).await?;
         let described = match self.node.bucket(bucket).map_err(|error| error::read(&error))? {
-            Some(row) => self.describe_bucket(bucket, &row)?,
+            Some(row) => self.describe_whole_bucket(others, bucket, &row).await?,
             // The quota was that of a deleted bucket.
             None => Bucket {
                 name: bucket.to_owned(),
@@ -60,15 +84,33 @@ impl NativeRoutes {
                 quota: describe_quota(quota),
                 public: Some(Public::default()),
                 inline_limit: None,
+                location: None,
+                shards: None,
             },
         };
         json(StatusCode::OK, &described)
     }
 
-    pub(super) fn describe_bucket(&self, name: &str, row: &BucketRow) -> S3Result<Bucket> {
+    /// A bucket with the counts of all its groups.
+    pub(super) async fn describe_whole_bucket(
+        &self,
+        others: Option<&Others<'_>>,
+        name: &str,
+        row: &BucketRow,
+    ) -> S3Result<Bucket> {
+        let mut bucket = self.describe_bucket(name, row)?;
+        if let Some(others) = others.filter(|_| bucket.shards.is_some()) {
+            let reports = others.read::<Usage>("usage").await.into_iter().filter_map(|(_, report)| report.ok());
+            reports.flat_map(|report| report.buckets).for_each(|reported| sum::add(&mut bucket, &reported));
+        }
+        Ok(bucket)
+    }
+
+    /// A bucket with the counts of this group.
+    fn describe_bucket(&self, name: &str, row: &BucketRow) -> S3Result<Bucket> {
         let usage = self.node.usage(name);
         let exposure = self.authorizer.rules(name)?.map(|rules| Exposure::of(&rules, name)).unwrap_or_default();
-        Ok(Bucket {
+        let mut bucket = Bucket {
             name: name.to_owned(),
             created_ms: row.created_ms(),
             objects: usage.map(|usage| usage.objects),
@@ -77,7 +119,21 @@ impl NativeRoutes {
             quota: describe_quota(row.quota),
             public: Some(Public { list: exposure.list, read: exposure.read, write: exposure.write }),
             inline_limit: row.inline_limit,
-        })
+            location: row.route().map(|route| route.location.clone()),
+            shards: None,
+        };
+        if let Some(route) = row.route() {
+            let map = self.node.map();
+            let shard = |group| {
+                let counted = |count: Option<u64>| count.filter(|_| group == self.node.group_id());
+                let [objects, bytes, retained_bytes] =
+                    [bucket.objects, bucket.bytes, bucket.retained_bytes].map(counted);
+                Shard { group: name_of(&map, group), objects, bytes, retained_bytes }
+            };
+            bucket.shards = Some(route.groups().into_iter().map(shard).collect());
+            sum::total(&mut bucket);
+        }
+        Ok(bucket)
     }
 }
 

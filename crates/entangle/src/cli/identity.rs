@@ -46,7 +46,9 @@ pub(crate) enum RolesCommand {
 /// `entangle bucket …`
 #[derive(Subcommand, Debug)]
 pub(crate) enum BucketCommand {
-    /// List buckets with their usage and quotas
+    /// Create a bucket
+    Create(super::BucketCreateArgs),
+    /// List buckets with their usage, quotas and locations
     List(ListArgs),
     /// Set the quota of a bucket
     Quota(BucketQuotaArgs),
@@ -235,7 +237,7 @@ pub(crate) struct LedgerLogArgs {
     /// End, likewise
     #[arg(long, value_name = "WHEN")]
     pub(crate) until: Option<String>,
-    /// Start at this entry index
+    /// Start at this entry index; with several groups, of the one in --group
     #[arg(long, value_name = "INDEX", default_value_t = 0)]
     pub(crate) from: u64,
     /// Entries to list

@@ -22,6 +22,9 @@ pub(crate) struct ImportArgs {
     /// Bucket to import; may be repeated [default: all]
     #[arg(long, value_name = "NAME")]
     pub(crate) bucket: Vec<String>,
+    /// Location of the buckets that the import creates. An existing bucket in another location is not imported
+    #[arg(long, value_name = "NAME")]
+    pub(crate) location: Option<String>,
     /// File with the source's key, in the format of the AWS credentials file
     #[arg(long, value_name = "FILE")]
     pub(crate) source_credentials: Option<PathBuf>,

@@ -1,12 +1,15 @@
 //! `entangle ledger log`
 
+use std::collections::VecDeque;
+
 use api::audit::{LogEntry, LogOutcome, LogQuery};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::LedgerLogArgs;
 use crate::console::{Report, escaped};
-use crate::remote::Remote;
+use crate::exit::{Exit, Failure};
+use crate::remote::{GroupName, Remote};
 use crate::settings::Environment;
 use crate::when;
 
@@ -16,40 +19,123 @@ struct Printed {
     entries: Vec<Value>,
 }
 
+/// The matching entries of one group's ledger that are not printed yet.
+#[derive(Default)]
+struct Found {
+    entries: VecDeque<(LogEntry, Value)>,
+    /// Where the search stopped.
+    next: Option<u64>,
+}
+
+impl Found {
+    /// The index at which a later command continues.
+    fn continuation(&self) -> Option<u64> {
+        self.entries.front().map(|(entry, _)| entry.index).or(self.next)
+    }
+}
+
 pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyhow::Result<Report> {
     let path = args.bucket.as_deref().map(|path| path.trim_start_matches("s3://"));
     let (bucket, prefix) = path.map(|path| path.split_once('/').unwrap_or((path, ""))).unzip();
-    let mut query = LogQuery {
+    let query = LogQuery {
         bucket: bucket.map(str::to_owned),
         prefix: prefix.map(str::to_owned),
         principal: args.principal.clone(),
         since_ms: args.since.as_deref().map(|text| when::past("since", text)).transpose()?,
         until_ms: args.until.as_deref().map(|text| when::past("until", text)).transpose()?,
-        ..LogQuery::default()
+        from: args.from,
+        limit: None,
     };
-    let remote = Remote::open(&args.remote, environment)?;
-    let (limit, mut next) = (args.limit as usize, Some(args.from));
-    let (mut report, mut entries) = (String::new(), Vec::new());
-    while let Some(from) = next.filter(|_| entries.len() < limit) {
-        (query.from, query.limit) = (from, Some((limit - entries.len()) as u64));
-        let page = remote.request(|api| api.log(&query)).await?;
-        next = page.next;
-        report.extend(page.entries.iter().map(line));
-        entries.extend(serde_json::from_value::<Printed>(page.into_json())?.entries);
+    let (remote, limit) = (Remote::open(&args.remote, environment)?, args.limit as usize);
+    let mut groups = remote.groups().await?;
+    if groups.len() < 2 {
+        let Found { entries, next } = search(&remote, query, limit).await?;
+        let mut text: String = entries.iter().map(|(entry, _)| line(entry, "")).collect();
+        match next {
+            Some(next) => text += &format!("There may be more; continue with --from {next}."),
+            None if entries.is_empty() => text += "No entry matches.",
+            None => {}
+        }
+        let entries: Vec<Value> = entries.into_iter().map(|(_, json)| json).collect();
+        return Ok(Report::done(json!({ "entries": entries, "next": next }), text));
     }
-    match next {
-        Some(next) => report += &format!("There may be more; continue with --from {next}."),
-        None if entries.is_empty() => report += "No entry matches.",
-        None => {}
+    if args.from > 0 {
+        return Err(
+            Failure::usage("--from is an index in the ledger of one group; name that group with --group").into()
+        );
     }
-    Ok(Report::done(json!({ "entries": entries, "next": next }), report))
+    // The root's ledger has the changes to the bucket itself.
+    if let Some(bucket) = bucket.filter(|bucket| !bucket.is_empty())
+        && let Some(ledgers) = remote.request(|api| api.bucket_groups(bucket)).await?.into_inner().ledgers
+    {
+        groups.retain(|group| group.id == types::GroupId::ROOT.0 || ledgers.contains(&group.id));
+    }
+    let mut results = Vec::new();
+    for group in groups {
+        let found = search(&remote.for_group(group.id)?, query.clone(), limit).await;
+        results.push((group, found));
+    }
+    Ok(merge(results, limit))
 }
 
-fn line(entry: &LogEntry) -> String {
+async fn search(remote: &Remote, mut query: LogQuery, limit: usize) -> Result<Found, Failure> {
+    let mut found = Found { entries: VecDeque::new(), next: Some(query.from) };
+    while let Some(from) = found.next.filter(|_| found.entries.len() < limit) {
+        (query.from, query.limit) = (from, Some((limit - found.entries.len()) as u64));
+        let page = remote.request(|api| api.log(&query)).await?;
+        found.next = page.next;
+        let entries = page.entries.clone();
+        let printed = serde_json::from_value::<Printed>(page.into_json());
+        let printed = printed.map_err(|error| Failure::failed(format!("unexpected response: {error}")))?;
+        found.entries.extend(entries.into_iter().zip(printed.entries));
+    }
+    Ok(found)
+}
+
+/// The oldest `limit` entries of several ledgers. A group that could not be searched is named, and fails the command.
+fn merge(mut results: Vec<(GroupName, Result<Found, Failure>)>, limit: usize) -> Report {
+    let width = results.iter().map(|(group, _)| group.name.len()).max().unwrap_or(0);
+    let (mut text, mut entries) = (String::new(), Vec::new());
+    while entries.len() < limit {
+        let searched = results.iter_mut().filter_map(|(group, found)| Some((&*group, found.as_mut().ok()?)));
+        let oldest = searched
+            .filter_map(|(group, found)| Some((found.entries.front()?.0.time_ms, group, found)))
+            .min_by_key(|(time_ms, ..)| *time_ms);
+        let Some((group, (entry, mut json))) =
+            oldest.and_then(|(_, group, found)| Some((group, found.entries.pop_front()?)))
+        else {
+            break;
+        };
+        text += &line(&entry, &format!("{:<width$}  ", escaped(&group.name)));
+        json["group"] = json!(group.id);
+        entries.push(json);
+    }
+    let (mut exit, mut groups) = (Exit::Done, Vec::new());
+    for (GroupName { id, name }, found) in results {
+        let next = found.as_ref().ok().and_then(Found::continuation);
+        if let Some(next) = next {
+            text += &format!("There may be more; continue with --group {} --from {next}.\n", escaped(&name));
+        }
+        let error = found.err().map(|failure| {
+            exit = exit.or_worse(failure.exit);
+            text += &format!("The entries of the group {} are missing: {}.\n", escaped(&name), failure.sentence);
+            failure.sentence
+        });
+        groups.push(json!({ "id": id, "name": name, "next": next, "error": error }));
+    }
+    if text.is_empty() {
+        text += "No entry matches.";
+    }
+    // A script that follows `next` must not take a cut list for the whole. Its next call is told to name a group.
+    let next = groups.iter().map(|group| &group["next"]).find(|next| !next.is_null()).cloned();
+    Report { exit, json: json!({ "entries": entries, "next": next, "groups": groups }), text }
+}
+
+fn line(entry: &LogEntry, group: &str) -> String {
     let (bucket, key) = (escaped(&entry.bucket), escaped(&entry.key));
     let target = if bucket.is_empty() { key } else { format!("s3://{bucket}/{key}") };
     let principal = if entry.principal.is_empty() { "the cluster".to_owned() } else { escaped(&entry.principal) };
     let outcome = if entry.outcome == LogOutcome::Applied { String::new() } else { format!("  ({})", entry.outcome) };
     let kind = format!("{}{}", if entry.import.is_some() { "import " } else { "" }, escaped(&entry.kind));
-    format!("{}  {kind:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms))
+    format!("{}  {group}{kind:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms))
 }

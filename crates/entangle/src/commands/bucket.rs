@@ -1,8 +1,10 @@
-//! `entangle bucket list`, `quota` and `inline-limit`
+//! `entangle bucket create`, `list`, `quota` and `inline-limit`
 
 use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetQuota};
+use api::groups::GroupName;
+use serde_json::json;
 
-use crate::cli::{BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs};
+use crate::cli::{BucketCommand, BucketCreateArgs, BucketInlineLimitArgs, BucketQuotaArgs};
 use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
@@ -18,14 +20,40 @@ pub(super) async fn run(
             let usage = Remote::open(&args.remote, environment)?.request(|api| api.usage()).await?;
             let total = counted(usage.buckets.len() as u64, "bucket", "buckets");
             let retained = describe_retained(usage.retained_quotas.as_deref().unwrap_or_default(), console);
-            let text = format!("{total}\n{}{retained}", describe(&usage.buckets, console));
+            let missing = describe_missing(usage.missing_groups.as_deref().unwrap_or_default(), console);
+            let text = format!("{total}\n{}{missing}{retained}", describe(&usage.buckets, console));
             Ok(Report::done(usage.into_json(), text))
         }
+        BucketCommand::Create(args) => create(args, environment).await,
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
         BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,
     }
+}
+
+async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+    if name.is_empty() || name.contains('/') {
+        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
+    }
+    let remote = Remote::open(&args.remote, environment)?;
+    // In us-east-1, S3 reports success for a bucket that exists, which may be in another location.
+    if remote.client.has_bucket(name).await.map_err(|error| remote.failure(&error))? {
+        return Err(
+            Failure::failed(format!("the bucket {name} exists; `entangle bucket list` shows its location")).into()
+        );
+    }
+    let created = match &args.location {
+        Some(location) => {
+            remote.expect_location(location).await?;
+            remote.client.create_bucket_in(name, location).await
+        }
+        None => remote.client.create_bucket(name).await,
+    };
+    created.map_err(|error| remote.failure(&error))?;
+    let place = args.location.as_deref().map(|location| format!(" in {}", escaped(location))).unwrap_or_default();
+    Ok(Report::done(json!({ "bucket": name, "location": args.location }), format!("Created s3://{name}{place}.")))
 }
 
 async fn set_inline_limit(
@@ -78,20 +106,38 @@ fn limit(flag: &str, text: Option<&str>, parse: fn(&str) -> Option<u64>) -> Resu
 }
 
 fn describe(buckets: &[Bucket], console: Console) -> String {
-    let part = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| {
-        let used = used.map_or_else(|| "(counting)".to_owned(), show);
-        limit.map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
-    };
     let row = |bucket: &Bucket| {
+        let part = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| {
+            let unknown = if bucket.shards.is_some() { "(unknown)" } else { "(counting)" };
+            let used = used.map_or_else(|| unknown.to_owned(), show);
+            limit.map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
+        };
         let size = part(bucket.bytes, bucket.quota.bytes, bytes);
         let objects = part(bucket.objects, bucket.quota.objects, count);
         let public = describe_public(bucket.public.unwrap_or_default(), console);
         let retained = bucket.retained_bytes.filter(|len| *len > 0).map(|len| format!("  retained: {}", bytes(len)));
         let inline = bucket.inline_limit.map(|len| format!("  inline limit: {}", bytes(len.into())));
-        let notes: String = retained.into_iter().chain(inline).collect();
+        let notes: String = describe_location(bucket).into_iter().chain(retained).chain(inline).collect();
         (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{notes}{public}"))
     };
     columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())
+}
+
+fn describe_location(bucket: &Bucket) -> Option<String> {
+    let groups: Vec<&str> = bucket.shards.iter().flatten().map(|shard| shard.group.name.as_str()).collect();
+    let kind = if groups.len() == 1 { "group".to_owned() } else { format!("{} shards:", groups.len()) };
+    Some(escaped(&format!("  location: {} ({kind} {})", bucket.location.as_ref()?, groups.join(", "))))
+}
+
+fn describe_missing(groups: &[GroupName], console: Console) -> String {
+    let line = |group: &GroupName| {
+        let lacks = if group.id == types::GroupId::ROOT.0 { "buckets may be missing" } else { "its usage is unknown" };
+        format!(
+            "  {}, so {lacks}\n",
+            console.style.bad(&format!("the group {} does not respond", escaped(&group.name)))
+        )
+    };
+    groups.iter().map(line).collect()
 }
 
 fn describe_public(Public { list, read, write }: Public, console: Console) -> String {

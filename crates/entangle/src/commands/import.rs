@@ -41,6 +41,9 @@ pub(super) async fn run(args: &ImportArgs, console: Console, environment: &Envir
     let source_key = credentials.as_ref().map(Credentials::access_key);
     let users = args.users.as_deref().map(|path| read_export(path, source_key)).transpose()?;
     let source = open_source(args, credentials, remote.client.endpoint())?;
+    if let Some(location) = &args.location {
+        remote.expect_location(location).await?;
+    }
     let findings_file = args.findings.as_deref().map(JsonLines::create).transpose()?;
     let mapping_file = args.mapping.as_deref().map(JsonLines::create).transpose()?;
     let findings = findings_file
@@ -70,6 +73,7 @@ pub(super) async fn run(args: &ImportArgs, console: Console, environment: &Envir
 fn options(args: &ImportArgs) -> Options {
     Options {
         buckets: args.bucket.clone(),
+        location: args.location.clone(),
         dry_run: args.dry_run,
         delete: args.delete,
         switch_over: args.switch_over,

@@ -57,7 +57,19 @@ pub(super) async fn run_upgrade(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    change(&args.remote, &MemberChange::Upgrade(true).into(), console, environment).await
+    // The root is raised last, because it sends the other groups rows that they must understand.
+    let groups = Remote::open(&args.remote, environment)?.groups().await?;
+    let (request, mut reports) = (MemberChange::Upgrade(true).into(), Vec::new());
+    if groups.len() < 2 {
+        return change(&args.remote, &request, console, environment).await;
+    }
+    for group in groups.into_iter().rev() {
+        let remote = RemoteArgs { group: Some(group.id.to_string()), ..args.remote.clone() };
+        let changed = change(&remote, &request, console, environment).await;
+        let report = changed.map_err(|error| Failure::of(&error));
+        reports.insert(0, (group, report));
+    }
+    Ok(super::every_group::combine(reports, console))
 }
 
 pub(super) async fn run_faults(

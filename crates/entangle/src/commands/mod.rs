@@ -11,23 +11,28 @@ mod completions;
 mod demo;
 mod disks;
 mod erase;
+mod every_group;
 mod evidence;
 mod folder;
 mod gateway;
+mod groups;
 mod import;
 mod join;
 mod keys;
 mod kme;
 mod ledger;
+mod locations;
 mod man;
 mod member_health;
 mod members;
 mod mesh;
 mod operate;
+mod policy;
 mod qkd;
 mod race;
 mod receipt;
 mod rescue;
+mod restore;
 mod restore_bucket;
 mod rights;
 mod roles;
@@ -37,6 +42,7 @@ mod snapshot;
 mod status;
 mod storage;
 mod targets;
+mod trust;
 mod upgrade;
 mod watch;
 mod witness;
@@ -66,6 +72,8 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,
         Command::Cluster(ClusterCommand::Salvage(args)) => salvage::run(args, console, environment).await,
+        Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,
+        Command::Location(command) => Box::pin(locations::run(&command, console, environment)).await,
         Command::Status(args) => status::run(&args, console, environment).await,
         Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
         Command::Disk(command) => disks::run(&command, console, environment).await,
@@ -83,7 +91,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Receipt(ReceiptCommand::Upgrade(args)) => upgrade::run(&args, console, environment).await,
         Command::Ledger(LedgerCommand::Verify(args)) => Box::pin(ledger::run_verify(&args, console, environment)).await,
         Command::Ledger(LedgerCommand::Checkpoint(args)) => ledger::run_checkpoint(&args, environment).await,
-        Command::Ledger(LedgerCommand::Policy(args)) => ledger::run_policy(&args, environment).await,
+        Command::Ledger(LedgerCommand::Policy(args)) => Box::pin(policy::run(&args, environment)).await,
         Command::Ledger(LedgerCommand::Prove(args)) => evidence::run_prove(&args, environment).await,
         Command::Ledger(LedgerCommand::Evidence(args)) => evidence::run_evidence(&args, console, environment),
         Command::Erase(args) => erase::run(&args, console, environment).await,
@@ -97,7 +105,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         }
         Command::Import(args) => Box::pin(import::run(&args, console, environment)).await,
         Command::Backup(args) => Box::pin(backup::run_backup(args, console, environment)).await,
-        Command::Restore(args) => Box::pin(backup::run_restore(args, console)).await,
+        Command::Restore(args) => Box::pin(restore::run(args, console)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),

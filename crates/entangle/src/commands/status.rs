@@ -59,6 +59,7 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
     ];
     let disks = status.health.as_ref().and_then(|health| health.disks.as_deref());
     head + &columns(style, &rows)
+        + &super::groups::describe_status(status.groups.as_ref(), style)
         + &super::disks::describe(disks.unwrap_or_default(), style)
         + &super::member_health::describe(status, style)
         + &super::storage::describe_health(status.health.as_ref(), style)

@@ -6,6 +6,7 @@ use api::storage::{Health, NewVault, Placement, PlacementChange, RepairReport, S
 use api::storage::{ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep};
 use client::Parsed;
 
+use super::every_group;
 use crate::cli::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
 use crate::exit::{Exit, Failure};
@@ -27,7 +28,15 @@ pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &
     let scope = args.objects.as_deref().map(split).transpose()?.filter(|scope| *scope != ("", ""));
     let scope = scope.map(|(bucket, prefix)| ScrubScope { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
     let remote = Remote::open(&args.remote, environment)?;
-    let mut scrub = remote.request(|api| api.start_scrub(scope.as_ref())).await?;
+    let groups = match &scope {
+        Some(scope) => remote.groups_of(&scope.bucket).await?,
+        None => remote.groups().await?,
+    };
+    Ok(every_group::run(&remote, groups, console, async |remote| scrub(remote, scope.as_ref(), console).await).await?)
+}
+
+async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) -> Result<Report, Failure> {
+    let mut scrub = remote.request(|api| api.start_scrub(scope)).await?;
     let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
     while !scrub.done {
         let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
@@ -35,12 +44,12 @@ pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &
         tokio::time::sleep(POLL_EVERY).await;
         scrub = remote.request(|api| api.scrub()).await?;
         if scrub.began_ms != began_ms {
-            return Err(Failure::new(Exit::Unavailable, "another scrub replaced the result; run this one again").into());
+            return Err(Failure::new(Exit::Unavailable, "another scrub replaced the result; run this one again"));
         }
     }
     drop(progress);
     if let Some(error) = &scrub.error {
-        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))).into());
+        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
     let exit = match (scrub.report.lost, scrub.report.unavailable) {
         (0, 0) => Exit::Done,
@@ -136,7 +145,18 @@ pub(super) async fn run_placement(
         force: Some(args.force),
     };
     let change = (args.members || args.reset || !args.vaults.is_empty()).then_some(StorageChange::Placement(change));
-    let storage = ask(&Remote::open(&args.remote, environment)?, change).await?;
+    let remote = Remote::open(&args.remote, environment)?;
+    let place = async |remote: &Remote| {
+        ask(remote, change.clone()).await.map(|storage| placement_report(args, bucket, storage, console))
+    };
+    // The default placement belongs to one group, as its vaults do.
+    if bucket.is_empty() {
+        return Ok(place(&remote).await?);
+    }
+    Ok(every_group::run(&remote, remote.groups_of(bucket).await?, console, place).await?)
+}
+
+fn placement_report(args: &PlacementArgs, bucket: &str, storage: Parsed<Storage>, console: Console) -> Report {
     let placement = match storage.buckets.get(bucket) {
         None => format!("{} (the cluster default)", rule(&storage.default)),
         Some(own) => rule(own),
@@ -145,7 +165,7 @@ pub(super) async fn run_placement(
     rows.extend(warning_rows(&storage, console.style));
     rows.extend(health_rows(&storage.health, console.style));
     let note = "  Metadata, and objects of up to 128 KiB, are on every member whatever the placement.";
-    Ok(Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note))))
+    Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note)))
 }
 
 async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<Storage>, Failure> {

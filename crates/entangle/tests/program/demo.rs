@@ -29,6 +29,8 @@ fn it_tells_its_story_and_cleans_up() {
         "asia-northeast1 reads every object again",
         "exactly these 3 files, verified offline",
         "two labels swapped in labels.csv: refused",
+        "gains a group of three that is held to europe-west2",
+        "with us-east4 stopped, europe-west2 still writes",
         "-----BEGIN ENTANGLE RECEIPT-----",
         "verified offline",
         "one byte flipped, refused",

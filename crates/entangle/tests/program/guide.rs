@@ -1,4 +1,4 @@
-//! Runs the shell commands of `docs/cluster.md` as they are written.
+//! Runs the shell commands of `docs/cluster.md` and `docs/groups.md` as they are written.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
@@ -11,7 +11,22 @@ use crate::support::{Place, ended_in_time};
 
 #[test]
 fn the_cluster_guide_works_as_written() {
-    let guide = std::fs::read_to_string("../../docs/cluster.md").unwrap();
+    let output = run("cluster.md");
+    // Two additions, a replacement and a removal.
+    for expected in ["Epoch 3: 3 members", "Epoch 4: 3 members", "Epoch 5: 2 members"] {
+        assert!(output.contains(expected), "the guide never printed {expected:?}:\n{output}");
+    }
+}
+
+#[test]
+fn the_guide_to_groups_works_as_written() {
+    let output = run("groups.md");
+    assert!(output.contains("location: europe (group eu)"), "{output}");
+}
+
+/// Runs the commands of a page to their successful end, and returns their output.
+fn run(page: &str) -> String {
+    let guide = std::fs::read_to_string(format!("../../docs/{page}")).unwrap();
     // The guide's ports are fixed, so it gets a loopback address that no other process uses.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let script = shell_blocks(&guide).replace("127.0.0.1", &format!("127.{}.{b}.{c}", a | 0x80));
@@ -25,12 +40,7 @@ fn the_cluster_guide_works_as_written() {
     let mut shell = shell.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
     let _cleanup = Cleanup { group: Pid::from_child(&shell), place: &place };
     assert!(ended_in_time(&mut shell).success());
-
-    let output = std::fs::read_to_string(place.path("output")).unwrap();
-    // Two additions, a replacement and a removal.
-    for expected in ["Epoch 3: 3 members", "Epoch 4: 3 members", "Epoch 5: 2 members"] {
-        assert!(output.contains(expected), "the guide never printed {expected:?}");
-    }
+    std::fs::read_to_string(place.path("output")).unwrap()
 }
 
 /// The contents of the blocks that are fenced as `sh`. Blocks fenced as `console` need other machines or placeholders.

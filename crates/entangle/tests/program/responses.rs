@@ -17,14 +17,24 @@ fn run_against(place: &Place, command: &str, response: &Value) -> Ended {
     let (endpoint, body) = (format!("http://{}", listener.local_addr().unwrap()), response.to_string());
     let (asked, was_asked) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let mut stream = BufReader::new(listener.accept().unwrap().0);
-        let head: Vec<String> =
-            stream.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        let len =
-            head.iter().find_map(|line| line.strip_prefix("content-length: ")).map_or(0, |len| len.parse().unwrap());
-        stream.read_exact(&mut vec![0; len]).unwrap();
-        asked.send(()).unwrap();
-        write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+        for stream in listener.incoming() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let head: Vec<String> =
+                stream.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+            let len = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+            stream.read_exact(&mut vec![0; len.map_or(0, |len| len.parse().unwrap())]).unwrap();
+            // The earlier releases lack this route.
+            let is_unknown = head[0].contains("/group-names");
+            let (status, body) = if is_unknown { (404, "<Code>NoSuchRoute</Code>") } else { (200, body.as_str()) };
+            if !is_unknown {
+                asked.send(()).unwrap();
+            }
+            let head = format!("HTTP/1.1 {status} Stub\r\nconnection: close\r\ncontent-length: {}", body.len());
+            write!(stream.get_mut(), "{head}\r\n\r\n{body}").unwrap();
+            if !is_unknown {
+                break;
+            }
+        }
     });
     let ended = place.run(&command.split_whitespace().chain(["--endpoint", &endpoint]).collect::<Vec<_>>());
     assert!(was_asked.try_recv().is_ok(), "{command}: {ended:?}");

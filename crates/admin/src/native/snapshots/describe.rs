@@ -22,7 +22,10 @@ impl Call<'_> {
         }
         let view = node.read();
         let row = query::bucket(&view, bucket).map_err(|error| error::read(&error))?;
-        let stored = row.ok_or_else(|| s3_error!(NoSuchBucket))?.history;
+        node.admits(bucket, None).map_err(|error| error::write(&error))?;
+        let row = row.ok_or_else(|| s3_error!(NoSuchBucket))?;
+        row.admits_history().map_err(|refusal| error::refusal(&refusal))?;
+        let stored = row.history;
         let stored = stored.as_deref();
         let snapshots = history::snapshots(&view, bucket).map_err(|error| error::read(&error))?;
         let forks = self.is_monitor()?.then(|| history::forks(&view, bucket)).transpose();

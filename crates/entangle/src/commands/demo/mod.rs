@@ -1,6 +1,7 @@
 //! `entangle demo`: the whole promise in one command. A store in several regions, a write and its receipt, a region cut
 //! off and healed, a forgery.
 
+mod group;
 mod regions;
 mod scenes;
 mod snapshot;

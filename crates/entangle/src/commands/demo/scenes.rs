@@ -50,6 +50,7 @@ pub(super) async fn tell(story: &mut Story, world: &mut World) -> anyhow::Result
     detour(story, world).await?;
     lost_cloud(story, world).await?;
     Box::pin(super::snapshot::tell(story, world)).await?;
+    Box::pin(super::group::tell(story, world)).await?;
     receipts(story, world).await?;
     one_ledger(story, world).await
 }

@@ -32,7 +32,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// Between two looks at something that is waited for.
 const LOOK: Duration = Duration::from_millis(5);
 /// A demo has to run where little is free, too.
-const RESERVE_LEN: u64 = 16 << 20;
+pub(super) const RESERVE_LEN: u64 = 16 << 20;
 
 /// The regions, and what lies between them.
 pub(super) struct World {

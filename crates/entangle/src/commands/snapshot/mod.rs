@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::snapshots::{Changed, History, HistoryChange, Point};
 use client::Parsed;
 use serde_json::json;
+use types::GroupId;
 use types::history::is_snapshot_name;
 
 use crate::cli::snapshot::{BucketArgs, CreateArgs, NamedArgs, SealArgs, SnapshotCommand};
@@ -123,7 +124,9 @@ async fn seal(args: &SealArgs, console: Console, environment: &Environment) -> a
         let text = format!("The members are sealing {name}; `entangle snapshot list` shows when they agree.");
         return Ok(Report::done(json!({ "bucket": bucket.name, "snapshot": name, "sealed": false }), text));
     }
-    let members = bucket.remote.request(|api| api.members()).await?.into_inner().members;
+    let owner = bucket.remote.groups_of(bucket.name).await?.first().map_or(GroupId::ROOT.0, |group| group.id);
+    let members = bucket.remote.for_group(owner)?.request(|api| api.members()).await;
+    let members = members?.into_inner().members;
     let proof = bucket.wait_for(|history| {
         let seal = history.snapshots.into_iter().find(|found| found.name == *name).and_then(|found| found.seal);
         let seal = seal.ok_or_else(|| Failure::new(Exit::NotFound, format!("{name} was deleted or unsealed")))?;

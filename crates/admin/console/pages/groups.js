@@ -1,0 +1,231 @@
+// The groups of the cluster, and the locations that buckets are created in.
+
+import { encode, get, native } from "../api.js";
+import { GROUP_LAG_MS_MAX, chooseGroup } from "../cluster.js";
+import { ask, checkbox, confirm, field, show } from "../dialogs.js";
+import { h } from "../dom.js";
+import { count, counted, duration } from "../format.js";
+import { go, href, reload } from "../router.js";
+import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
+
+const NAME = { name: "name", required: true, pattern: "[a-z][a-z0-9\\-]{0,62}" };
+const NAME_HINT = "Lower-case letters, digits and hyphens.";
+
+/** @param {View} view */
+export function groupsPage({ session, signal }) {
+  const draw = async () => {
+    /** @type {[{ groups: Group[] }, { locations: BucketLocation[] }]} */
+    const [{ groups }, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
+    return [
+      groups.map((group) => orphans(group, session)),
+      card(
+        {
+          title: "Groups",
+          note: "Each group orders and stores its own buckets. The root also holds keys and bucket settings",
+          actions: session.admin && button("Add a group", addGroup, { icon: "plus" }),
+        },
+        table(
+          [
+            ["Group", "wide"],
+            ["State", "key"],
+            ["Members"],
+            ["Held to"],
+            ["Buckets", "number"],
+            ["Pending changes", "number"],
+            ["Actions", "tools"],
+          ],
+          groups.map((group) => groupRow(group, groups.length > 1, session)),
+        ),
+      ),
+      card(
+        {
+          title: "Locations",
+          note: "A client chooses one with the location constraint of a new bucket",
+          actions: session.admin && button("Add a location", addLocation, { icon: "plus" }),
+        },
+        locations.length
+          ? table(
+              [
+                ["Location", "wide"],
+                ["Groups"],
+                ["Shards", "number"],
+                ["Data stays in"],
+                ["Buckets", "number"],
+                ["Actions", "tools"],
+              ],
+              locations.map((location) => locationRow(location, session)),
+            )
+          : empty("groups", "No locations", "Every bucket is in the root group."),
+      ),
+    ];
+  };
+  return [heading("Groups", "Add a group for more capacity, or to keep buckets in a region."), live(signal, 3000, draw)];
+}
+
+/**
+ * @param {Group} group
+ * @param {boolean} hasOthers
+ * @param {Session} session
+ */
+function groupRow(group, hasOthers, session) {
+  const { id, state, health, members, size, lag_ms } = group;
+  const about = `${group.name} (group ${id})`;
+  const open = () => {
+    chooseGroup(group.name);
+    go(href("members"));
+  };
+  const remove = () =>
+    confirm(
+      { title: `Remove ${group.name}?`, action: "Remove", typed: group.name },
+      "It must have no bucket and be in no location. Stop its nodes afterwards, and delete their directories.",
+      () => native("DELETE", `groups/${id}`).then(reload),
+    );
+  let shown = health ? badge("warn", "Not ready") : badge("bad", "Not responding");
+  if (state === "forming") shown = badge("info", "Forming");
+  else if (health?.ready) shown = health.reachable < members.length ? badge("warn", "Degraded") : badge("good", "Ready");
+  const present = health ? `${health.reachable} of ${members.length} up` : count(members.length);
+  return [
+    [h("strong", "", name(group.name)), h("div", "muted small", `Group ${id}`, group.trouble && [": ", group.trouble])],
+    shown,
+    state === "forming" && size ? `${members.length} of ${size} joined` : present,
+    regions(group.regions),
+    count(group.buckets),
+    lag_ms && lag_ms > GROUP_LAG_MS_MAX
+      ? badge("warn", `${count(group.pending_changes)} for ${duration(lag_ms / 1000)}`)
+      : count(group.pending_changes),
+    [
+      hasOthers && members.length > 0 && button("Open", open, { style: "quiet", about }),
+      session.admin &&
+        id > 1 && [
+          button("Add a node", () => issueTokens(group, 1), { style: "quiet", about: `to ${about}` }),
+          button("Remove", remove, { style: "quiet caution", about }),
+        ],
+    ],
+  ];
+}
+
+/**
+ * @param {BucketLocation} location
+ * @param {Session} session
+ */
+function locationRow(location, session) {
+  const about = location.name;
+  const remove = () =>
+    confirm({ title: `Remove ${about}?`, action: "Remove" }, "It must have no bucket. Its groups stay.", () =>
+      native("DELETE", `locations/${encode(about)}`).then(reload),
+    );
+  return [
+    h("div", "inline", h("strong", "", name(about)), location.default && badge("info", "Default")),
+    name(location.groups.map((group) => group.name).join(", ")),
+    count(location.shards),
+    h("div", "inline", regions(location.regions), location.strict && badge("info", "Strict")),
+    count(location.buckets),
+    session.admin && button("Remove", remove, { style: "quiet caution", about: `the location ${about}` }),
+  ];
+}
+
+/** @param {string[]} names */
+const regions = (names) => (names.length ? name(names.join(", ")) : h("span", "muted", "Any region"));
+
+/**
+ * @param {Group} group
+ * @param {Session} session
+ */
+function orphans(group, session) {
+  const purge = (/** @type {string} */ bucket) =>
+    confirm(
+      { title: `Purge ${bucket}?`, action: "Purge", typed: bucket },
+      `Its objects in ${group.name} are deleted for good.`,
+      async () => {
+        /** @type {{ done: boolean }} */
+        let purged;
+        do purged = await native("POST", `groups/${group.id}/purge`, { bucket });
+        while (!purged.done);
+        toast("good", `${bucket} is purged.`);
+      },
+    );
+  return group.orphans.map((bucket) =>
+    notice(
+      "warn",
+      `${group.name} holds the orphaned bucket ${bucket}`,
+      "The root has not known it since a restore. Its objects are hidden, and block a new bucket of this name. ",
+      session.admin && button("Purge", () => purge(bucket), { style: "quiet caution", about: `${bucket} in ${group.name}` }),
+    ),
+  );
+}
+
+function addGroup() {
+  const fields = [
+    field("Name", NAME, NAME_HINT),
+    field(
+      "Regions",
+      { name: "regions" },
+      "With commas. Nodes and vaults elsewhere are refused. Leave it empty for any region. It cannot be changed later.",
+    ),
+    field(
+      "Members",
+      { name: "members", type: "number", min: 1, max: 32, value: 3, required: true },
+      "The group gets buckets once this many have joined.",
+    ),
+  ];
+  ask({ title: "Add a group", action: "Add" }, fields, async (value) => {
+    const members = Number(value("members"));
+    const regions = value("regions").match(/[^\s,]+/g) ?? [];
+    await issueTokens(await native("POST", "groups", { name: value("name"), regions, members }), members);
+  });
+}
+
+/**
+ * @param {Group} group
+ * @param {number} wanted
+ */
+async function issueTokens(group, wanted) {
+  const tokens = [];
+  while (tokens.length < wanted) {
+    /** @type {{ token: string }} */
+    const { token } = await native("POST", "tokens", { role: "member", group: group.id }, undefined, "");
+    tokens.push(copyable(`token ${tokens.length + 1}`, token));
+  }
+  const region = group.regions.length === 1 ? group.regions[0] : "REGION";
+  show(
+    `${counted(wanted, "token")} for ${group.name}`,
+    h(
+      "p",
+      "",
+      "Each of these secrets admits one node, and expires in seven days. Save one in a file named ",
+      h("code", "", "token"),
+      " on each new machine.",
+    ),
+    tokens,
+    h("p", "", "Then run:"),
+    copyable("the command", `entangle serve --join @token --region ${region} --mesh-advertise HOST:9700`),
+  );
+}
+
+async function addLocation() {
+  /** @type {GroupNames} */
+  const { groups, waiting } = await get("group-names");
+  const choices = [...groups, ...waiting].map((group) => checkbox(group.name, { name: "group", value: group.name }));
+  const fields = [
+    field("Name", NAME, NAME_HINT),
+    h("fieldset", "", h("legend", "", "Groups"), choices),
+    field(
+      "Shards",
+      { name: "shards", type: "number", min: 1, max: choices.length, value: 1, required: true },
+      "Each new bucket is spread over this many of the groups. A bucket with several shards has no snapshots.",
+    ),
+    checkbox("Nodes in other regions refuse requests instead of forwarding them", { name: "strict" }),
+    checkbox("Also use it for buckets that are created without a location", { name: "default" }),
+  ];
+  ask({ title: "Add a location", action: "Add" }, fields, async (value, data) => {
+    if (!data.has("group")) throw new Error("Choose at least one group.");
+    await native("POST", "locations", {
+      name: value("name"),
+      groups: data.getAll("group"),
+      shards: Number(value("shards")),
+      strict: data.has("strict"),
+      default: data.has("default"),
+    });
+    reload();
+  });
+}

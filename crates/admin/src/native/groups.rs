@@ -1,0 +1,252 @@
+//! The routes that list, add and remove groups, and that say which groups hold a bucket.
+
+use std::sync::Arc;
+
+use access::RequestContext;
+use api::groups::{
+    BucketGroups, Group, GroupHealth, GroupMember, GroupNames, GroupState as ShownState, Groups, NewGroup, Purge,
+    Purged,
+};
+use catalog::query;
+use http::{Method, StatusCode, Uri};
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::error;
+use s3wire::names::is_bucket_name;
+use types::command::PutNode;
+use types::groups::{GroupInfo, GroupOp, GroupState, Map, ROOT_NAME, Route};
+use types::{GroupId, Outcome};
+
+use super::keys::accept;
+use super::others::{Others, trouble};
+use super::{NativeRoutes, decode, document, has_parameter, json, no_such_route};
+use crate::groups::{milliseconds, name_of};
+use crate::limits::{PURGE_STEPS_MAX, SMALL_DOCUMENT_LEN_MAX};
+
+/// The members that a new group waits for, unless the request names a number.
+const MEMBERS_DEFAULT: u32 = 3;
+
+impl NativeRoutes {
+    pub(super) async fn list_groups(&self, others: Option<&Others<'_>>) -> S3Result<S3Response<Body>> {
+        let own = self.node.group_id();
+        // Elsewhere the root's own response brings the current map.
+        let map = if own == GroupId::ROOT { self.current_map().await? } else { self.node.map() };
+        let mut listed = self.describe_groups(&map)?;
+        if let Some(others) = others {
+            let reports = others.read::<Groups>("groups").await.into_iter();
+            let reports = reports.map(|(group, report)| (group.id, report.map_err(|error| trouble(&error))));
+            listed = merge((own, listed), reports.collect());
+        }
+        json(StatusCode::OK, &Groups { groups: listed, responding_group: own.0 })
+    }
+
+    pub(super) async fn group_names(&self) -> S3Result<S3Response<Body>> {
+        let map = self.current_map().await?;
+        let named = |is_waiting: bool| {
+            let groups = map.groups.iter().filter(|group| (group.state == GroupState::Waiting) == is_waiting);
+            groups.map(|group| name_of(&map, group.id)).collect()
+        };
+        let names = GroupNames {
+            groups: named(false),
+            waiting: named(true),
+            locations: map.locations.iter().map(|location| location.name.clone()).collect(),
+            default_location: map.default_location.clone(),
+        };
+        json(StatusCode::OK, &names)
+    }
+
+    pub(super) async fn bucket_groups(&self, bucket: &str) -> S3Result<S3Response<Body>> {
+        if !is_bucket_name(bucket) {
+            return Err(s3_error!(InvalidBucketName));
+        }
+        let ledgers = async {
+            if self.node.has_groups() { self.node.erasure_groups(bucket).await.ok() } else { Some(vec![GroupId::ROOT]) }
+        };
+        let (map, ledgers) = futures::join!(self.current_map(), ledgers);
+        let map = map?;
+        let found = BucketGroups {
+            location: map.route(bucket).map(|route| route.location.clone()),
+            groups: holders(&map, bucket).into_iter().map(|group| name_of(&map, group)).collect(),
+            ledgers: ledgers.map(|groups| groups.iter().map(|group| group.0).collect()),
+        };
+        json(StatusCode::OK, &found)
+    }
+
+    pub(super) async fn add_group(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let NewGroup { name, mut regions, members } = document(context, ("group", SMALL_DOCUMENT_LEN_MAX))?;
+        if self.tokens.is_none() {
+            let advice = "Restart it with --bootstrap, which keeps its data.";
+            return Err(s3_error!(
+                InvalidRequest,
+                "This node belongs to no cluster, so no group can join it. {advice}"
+            ));
+        }
+        regions.sort_unstable();
+        regions.dedup();
+        let op = GroupOp::Add { name: name.clone(), regions, size: members.unwrap_or(MEMBERS_DEFAULT) };
+        self.change_groups(context, op).await?;
+        let map = self.current_map().await?;
+        let added = self.describe_groups(&map)?.into_iter().find(|group| group.name == name);
+        json(StatusCode::OK, &added.ok_or_else(|| no_such_group(&name))?)
+    }
+
+    /// `path` is a group, and possibly a slash and an action.
+    pub(super) async fn change_group(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        (method, uri, path): (Method, &Uri, &str),
+    ) -> S3Result<S3Response<Body>> {
+        let (name, action) = path.split_once('/').unwrap_or((path, ""));
+        let map = self.current_map().await?;
+        let group = find_group(&map, &decode(name)?)?;
+        let op = match (method, action) {
+            (Method::DELETE, "") => GroupOp::Remove { group, force: has_parameter(uri, "force") },
+            (Method::POST, "resync") => GroupOp::Resync(group),
+            (Method::POST, "purge") => return json(StatusCode::OK, &self.purge(context, others, group).await?),
+            (_, "" | "resync" | "purge") => return Err(s3_error!(MethodNotAllowed)),
+            _ => return Err(no_such_route()),
+        };
+        self.change_groups(context, op).await?;
+        Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT))
+    }
+
+    /// Executes a command as the caller, and turns a refusal into an error.
+    pub(super) async fn change_groups(&self, context: &RequestContext, op: GroupOp) -> S3Result<Outcome> {
+        let changed = self.node.change_groups(context.caller.name(), self.administrator_versions(context)?, op).await;
+        let outcome = changed.map_err(|error| error::write(&error))?;
+        accept(&outcome).map(|()| outcome)
+    }
+
+    /// The map with every acknowledged change, or the cached one while the root has no quorum or cannot be reached. It always has the root.
+    pub(super) async fn current_map(&self) -> S3Result<Arc<Map>> {
+        let node = &self.node;
+        let current = if node.ready().is_ok() { node.refresh_map().await.ok() } else { None };
+        let map = current.unwrap_or_else(|| node.map());
+        if !map.groups.is_empty() {
+            return Ok(map);
+        }
+        if node.group_id() != GroupId::ROOT {
+            return Err(s3_error!(ServiceUnavailable, "This node has not yet heard from the root group."));
+        }
+        let (membership, nodes) = (node.membership(), node.nodes().map_err(|error| error::read(&error))?);
+        let root = GroupInfo {
+            id: GroupId::ROOT,
+            name: ROOT_NAME.to_owned(),
+            regions: Vec::new(),
+            state: GroupState::Complete,
+            members: nodes.into_iter().map(|row| row.node).filter(|node| membership.has(node.member.replica)).collect(),
+        };
+        Ok(Arc::new(Map { groups: vec![root], ..Map::default() }))
+    }
+
+    async fn purge(&self, context: &RequestContext, others: Option<&Others<'_>>, group: GroupId) -> S3Result<Purged> {
+        let Purge { bucket } = document(context, ("orphaned bucket", SMALL_DOCUMENT_LEN_MAX))?;
+        if group != self.node.group_id() {
+            let others =
+                others.ok_or_else(|| s3_error!(InvalidArgument, "The path and the header name different groups."))?;
+            return others.repeat(group, &format!("groups/{}/purge", group.0)).await;
+        }
+        for _ in 0..PURGE_STEPS_MAX {
+            if self.change_groups(context, GroupOp::Purge(bucket.clone())).await? == Outcome::Done {
+                return Ok(Purged { done: true });
+            }
+        }
+        Ok(Purged { done: false })
+    }
+
+    /// What this node knows without asking: the map, the health of its own group, and in the root the groups' rows.
+    fn describe_groups(&self, map: &Map) -> S3Result<Vec<Group>> {
+        let (node, own) = (&self.node, self.node.group_id());
+        let mut groups: Vec<Group> = map.groups.iter().map(|group| describe(map, group)).collect();
+        if let Some(group) = groups.iter_mut().find(|group| group.id == own.0) {
+            let (ready, reachable) = (node.ready(), node.health().reachable as u64);
+            group.health = Some(GroupHealth { ready: ready.is_ok(), reachable, logic: node.membership().logic });
+            group.trouble = ready.err().map(|reason| reason.to_string());
+            // A single node is in no directory.
+            if group.members.is_empty() && own == GroupId::ROOT {
+                let (replica, region) = (node.replica().0, node.config().region.clone());
+                group.members.push(GroupMember { replica, name: String::new(), region, mesh: String::new() });
+            }
+        }
+        if own != GroupId::ROOT {
+            return Ok(groups);
+        }
+        let rows = node.group_rows().map_err(|error| error::read(&error))?;
+        for group in &mut groups {
+            let id = GroupId(group.id);
+            if id == GroupId::ROOT {
+                let buckets = query::buckets(&node.read()).map_err(|error| error::read(&error))?;
+                let held = buckets.iter().filter(|(_, row)| row.route().is_none_or(|route| route.has(id)));
+                group.buckets = Some(held.count() as u64);
+            } else if let Some(row) = rows.iter().find(|row| row.profile.group == id) {
+                (group.size, group.orphans) = (Some(row.size), row.orphans.clone());
+                if row.state != GroupState::Waiting {
+                    let oldest = node.oldest_pending(id).map_err(|error| error::read(&error))?;
+                    (group.pending_changes, group.lag_ms) = (Some(row.pending()), Some(oldest.map_or(0, milliseconds)));
+                }
+            }
+        }
+        Ok(groups)
+    }
+}
+
+/// The groups that hold a bucket.
+pub(super) fn holders(map: &Map, bucket: &str) -> Vec<GroupId> {
+    map.route(bucket).map_or_else(|| vec![GroupId::ROOT], Route::groups)
+}
+
+/// The group with this name or number.
+pub(super) fn find_group(map: &Map, text: &str) -> S3Result<GroupId> {
+    map.find_group(text).map(|group| group.id).ok_or_else(|| no_such_group(text))
+}
+
+fn no_such_group(text: &str) -> S3Error {
+    let message = format!("The cluster has no group {text:?}; `entangle group list` shows them.");
+    error::custom("NoSuchGroup", StatusCode::NOT_FOUND, message)
+}
+
+fn describe(map: &Map, group: &GroupInfo) -> Group {
+    let member = |node: &PutNode| GroupMember {
+        replica: node.member.replica.0,
+        name: node.label.clone(),
+        region: node.region.clone(),
+        mesh: node.mesh.clone(),
+    };
+    let routed = map.buckets.iter().filter(|(_, route)| route.has(group.id));
+    Group {
+        id: group.id.0,
+        name: group.name.clone(),
+        regions: group.regions.clone(),
+        state: if group.state == GroupState::Complete { ShownState::Active } else { ShownState::Forming },
+        members: group.members.iter().map(member).collect(),
+        size: None,
+        // The map lacks the root's buckets that have no location.
+        buckets: (group.id != GroupId::ROOT).then(|| routed.count() as u64),
+        pending_changes: None,
+        lag_ms: None,
+        orphans: Vec::new(),
+        health: None,
+        trouble: None,
+    }
+}
+
+/// The root's list if it has responded, or else the own one, with the health that each group reports of itself.
+fn merge((own, local): (GroupId, Vec<Group>), reports: Vec<(GroupId, Result<Groups, String>)>) -> Vec<Group> {
+    let lists = reports.into_iter().map(|(id, report)| (id, report.map(|report| report.groups)));
+    let lists: Vec<(GroupId, Result<Vec<Group>, String>)> = lists.chain([(own, Ok(local))]).collect();
+    let list_of = |wanted: GroupId| lists.iter().find(|(id, _)| *id == wanted).map(|(_, list)| list);
+    let base = [GroupId::ROOT, own].into_iter().find_map(|id| list_of(id)?.as_ref().ok());
+    let mut merged = base.cloned().unwrap_or_default();
+    for group in &mut merged {
+        match list_of(GroupId(group.id)) {
+            Some(Ok(list)) => {
+                if let Some(reported) = list.iter().find(|reported| reported.id == group.id) {
+                    (group.health, group.trouble) = (reported.health.clone(), reported.trouble.clone());
+                }
+            }
+            Some(Err(trouble)) => group.trouble = Some(trouble.clone()),
+            None => {}
+        }
+    }
+    merged
+}

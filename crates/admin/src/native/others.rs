@@ -1,0 +1,62 @@
+//! Requests to the other groups, for routes that describe or change the whole cluster. They are made as the route's own caller.
+
+use std::sync::Arc;
+
+use access::RequestContext;
+use api::groups::GROUP_HEADER;
+use futures::future::join_all;
+use http::{HeaderMap, Method};
+use node::Node;
+use s3s::{S3Error, S3Result, s3_error};
+use serde::de::DeserializeOwned;
+use types::GroupId;
+use types::groups::{GroupInfo, GroupState, Map};
+
+use super::ROOT;
+use crate::limits::GROUP_REPORT_TIMEOUT;
+
+/// The other groups, as one request sees them.
+pub(super) struct Others<'a> {
+    context: &'a RequestContext,
+    map: Arc<Map>,
+    own: GroupId,
+}
+
+impl<'a> Others<'a> {
+    /// `None` in a cluster of one group, and for a request that names a group, which gets only that group's part.
+    pub(super) fn of(node: &Node, context: &'a RequestContext, headers: &HeaderMap) -> Option<Self> {
+        let spans_groups = node.has_groups() && !headers.contains_key(GROUP_HEADER);
+        spans_groups.then(|| Self { context, map: node.map(), own: node.group_id() })
+    }
+
+    /// Reads a route in every other group that has a node, all at once.
+    pub(super) async fn read<T: DeserializeOwned>(&self, route: &str) -> Vec<(&GroupInfo, S3Result<T>)> {
+        let reads = self.groups().map(|group| async move {
+            let read = tokio::time::timeout(GROUP_REPORT_TIMEOUT, self.call(group.id, Method::GET, route)).await;
+            let timed_out = |_| s3_error!(ServiceUnavailable, "The group {} did not respond in time.", group.name);
+            (group, read.map_err(timed_out).and_then(|read| read))
+        });
+        join_all(reads.collect::<Vec<_>>()).await
+    }
+
+    /// Sends the request's own body to a route of one group.
+    pub(super) async fn repeat<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
+        self.call(group, Method::POST, route).await
+    }
+
+    /// The other groups that have a node.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &GroupInfo> {
+        self.map.groups.iter().filter(|group| group.id != self.own && group.state != GroupState::Waiting)
+    }
+
+    async fn call<T: DeserializeOwned>(&self, group: GroupId, method: Method, route: &str) -> S3Result<T> {
+        let body = if method == Method::GET { bytes::Bytes::new() } else { self.context.document() };
+        let response = self.context.fetch_from_group(group, method, &format!("{ROOT}/v1/{route}"), body).await?;
+        serde_json::from_slice(&response).map_err(S3Error::internal_error)
+    }
+}
+
+/// Why a group gave no result, for a field of a response.
+pub(super) fn trouble(error: &S3Error) -> String {
+    error.message().unwrap_or_else(|| error.code().as_str()).to_owned()
+}

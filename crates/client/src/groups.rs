@@ -1,0 +1,73 @@
+//! Groups and locations.
+
+use api::groups::{BucketGroups, Group, GroupNames, Groups, Locations, NewGroup, NewLocation, Purge, Purged};
+use http::Method;
+
+use crate::typed::native;
+use crate::{Api, Client, Error, Parsed, Request};
+
+/// Groups and locations.
+impl Api<'_> {
+    /// All groups, with their health. The node asks each of them.
+    pub async fn groups(self) -> Result<Parsed<Groups>, Error> {
+        self.get("groups").await
+    }
+
+    /// The names of the groups and the locations, which every access key may read.
+    pub async fn group_names(self) -> Result<Parsed<GroupNames>, Error> {
+        self.get("group-names").await
+    }
+
+    /// Adds a group. Its nodes join with tokens from [`Api::issue_token`].
+    pub async fn add_group(self, request: &NewGroup) -> Result<Parsed<Group>, Error> {
+        self.send(Method::POST, "groups", request).await
+    }
+
+    /// Removes a group that has no bucket and is in no location; with `force`, even if it has orphaned buckets.
+    pub async fn remove_group(self, group: &str, force: bool) -> Result<(), Error> {
+        let request = native(Method::DELETE, &format!("groups/{group}"));
+        self.client.read(if force { request.query("force", "") } else { request }).await.map(drop)
+    }
+
+    /// Makes a group copy all keys and bucket settings from the root group again.
+    pub async fn resync_group(self, group: &str) -> Result<(), Error> {
+        self.client.read(native(Method::POST, &format!("groups/{group}/resync"))).await.map(drop)
+    }
+
+    /// Deletes a part of an orphaned bucket. Repeat it until the response says that it is done.
+    pub async fn purge_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
+        self.client.for_group(group)?.api().send(Method::POST, &format!("groups/{group}/purge"), request).await
+    }
+
+    /// All locations.
+    pub async fn locations(self) -> Result<Parsed<Locations>, Error> {
+        self.get("locations").await
+    }
+
+    /// Adds or replaces a location. Returns all locations.
+    pub async fn add_location(self, request: &NewLocation) -> Result<Parsed<Locations>, Error> {
+        self.send(Method::POST, "locations", request).await
+    }
+
+    /// Removes a location that has no bucket. Returns the remaining ones.
+    pub async fn remove_location(self, name: &str) -> Result<Parsed<Locations>, Error> {
+        self.call(native(Method::DELETE, &format!("locations/{name}"))).await
+    }
+
+    /// The groups that hold a bucket.
+    pub async fn bucket_groups(self, bucket: &str) -> Result<Parsed<BucketGroups>, Error> {
+        self.get(&format!("bucket-groups/{bucket}")).await
+    }
+}
+
+impl Client {
+    /// Creates a bucket with a `LocationConstraint`.
+    pub async fn create_bucket_in(&self, bucket: &str, location: &str) -> Result<(), Error> {
+        let location = location.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let body = format!(
+            "<CreateBucketConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+             <LocationConstraint>{location}</LocationConstraint></CreateBucketConfiguration>"
+        );
+        self.read(Request::new(Method::PUT, format!("/{bucket}")).body(body)).await.map(drop)
+    }
+}

@@ -1,0 +1,150 @@
+//! The flags of `entangle group`, `entangle location` and `entangle bucket create`.
+
+use std::num::NonZeroU16;
+
+use clap::{Args, Subcommand};
+
+use super::{ClusterNodesArgs, RemoteArgs};
+
+/// `entangle group …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum GroupCommand {
+    /// Add a group, and print a join token for each of its members
+    #[command(after_help = "Start each node with `entangle serve --join`, in any order.")]
+    Add(GroupAddArgs),
+    /// Print a join token for one more member of a group
+    Token(GroupTokenArgs),
+    /// List the groups, their health, and the changes that they have not confirmed
+    List(ClusterNodesArgs),
+    /// Remove a group that has no bucket and is in no location
+    Remove(GroupRemoveArgs),
+    /// Make a group copy all keys and bucket settings from the root group again
+    Resync(NamedArgs),
+    /// Permanently delete the objects of an orphaned bucket, which a restore has left in a group
+    Purge(GroupPurgeArgs),
+}
+
+/// `entangle group add`
+#[derive(Args, Debug)]
+pub(crate) struct GroupAddArgs {
+    /// Name: lower-case letters, digits and hyphens
+    pub(crate) name: String,
+    /// Refuse nodes and vaults outside these regions; cannot be changed later [default: any region]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) regions: Vec<String>,
+    /// Members that the group needs before it gets buckets
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=32))]
+    pub(crate) members: u32,
+    #[command(flatten)]
+    pub(crate) token: TokenArgs,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle group token`
+#[derive(Args, Debug)]
+pub(crate) struct GroupTokenArgs {
+    /// Name or number of the group
+    pub(crate) name: String,
+    /// The node only joins, and waits for `cluster add` or `cluster replace`
+    #[arg(long)]
+    pub(crate) spare: bool,
+    #[command(flatten)]
+    pub(crate) token: TokenArgs,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// What a group's join tokens say.
+#[derive(Args, Debug)]
+pub(crate) struct TokenArgs {
+    /// Days until a token expires [default: 7]
+    #[arg(long, value_name = "N", value_parser = parse_days)]
+    pub(crate) days: Option<NonZeroU16>,
+    /// Mesh address that a new node contacts first [default: the responding node and two others]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) address: Option<String>,
+}
+
+/// `entangle group remove`
+#[derive(Args, Debug)]
+pub(crate) struct GroupRemoveArgs {
+    /// Name or number of the group
+    pub(crate) name: String,
+    /// Continue even if the group holds orphaned buckets
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle group purge`
+#[derive(Args, Debug)]
+pub(crate) struct GroupPurgeArgs {
+    /// Name or number of the group
+    pub(crate) name: String,
+    /// The orphaned bucket, as `group list` names it
+    pub(crate) bucket: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle group resync` and `entangle location remove`
+#[derive(Args, Debug)]
+pub(crate) struct NamedArgs {
+    /// Its name
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle location …`
+#[derive(Subcommand, Debug)]
+pub(crate) enum LocationCommand {
+    /// Add a location, which clients choose for a new bucket with the location constraint
+    Add(LocationAddArgs),
+    /// List the locations
+    List(ClusterNodesArgs),
+    /// Remove a location that has no bucket
+    Remove(NamedArgs),
+}
+
+/// `entangle location add`
+#[derive(Args, Debug)]
+pub(crate) struct LocationAddArgs {
+    /// Name: lower-case letters, digits and hyphens
+    pub(crate) name: String,
+    /// Groups that hold its buckets
+    #[arg(long, value_name = "A,B", value_delimiter = ',', required = true)]
+    pub(crate) groups: Vec<String>,
+    /// Spread each new bucket over this many of the groups, by the hash of the key. Such a bucket has no snapshots
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) shards: u16,
+    /// Nodes outside the groups' regions refuse requests for its objects, instead of forwarding them
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Also use it for buckets that are created without a location
+    #[arg(long)]
+    pub(crate) default: bool,
+    /// Change the location if it exists. Its buckets stay where they are
+    #[arg(long)]
+    pub(crate) replace: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle bucket create`
+#[derive(Args, Debug)]
+pub(crate) struct BucketCreateArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// Location that holds its objects; cannot be changed later [default: the default location, or the root group]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) location: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+fn parse_days(text: &str) -> Result<NonZeroU16, &'static str> {
+    text.parse().ok().filter(|days: &NonZeroU16| days.get() <= 365).ok_or("give a number from 1 to 365")
+}

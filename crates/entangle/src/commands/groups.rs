@@ -1,0 +1,203 @@
+//! `entangle group`, and the lines about groups in `entangle status`.
+
+use api::cluster::{Token, TokenRequest, TokenRole};
+use api::groups::{Group, GroupState, GroupStatus, NewGroup, Purge};
+use client::Parsed;
+use serde_json::json;
+
+use crate::cli::{GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupTokenArgs, TokenArgs};
+use crate::console::{Align, Console, Report, Style, count, counted, escaped, table};
+use crate::exit::Failure;
+use crate::progress::Progress;
+use crate::remote::Remote;
+use crate::settings::{Environment, Origin, Sourced, reached};
+
+/// A change that has waited longer for a group, or a longer silence of the root, is reported as a problem.
+const LAG_MS_MAX: u64 = 30_000;
+
+pub(super) async fn run(command: &GroupCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    match command {
+        GroupCommand::Add(args) => add(args, console, environment).await,
+        GroupCommand::Token(args) => token(args, console, environment).await,
+        GroupCommand::Purge(args) => purge(args, console, environment).await,
+        GroupCommand::List(args) => {
+            let listed = Remote::open(&args.remote, environment)?.request(|api| api.groups()).await?;
+            let text = describe(&listed.groups, console.style);
+            Ok(Report::done(listed.into_json(), text))
+        }
+        GroupCommand::Remove(args) => {
+            Remote::open(&args.remote, environment)?.request(|api| api.remove_group(&args.name, args.force)).await?;
+            let text = format!(
+                "The group {} is removed. Stop its nodes and delete their directories, which hold the cluster's keys.",
+                escaped(&args.name)
+            );
+            Ok(Report::done(json!({ "removed": args.name }), text))
+        }
+        GroupCommand::Resync(args) => {
+            Remote::open(&args.remote, environment)?.request(|api| api.resync_group(&args.name)).await?;
+            let text = format!("The group {} copies all keys and bucket settings again.", escaped(&args.name));
+            Ok(Report::done(json!({ "group": args.name }), text))
+        }
+    }
+}
+
+/// The lines of `entangle status`; empty in a cluster of one group.
+pub(super) fn describe_status(status: Option<&GroupStatus>, style: Style) -> String {
+    let Some(status) = status else { return String::new() };
+    let known: Vec<String> = status.known.iter().map(|group| escaped(&group.name)).collect();
+    let mut text = format!("\n  this node is in the group {}", style.bold(&escaped(&status.name)));
+    if !status.regions.is_empty() {
+        text += &format!(", which is held to {}", escaped(&status.regions.join(", ")));
+    }
+    text += &format!("\n  groups: {}; `entangle group list` shows their health\n", known.join(", "));
+    if status.stale {
+        let note = "it has no current copy of the root group's keys and bucket settings";
+        text += &format!("  {}: {note}\n", style.bad("the group refuses requests"));
+    }
+    if let Some(age_ms) = status.root_contact_age_ms.filter(|age_ms| *age_ms > LAG_MS_MAX) {
+        let problem = format!("no contact with the root group for {} s", age_ms / 1000);
+        text += &format!("  {}: keys and bucket settings may be out of date\n", style.bad(&problem));
+    }
+    for outbox in &status.outboxes {
+        text.extend(lag_note(&outbox.group.name, outbox.pending_changes, outbox.lag_ms, style));
+    }
+    text
+}
+
+async fn add(args: &GroupAddArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let mut request = token_request(&args.token, TokenRole::Member)?;
+    let remote = Remote::open(&args.remote, environment)?;
+    let new = NewGroup { name: args.name.clone(), regions: args.regions.clone(), members: Some(args.members) };
+    let group = remote.request(|api| api.add_group(&new)).await?;
+    request.group = Some(group.id);
+    let mut tokens = Vec::new();
+    for _ in 0..args.members {
+        tokens.push(remote.request(|api| api.issue_token(&request)).await?);
+    }
+    let mut text = tokens.iter().map(|token| token.token.0.as_str()).collect::<Vec<_>>().join("\n");
+    // A program or a file gets only the tokens.
+    if console.terminal {
+        let note = format!(
+            "The group {0} is added, and gets buckets once it has {1}. Each token admits one.\n{2}\n\
+             Then let clients choose it:\n  entangle location add {0} --groups {0}",
+            escaped(&group.name),
+            counted(args.members.into(), "member", "members"),
+            join_advice(&group.regions),
+        );
+        text += &format!("\n\n{}", console.style.dim(&note));
+    }
+    let tokens: Vec<_> = tokens.into_iter().map(Parsed::<Token>::into_json).collect();
+    Ok(Report::done(json!({ "group": group.into_json(), "tokens": tokens }), text))
+}
+
+async fn token(args: &GroupTokenArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let mut request = token_request(&args.token, if args.spare { TokenRole::Node } else { TokenRole::Member })?;
+    let remote = Remote::open(&args.remote, environment)?;
+    request.group = Some(remote.group_named(&args.name).await?.id);
+    let token = remote.request(|api| api.issue_token(&request)).await?;
+    let mut text = token.token.0.clone();
+    if console.terminal {
+        text += &format!("\n\n{}", console.style.dim(&format!("It admits one node. {}", join_advice(&[]))));
+    }
+    Ok(Report::done(token.into_json(), text))
+}
+
+async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let remote = Remote::open(&args.remote, environment)?;
+    let request = Purge { bucket: args.bucket.trim_start_matches("s3://").trim_end_matches('/').to_owned() };
+    let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
+    while !remote.request(|api| api.purge_orphan(&args.name, &request)).await?.done {
+        progress.say(format!("deleting the objects of {bucket}"));
+    }
+    let text = format!("The group {} no longer holds the orphaned bucket {bucket}.", escaped(&args.name));
+    Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
+}
+
+fn token_request(args: &TokenArgs, role: TokenRole) -> Result<TokenRequest, Failure> {
+    let checked = |text: &String| reached(&Sourced { text: text.clone(), origin: Origin::Flag("address") });
+    Ok(TokenRequest { role, days: args.days, address: args.address.as_ref().map(checked).transpose()?, group: None })
+}
+
+fn join_advice(regions: &[String]) -> String {
+    let region = if let [only] = regions { escaped(only) } else { "REGION".to_owned() };
+    format!(
+        "On each new machine, with an empty data directory:\n  \
+         ENTANGLE_JOIN=… entangle serve --data DIR --region {region} --mesh-advertise HOST:PORT"
+    )
+}
+
+/// A table of the groups, and below it what is wrong.
+fn describe(groups: &[Group], style: Style) -> String {
+    let (mut rows, mut notes) = (Vec::new(), String::new());
+    for group in groups {
+        let (name, size) = (escaped(&group.name), group.members.len());
+        let state = match (&group.state, &group.health) {
+            (GroupState::Active, None) => "not responding".to_owned(),
+            (GroupState::Active, Some(health)) if health.ready => "ready".to_owned(),
+            (GroupState::Active, Some(_)) => "not ready".to_owned(),
+            (state, _) => state.to_string(),
+        };
+        let members = match (&group.health, group.size) {
+            (_, Some(wanted)) if group.state == GroupState::Forming => format!("{size} of {wanted} joined"),
+            (Some(health), _) => format!("{} of {size} up", health.reachable),
+            (None, _) => size.to_string(),
+        };
+        let regions = if group.regions.is_empty() { "any".to_owned() } else { escaped(&group.regions.join(", ")) };
+        let [buckets, pending] =
+            [group.buckets, group.pending_changes].map(|number| number.map_or_else(|| "-".to_owned(), count));
+        if let Some(trouble) = &group.trouble {
+            notes += &format!("  {}: {}\n", style.bad(&name), escaped(trouble));
+        }
+        notes.extend(lag_note(&group.name, group.pending_changes.unwrap_or(0), group.lag_ms.unwrap_or(0), style));
+        if !group.orphans.is_empty() {
+            notes += &format!(
+                "  {} holds orphaned buckets, which the root does not know: {}; `entangle group purge` deletes one\n",
+                style.bad(&name),
+                escaped(&group.orphans.join(", "))
+            );
+        }
+        rows.push([name, group.id.to_string(), state, members, regions, buckets, pending]);
+    }
+    let header = ["group", "number", "state", "members", "regions", "buckets", "pending changes"];
+    table(style, Align::Left, header, rows) + &notes
+}
+
+fn lag_note(group: &str, pending: u64, lag_ms: u64, style: Style) -> Option<String> {
+    let (group, changes) = (style.bad(&escaped(group)), counted(pending, "change", "changes"));
+    (lag_ms > LAG_MS_MAX).then(|| {
+        format!("  {group} has not confirmed {changes} for {} s, and may accept revoked keys\n", lag_ms / 1000)
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_a_table_and_problems_stand_below() {
+        let member = json!({ "replica": 1, "name": "a", "region": "r", "mesh": "" });
+        let groups = json!([
+            {
+                "id": 1, "name": "root", "regions": [], "state": "active", "members": [member], "buckets": 2, "orphans": [],
+                "health": { "ready": true, "reachable": 1, "logic": 6 },
+            },
+            {
+                "id": 2, "name": "eu", "regions": ["eu-a", "eu-b"], "state": "active", "members": [member], "buckets": 1,
+                "pending_changes": 1, "lag_ms": 45_000, "orphans": ["old"], "trouble": "no member responds",
+            },
+            { "id": 3, "name": "us", "regions": [], "state": "forming", "members": [member], "size": 3, "orphans": [] },
+        ]);
+        assert_eq!(
+            describe(&serde_json::from_value::<Vec<Group>>(groups).unwrap(), Style::default()),
+            "  group  number  state           members        regions     buckets  pending changes
+  root   1       ready           1 of 1 up      any         2        -
+  eu     2       not responding  1              eu-a, eu-b  1        1
+  us     3       forming         1 of 3 joined  any         -        -
+  eu: no member responds
+  eu has not confirmed 1 change for 45 s, and may accept revoked keys
+  eu holds orphaned buckets, which the root does not know: old; `entangle group purge` deletes one
+"
+        );
+    }
+}
