@@ -8,12 +8,14 @@
 //! what was signed is never taken back.
 //!
 //! That is the world of one node. [`group`] is the world of several replicas and of the protocol between them,
-//! [`latency`] the one in which nothing breaks and only time is measured.
+//! [`latency`] the one in which nothing breaks and only time is measured, and [`exchange`] that of several groups
+//! and their root.
 //!
 //! `cargo run --release -p sim -- --seeds 1000` runs seeds; `--seed N --trace` replays one; `--nodes 3` is a group.
 
 pub mod checker;
 pub mod clock;
+pub mod exchange;
 pub mod group;
 mod inspect;
 pub mod latency;

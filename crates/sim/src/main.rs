@@ -2,6 +2,7 @@
 //! fails and how to see it again. `-- --latency` prints what the protocol costs.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod exchanges;
 mod groups;
 mod schedules;
 
@@ -77,6 +78,9 @@ struct Arguments {
     /// Of a group: goes on after a seed has failed.
     #[arg(long)]
     keep_going: bool,
+    /// Runs the exchange between several groups and their root. With `--mutants`, takes out each of its checks.
+    #[arg(long)]
+    exchange: bool,
     /// Prints what the protocol costs where nothing breaks, as Markdown.
     #[arg(long)]
     latency: bool,
@@ -118,6 +122,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.latency {
         return latency(arguments.data.as_deref());
+    }
+    if arguments.exchange {
+        return exchanges::run(&arguments);
     }
     if let Some(count) = arguments.schedules {
         return schedules::draw(&arguments, count);

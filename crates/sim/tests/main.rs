@@ -5,6 +5,7 @@ mod attacks;
 mod autopilot;
 mod clocks;
 mod clones;
+mod exchange;
 mod group;
 mod latency;
 mod leases;

@@ -1,0 +1,159 @@
+//! Checks that the simulation can take out. Each is undone from outside, by changing a row or a message, so the catalog has no switch.
+
+use core::str::FromStr;
+
+use catalog::groups;
+use catalog::rows::ShardState;
+use catalog::testing::{bucket_in, bucket_write, standing_write};
+use types::groups::{Delivery, Phase, Report, Subject};
+
+use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
+use super::site::Site;
+
+macro_rules! mutants {
+    ($($(#[$doc:meta])* $name:ident = $text:literal, $shows_as:ident;)*) => {
+        /// A check of the exchange that is taken out.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Mutant {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Mutant {
+            /// All of them.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+
+            /// The name on a command line.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)*
+                }
+            }
+
+            /// Words of the failure by which it must be found.
+            #[must_use]
+            pub fn shows_as(self) -> &'static str {
+                match self {
+                    $(Self::$name => $shows_as,)*
+                }
+            }
+        }
+    };
+}
+
+mutants! {
+    /// The root acknowledges a revocation without waiting.
+    AckWithoutWaiting = "ack-without-waiting", REVOKED;
+    /// The root waits only if the command has changed something, and not for a retry.
+    RetryWithoutWaiting = "retry-without-waiting", REVOKED;
+    /// A group applies a delivery that does not follow its position.
+    IgnorePosition = "ignore-position", REVOKED;
+    /// The first page of a full copy counts as a confirmation.
+    ConfirmPartialCopy = "confirm-partial-copy", REVOKED;
+    /// A group that is behind its outbox continues with the entries that are left.
+    IgnoreOverflow = "ignore-overflow", REVOKED;
+    /// Members that a restore has replaced may still confirm.
+    NoFence = "no-fence", REVOKED;
+    /// A restored group serves before it has copied the root's rows.
+    ServeStale = "serve-stale", REVOKED;
+    /// A restored root keeps its term.
+    KeepTerm = "keep-term", REVOKED;
+    /// A group serves every key of a bucket in which it has a shard.
+    IgnoreShard = "ignore-shard", TWO_OWNERS;
+    /// A closed shard keeps serving.
+    ServeClosed = "serve-closed", DELETED;
+    /// The verdict on a cancelled deletion counts for the next one.
+    TrustOldVerdict = "trust-old-verdict", DELETED;
+    /// A shard with objects reports that it is closed.
+    CloseWithObjects = "close-with-objects", UNEXPECTED_ORPHAN;
+    /// A group takes a new bucket for the old one of the same name.
+    CompareNamesOnly = "compare-names-only", OLD_OBJECT;
+    /// The root's row of a bucket replaces the group's history.
+    OverwriteHistory = "overwrite-history", SNAPSHOTS;
+}
+
+impl FromStr for Mutant {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Self::ALL.iter().copied().find(|mutant| mutant.name() == text).ok_or_else(|| {
+            let names: Vec<&str> = Self::ALL.iter().map(|mutant| mutant.name()).collect();
+            format!("no such mutant; there are {}", names.join(", "))
+        })
+    }
+}
+
+impl Mutant {
+    /// Changes a report before the root looks at it.
+    pub(super) fn on_report(self, root: &Site, report: &mut Report) {
+        let row = root.group_row(report.group);
+        match self {
+            Self::NoFence => report.founder = row.fence,
+            Self::IgnoreOverflow => report.position.sequence = report.position.sequence.max(row.outbox.floor()),
+            _ => {}
+        }
+    }
+
+    /// Changes a report before the root records it.
+    pub(super) fn on_confirm(self, root: &Site, report: &mut Report) {
+        match self {
+            Self::ConfirmPartialCopy if matches!(report.position.phase, Phase::After(_)) => {
+                report.position.phase = Phase::Complete;
+            }
+            Self::TrustOldVerdict => {
+                let pending = root.buckets().into_iter().find_map(|(_, row)| row.hosting?.task);
+                for (verdict, task) in report.verdicts.iter_mut().zip(pending) {
+                    verdict.task = task.order;
+                }
+            }
+            Self::CloseWithObjects => {
+                let not_empty = types::Outcome::Refused(types::Refusal::BucketNotEmpty);
+                for verdict in report.verdicts.iter_mut().filter(|verdict| verdict.outcome == not_empty) {
+                    verdict.outcome = types::Outcome::Done;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes the rows of a group before it executes the delivery for a report.
+    pub(super) fn before_delivery(self, site: &mut Site, report: &Report, delivery: &Delivery) {
+        match self {
+            Self::IgnorePosition => {
+                let mut standing = site.standing();
+                (standing.step, standing.position) = (report.step, report.position.clone());
+                site.write(standing_write(&standing));
+            }
+            Self::CompareNamesOnly => {
+                for item in &delivery.items {
+                    let (Subject::Bucket(name), Some(sent)) = (&item.subject, bucket_in(item)) else { continue };
+                    if let Some(mut row) = site.bucket(name) {
+                        row.created = sent.created;
+                        site.write(bucket_write(name, &row));
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes the rows of a group after a delivery or a restore.
+    pub(super) fn after_change(self, site: &mut Site) {
+        for (name, mut row) in site.buckets() {
+            let Some(hosting) = &mut row.hosting else { continue };
+            match self {
+                Self::IgnoreShard => hosting.route.shards.iter_mut().for_each(|shard| shard.group = site.group),
+                Self::ServeClosed if hosting.state == ShardState::Closed => hosting.state = ShardState::Open,
+                Self::CloseWithObjects if hosting.task.is_some() => hosting.state = ShardState::Closed,
+                Self::ServeStale => hosting.is_stale = false,
+                Self::OverwriteHistory => row.history = None,
+                _ => continue,
+            }
+            site.write(bucket_write(&name, &row));
+        }
+        if let (Self::ServeStale, Ok(Some(mut standing))) = (self, groups::standing(&site.state)) {
+            standing.is_stale = false;
+            site.write(standing_write(&standing));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The messages of the exchange, and the job that each group and the root run for them.
+
+use catalog::LOGIC_VERSION;
+use catalog::groups::exchange;
+use types::groups::{GroupOp, Reply, Report};
+use types::notify::Cursor;
+use types::{GroupId, Op, Outcome};
+
+use super::Mutant;
+use super::site::{Sites, read};
+use super::world::Log;
+use crate::random::Random;
+
+/// Messages under way. One more loses a random one.
+const IN_FLIGHT_MAX: usize = 24;
+
+#[derive(Clone, Debug)]
+struct Message {
+    /// The index of the reporting site, and that of the root's.
+    sender: usize,
+    root: usize,
+    report: Report,
+    stage: Stage,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Report,
+    /// The reply, which the group turns into a command when it arrives.
+    Reply(Reply),
+    /// A command that the group has proposed, and that consensus has not yet ordered.
+    Proposed(Op),
+}
+
+pub(super) struct Network {
+    random: Random,
+    mutant: Option<Mutant>,
+    in_flight: Vec<Message>,
+}
+
+impl Network {
+    pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
+        Self { random: Random::new(seed, "network"), mutant, in_flight: Vec::new() }
+    }
+
+    /// Sends the report of a site to a root.
+    pub(super) fn poll(&mut self, sites: &Sites, sender: usize, root: usize) {
+        self.send(Message { sender, root, report: sites.all[sender].report(), stage: Stage::Report });
+    }
+
+    /// Delivers, repeats or loses a random message.
+    pub(super) fn advance(&mut self, sites: &mut Sites, log: &mut Log) {
+        if self.in_flight.is_empty() {
+            return;
+        }
+        let message = self.in_flight.swap_remove(self.random.index(self.in_flight.len()));
+        if !sites.all[message.sender].is_reachable() || !sites.all[message.root].is_reachable() || self.random.one_in(8)
+        {
+            return log.count("message lost");
+        }
+        if self.random.one_in(4) {
+            log.count("message repeated");
+            self.send(message.clone());
+        }
+        if let Some(next) = self.handle(sites, message, log) {
+            self.send(next);
+        }
+    }
+
+    /// Runs one round without loss or delay. Returns whether the site got a command to execute.
+    pub(super) fn round(&mut self, sites: &mut Sites, sender: usize, log: &mut Log) -> bool {
+        let (root, report) = (sites.index(GroupId::ROOT), sites.all[sender].report());
+        let (mut next, mut has_proposed) = (Some(Message { sender, root, report, stage: Stage::Report }), false);
+        while let Some(message) = next {
+            has_proposed |= matches!(message.stage, Stage::Proposed(_));
+            next = self.handle(sites, message, log);
+        }
+        has_proposed
+    }
+
+    fn send(&mut self, message: Message) {
+        if self.in_flight.len() == IN_FLIGHT_MAX {
+            self.in_flight.swap_remove(self.random.index(IN_FLIGHT_MAX));
+        }
+        self.in_flight.push(message);
+    }
+
+    fn handle(&mut self, sites: &mut Sites, mut message: Message, log: &mut Log) -> Option<Message> {
+        log.note(|| format!("site {} with root {}: {:?}", message.sender, message.root, message.stage));
+        message.stage = match message.stage {
+            Stage::Report => Stage::Reply(self.at_root(sites, message.root, message.report.clone(), log)),
+            Stage::Reply(reply) => {
+                let state = &sites.all[message.sender].state;
+                Stage::Proposed(read(exchange::proposal(state, reply, Cursor::default()))?)
+            }
+            Stage::Proposed(op) => {
+                let site = &mut sites.all[message.sender];
+                if let (Some(mutant), Op::Group(op)) = (self.mutant, &op)
+                    && let GroupOp::Deliver { delivery, .. } = &**op
+                {
+                    mutant.before_delivery(site, &message.report, delivery);
+                }
+                if matches!(site.execute(op), Outcome::Refused(_)) {
+                    log.count("delivery refused");
+                }
+                self.mutant.inspect(|mutant| mutant.after_change(site));
+                return None;
+            }
+        };
+        Some(message)
+    }
+
+    fn at_root(&mut self, sites: &mut Sites, root: usize, mut report: Report, log: &mut Log) -> Reply {
+        let is_replaced = root != sites.index(GroupId::ROOT);
+        let root = &mut sites.all[root];
+        self.mutant.inspect(|mutant| mutant.on_report(root, &mut report));
+        let mut recorded = report.clone();
+        self.mutant.inspect(|mutant| mutant.on_confirm(root, &mut recorded));
+        if let Some(op) = read(exchange::confirmation(&root.state, &recorded)) {
+            let outcome = root.execute(op);
+            assert_eq!(outcome, Outcome::Done, "the root refuses its own confirmation");
+        }
+        let mut reply = read(exchange::reply(&root.state, &report, LOGIC_VERSION));
+        match &mut reply {
+            Reply::Dismissed => log.count("old member dismissed"),
+            Reply::Superseded if is_replaced => log.count("old root superseded"),
+            // A cluster of this size fits one page. A shorter page is as valid, and stands for a larger cluster.
+            Reply::Deliver(delivery) if delivery.items.len() > 1 => {
+                if let Some(page) = delivery.page.as_mut().filter(|_| !self.random.one_in(3)) {
+                    page.is_last = false;
+                    delivery.items.truncate(1 + self.random.index(delivery.items.len() - 1));
+                }
+            }
+            _ => {}
+        }
+        reply
+    }
+}

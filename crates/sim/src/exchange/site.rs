@@ -1,0 +1,178 @@
+//! The groups of a run. A site is one group between two restores: a catalog and a clock.
+
+use catalog::groups::exchange::{self, Local};
+use catalog::rows::{BucketRow, GroupRow, StandingRow};
+use catalog::testing::MemoryState;
+use catalog::{LOGIC_VERSION, groups, query};
+use types::command::{Command, Member, PutNode};
+use types::groups::{GroupOp, Report};
+use types::state::{ReadError, Write};
+use types::{CommandId, Epoch, GroupId, Incarnation, Op, OrderKey, Outcome, ReplicaId, Timestamp};
+
+use crate::random::Random;
+
+/// The groups of a run, including the root.
+pub(super) const GROUPS: [GroupId; 3] = [GroupId::ROOT, GroupId(2), GroupId(3)];
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// Clocks are up to two hours apart, which is far longer than a run.
+const SKEW_S_MAX: u64 = 7200;
+
+#[derive(Clone)]
+pub(super) struct Site {
+    pub(super) group: GroupId,
+    pub(super) state: MemoryState,
+    replica: ReplicaId,
+    epoch: Epoch,
+    /// The timestamp of the last command.
+    now: Timestamp,
+    counter: u64,
+    /// Its messages are lost.
+    pub(super) is_cut_off: bool,
+    /// Its messages are lost for good.
+    pub(super) is_stopped: bool,
+    /// The root was restored, and this group has not completed a copy since. It may still serve what the root has lost.
+    pub(super) follows_lost_root: bool,
+}
+
+impl Site {
+    pub(super) fn new(group: GroupId, random: &mut Random) -> Self {
+        let (state, replica, epoch) = (MemoryState::default(), group.first_replica(), Epoch(1));
+        Self {
+            group,
+            state,
+            replica,
+            epoch,
+            now: clock(random),
+            counter: 0,
+            is_cut_off: false,
+            is_stopped: false,
+            follows_lost_root: false,
+        }
+    }
+
+    /// The site that a restore makes of this backup. It has another machine's clock, but never goes back before the backup.
+    pub(super) fn restored(&self, replaced: &Self, random: &mut Random) -> Self {
+        let (replica, epoch) = (ReplicaId(replaced.replica.0 + 100), Epoch(self.epoch.0 + 1));
+        let now = self.now.max(clock(random));
+        Self { replica, epoch, now, is_cut_off: false, follows_lost_root: false, ..self.clone() }
+    }
+
+    pub(super) fn execute(&mut self, op: impl Into<Op>) -> Outcome {
+        (self.now, self.counter) = (self.now.plus_ns(SECOND_NS / 1000), self.counter + 1);
+        let order = self.last_order();
+        let command = Command {
+            salt: *blake3::hash(&order.to_bytes()).as_bytes(),
+            principal: String::new(),
+            request: None,
+            op: op.into(),
+            logic: LOGIC_VERSION,
+            judged: Vec::new(),
+            forwarded: None,
+        };
+        let done = read(catalog::execute(&self.state, order.timestamp, order.id, &command));
+        done.writes.into_iter().for_each(|write| self.write(write));
+        done.outcome
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        !self.is_cut_off && !self.is_stopped
+    }
+
+    pub(super) fn last_order(&self) -> OrderKey {
+        let id = CommandId { replica: self.replica, incarnation: Incarnation(1), counter: self.counter };
+        OrderKey { timestamp: self.now, id, item: 0 }
+    }
+
+    /// Changes a row. Nothing here compares state digests, and keeping one would take most of the time.
+    pub(super) fn write(&mut self, write: Write) {
+        let rows = self.state.rows.entry(write.table).or_default();
+        match write.value {
+            Some(value) => rows.insert(write.key, value),
+            None => rows.remove(&write.key),
+        };
+    }
+
+    pub(super) fn node(&self) -> PutNode {
+        let name = format!("node-{}", self.replica);
+        let member =
+            Member { replica: self.replica, name: name.clone(), key: *blake3::hash(name.as_bytes()).as_bytes() };
+        PutNode { member, region: String::new(), mesh: String::new(), label: name }
+    }
+
+    pub(super) fn founding(&self) -> GroupOp {
+        GroupOp::Found(types::groups::Founding { group: self.group, founder: self.node(), epoch: self.epoch })
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let local = Local { epoch: self.epoch, members: &[self.replica], logic: LOGIC_VERSION, rotation: None };
+        read(exchange::report(&self.state, &local)).expect("the root does not report")
+    }
+
+    pub(super) fn standing(&self) -> StandingRow {
+        read(groups::standing(&self.state)).expect("the root has no standing")
+    }
+
+    pub(super) fn group_row(&self, group: GroupId) -> GroupRow {
+        read(groups::group(&self.state, group)).expect("the root knows every group")
+    }
+
+    pub(super) fn bucket(&self, name: &str) -> Option<BucketRow> {
+        read(query::bucket(&self.state, name))
+    }
+
+    pub(super) fn buckets(&self) -> Vec<(String, BucketRow)> {
+        read(query::buckets(&self.state))
+    }
+}
+
+/// All sites of a run. Those that a restore has replaced keep running, but no client reaches them.
+#[derive(Default)]
+pub(super) struct Sites {
+    pub(super) all: Vec<Site>,
+}
+
+impl Sites {
+    /// The index of the newest site of a group.
+    pub(super) fn index(&self, group: GroupId) -> usize {
+        self.all.iter().rposition(|site| site.group == group).expect("every group has a site")
+    }
+
+    pub(super) fn of(&self, group: GroupId) -> &Site {
+        &self.all[self.index(group)]
+    }
+
+    pub(super) fn of_mut(&mut self, group: GroupId) -> &mut Site {
+        let index = self.index(group);
+        &mut self.all[index]
+    }
+
+    pub(super) fn root(&self) -> &Site {
+        self.of(GroupId::ROOT)
+    }
+
+    pub(super) fn root_mut(&mut self) -> &mut Site {
+        self.of_mut(GroupId::ROOT)
+    }
+
+    /// Stops all sites that a restore has replaced.
+    pub(super) fn stop_replaced(&mut self) {
+        let current = GROUPS.map(|group| self.index(group));
+        for (index, site) in self.all.iter_mut().enumerate() {
+            site.is_stopped = !current.contains(&index);
+        }
+    }
+
+    pub(super) fn current(&self) -> [&Site; GROUPS.len()] {
+        GROUPS.map(|group| self.of(group))
+    }
+}
+
+/// A state in memory can only fail to be read if the catalog has written a broken row.
+pub(super) fn read<T>(result: Result<T, ReadError>) -> T {
+    result.expect("the catalog can read its own rows")
+}
+
+fn clock(random: &mut Random) -> Timestamp {
+    Timestamp((1_800_000_000 + random.below(SKEW_S_MAX)) * SECOND_NS)
+}

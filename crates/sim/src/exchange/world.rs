@@ -1,0 +1,222 @@
+//! One run: the cluster, the choice of each step, the faults, and their repair.
+
+use catalog::groups;
+use types::command::{Genesis, PutAccessKey};
+use types::groups::{GroupOp, Location, OUTBOX_MAX, Phase};
+use types::identity::{IdentityChange, Role};
+use types::{ClusterId, GroupId, Op, Outcome};
+
+use super::check::{self, Checked};
+use super::clients::{Clients, LOCATIONS, Told};
+use super::network::Network;
+use super::site::{GROUPS, Site, Sites, read};
+use super::{Mutant, Options, Report};
+use crate::Failure;
+use crate::random::Random;
+
+/// Rounds after the repair in which the exchange must end.
+const ROUNDS_MAX: usize = 200;
+
+/// The counts and the trace of a run.
+pub(super) struct Log {
+    report: Report,
+    is_tracing: bool,
+}
+
+impl Log {
+    pub(super) fn count(&mut self, situation: &'static str) {
+        *self.report.counts.entry(situation).or_default() += 1;
+        self.note(|| situation.to_owned());
+    }
+
+    pub(super) fn note(&mut self, line: impl FnOnce() -> String) {
+        if self.is_tracing {
+            self.report.lines.push(line());
+        }
+    }
+}
+
+pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
+    let mut world = World::new(options);
+    match (0..options.steps).try_for_each(|_| world.step()).and_then(|()| world.repair()) {
+        Ok(()) => Ok(world.log.report),
+        Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
+    }
+}
+
+struct World {
+    random: Random,
+    mutant: Option<Mutant>,
+    sites: Sites,
+    network: Network,
+    clients: Clients,
+    log: Log,
+    /// A backup of the root also holds what its clients had been told.
+    backups: Vec<(Site, Told)>,
+    /// A root that was replaced and still responds.
+    old_root: Option<usize>,
+    /// Half of the runs restore nothing, and must then have no orphan.
+    restores: bool,
+    /// One run in eight overflows its outboxes, once: that takes longer than the rest of the run.
+    may_overflow: bool,
+}
+
+impl World {
+    fn new(options: Options) -> Self {
+        let Options { seed, mutant, .. } = options;
+        let mut random = Random::new(seed, "exchange");
+        let mut world = Self {
+            mutant,
+            sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
+            network: Network::new(seed, mutant),
+            clients: Clients::new(seed, mutant),
+            log: Log { report: Report::default(), is_tracing: options.trace },
+            backups: Vec::new(),
+            old_root: None,
+            restores: random.one_in(2),
+            may_overflow: random.one_in(8),
+            random,
+        };
+        world.bootstrap();
+        world
+    }
+
+    fn bootstrap(&mut self) {
+        for site in &mut self.sites.all {
+            let (origin, members) = (format!("cluster/{}", site.group), vec![site.node().member]);
+            done(site, Op::Genesis(Genesis { cluster: ClusterId::default(), origin, members, quorum: 1 }));
+        }
+        let admin = PutAccessKey { access_key: "admin".to_owned(), sealed: "-".into(), description: String::new() };
+        done(self.sites.root_mut(), Op::PutAccessKey(admin));
+        for (index, group) in GROUPS.into_iter().enumerate().skip(1) {
+            let founding = self.sites.of(group).founding();
+            self.sites.root_mut().execute(GroupOp::Add {
+                name: format!("group-{group}"),
+                regions: Vec::new(),
+                size: 1,
+            });
+            done(self.sites.root_mut(), founding);
+            while self.network.round(&mut self.sites, index, &mut self.log) {}
+        }
+        for (name, numbers) in LOCATIONS {
+            let groups = numbers.iter().copied().map(GroupId).collect();
+            let shards = u16::try_from(numbers.len()).expect("there are three groups");
+            let location = Location { name: name.to_owned(), groups, shards, strict: false };
+            let put = GroupOp::PutLocation { location, is_default: false, replaces: false, s3_region: String::new() };
+            done(self.sites.root_mut(), put);
+        }
+    }
+
+    fn step(&mut self) -> Checked {
+        let (restores, overflows) = (u64::from(self.restores), u64::from(self.may_overflow));
+        let other = GROUPS[1 + self.random.index(GROUPS.len() - 1)];
+        // Replaced members report as eagerly as their successors.
+        let senders: Vec<usize> = (0..self.sites.all.len()).filter(|at| self.sites.all[*at].group == other).collect();
+        let sender = if self.random.one_in(2) { self.sites.index(other) } else { *self.random.pick(&senders) };
+        match self.random.weighted(&[110, 110, 35, 25, 6, 2, 2, 6 * restores, 3 * restores, overflows]) {
+            0 => self.clients.request(&mut self.sites, &mut self.log),
+            1 => self.network.advance(&mut self.sites, &mut self.log),
+            2 => {
+                let root = self.old_root.filter(|_| self.random.one_in(3));
+                self.network.poll(&self.sites, sender, root.unwrap_or(self.sites.index(GroupId::ROOT)));
+            }
+            3 if !self.sites.all[sender].is_reachable() => {}
+            3 => _ = self.network.round(&mut self.sites, sender, &mut self.log),
+            4 => self.sites.all[sender].is_cut_off = self.random.one_in(3),
+            5 => done(self.sites.root_mut(), GroupOp::Resync(other)),
+            6 => self.purge(other),
+            7 => self.backups.push((self.sites.of(*self.random.pick(&GROUPS)).clone(), self.clients.told.clone())),
+            8 => self.restore(),
+            _ => self.overflow(),
+        }
+        self.observe()
+    }
+
+    fn observe(&mut self) -> Checked {
+        for group in &GROUPS[1..] {
+            let term = self.sites.root().group_row(*group).outbox.term;
+            let site = self.sites.of_mut(*group);
+            if site.follows_lost_root {
+                let position = site.standing().position;
+                site.follows_lost_root = position.term != term || position.phase != Phase::Complete;
+            }
+        }
+        self.clients.respond(&self.sites, &mut self.log);
+        check::safety(&self.sites, &self.clients, self.restores)
+    }
+
+    fn restore(&mut self) {
+        if self.backups.is_empty() {
+            return;
+        }
+        let (backup, told) = self.random.pick(&self.backups);
+        let (group, replaced) = (backup.group, self.sites.index(backup.group));
+        let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
+        if (group, self.mutant) != (GroupId::ROOT, Some(Mutant::KeepTerm)) {
+            let founder = site.node().member.replica;
+            done(&mut site, GroupOp::Restored { founder });
+        }
+        let node = site.node();
+        done(&mut site, Op::PutNode(node));
+        self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
+        if group == GroupId::ROOT {
+            self.log.count("root restored");
+            self.clients.told = told.after_restore();
+            // The manual asks to stop two kinds of nodes. The backup may predate the restore of a group, so the new root cannot
+            // dismiss that group's old members. And an old root that may still raise its term cannot be told from the new one.
+            let is_harmless = GROUPS[1..].iter().all(|group| !self.sites.root().group_row(*group).outbox.may_outbid);
+            self.old_root = is_harmless.then_some(replaced);
+            self.sites.stop_replaced();
+            self.sites.all[replaced].is_stopped = !is_harmless;
+            GROUPS[1..].iter().for_each(|group| self.sites.of_mut(*group).follows_lost_root = true);
+        } else {
+            self.log.count("group restored");
+            self.mutant.inspect(|mutant| mutant.after_change(&mut site));
+            done(self.sites.root_mut(), site.founding());
+            // A restored group learns the root's address from its token, so it never reaches an old root.
+            self.old_root = None;
+        }
+        self.sites.all.push(site);
+    }
+
+    fn overflow(&mut self) {
+        self.may_overflow = false;
+        self.log.count("overflow");
+        let role = Role { name: "busy".to_owned(), session_s_max: 900, ..Role::default() };
+        for _ in 0..OUTBOX_MAX {
+            done(self.sites.root_mut(), Op::ChangeIdentity(Box::new(IdentityChange::PutRole(role.clone()))));
+        }
+    }
+
+    fn purge(&mut self, group: GroupId) {
+        let site = self.sites.of_mut(group);
+        // The purge of a fork's source is refused until the fork is gone.
+        for orphan in read(groups::orphans(&site.state)) {
+            if site.execute(GroupOp::Purge(orphan)) == Outcome::Done {
+                self.log.count("orphan purged");
+            }
+        }
+    }
+
+    /// Runs the exchange without faults until nothing changes.
+    fn repair(&mut self) -> Checked {
+        for _ in 0..ROUNDS_MAX {
+            let before = self.sites.current().map(Site::last_order);
+            for group in &GROUPS[1..] {
+                let sender = self.sites.index(*group);
+                self.network.round(&mut self.sites, sender, &mut self.log);
+                self.observe()?;
+                self.purge(*group);
+            }
+            if before == self.sites.current().map(Site::last_order) {
+                return check::convergence(&self.sites, &self.clients);
+            }
+        }
+        Err("the exchange does not end".to_owned())
+    }
+}
+
+#[track_caller]
+fn done(site: &mut Site, op: impl Into<Op>) {
+    assert_eq!(site.execute(op), Outcome::Done, "group {} refuses a command of the simulation", site.group);
+}

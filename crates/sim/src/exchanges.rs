@@ -1,0 +1,53 @@
+//! `--exchange`: runs seeds of the exchange between groups, or looks for each of its mutants.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use sim::exchange::{self, Mutant, Options};
+
+use crate::Arguments;
+
+/// Seeds in which `--mutants` looks for each mutant, unless `--seeds` is given.
+const MUTANT_SEEDS: u64 = 1000;
+
+pub(crate) fn run(arguments: &Arguments) -> ExitCode {
+    match if arguments.mutants { mutants(arguments) } else { seeds(arguments) } {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(reason) => {
+            eprintln!("{reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn seeds(arguments: &Arguments) -> Result<(), String> {
+    let mutant: Option<Mutant> = arguments.mutant.as_deref().map(str::parse).transpose()?;
+    let (count, steps) = (arguments.seeds.unwrap_or(1), arguments.steps);
+    let mut total = BTreeMap::from(exchange::COVERAGE.map(|situation| (situation, 0)));
+    for seed in arguments.seed..arguments.seed.saturating_add(count) {
+        let report = exchange::run(Options { seed, steps, mutant, trace: arguments.trace }).map_err(|failure| {
+            failure.lines.iter().for_each(|line| println!("{line}"));
+            let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
+            let again =
+                format!("cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{mutant}");
+            format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
+        })?;
+        report.lines.iter().for_each(|line| println!("{line}"));
+        report.counts.into_iter().for_each(|(situation, count)| *total.entry(situation).or_default() += count);
+    }
+    println!("{count} seeds passed");
+    total.iter().for_each(|(situation, count)| println!("{count:>10} {situation}"));
+    Ok(())
+}
+
+fn mutants(arguments: &Arguments) -> Result<(), String> {
+    let seeds = arguments.seed..arguments.seed.saturating_add(arguments.seeds.unwrap_or(MUTANT_SEEDS));
+    let mut missed = Vec::new();
+    for mutant in Mutant::ALL {
+        match exchange::catch(*mutant, seeds.clone()) {
+            Some(failure) => println!("{}: seed {}: {}", mutant.name(), failure.seed, failure.reason),
+            None => missed.push(mutant.name()),
+        }
+    }
+    if missed.is_empty() { Ok(()) } else { Err(format!("not caught: {}", missed.join(", "))) }
+}

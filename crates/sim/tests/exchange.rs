@@ -1,0 +1,30 @@
+//! The exchange between groups: fixed seeds pass and reach every situation, and every mutant is caught.
+
+use std::collections::BTreeSet;
+
+use sim::exchange::{COVERAGE, Mutant, Options, catch, run};
+
+#[test]
+fn seeds_pass_and_reach_every_situation() {
+    let mut reached = BTreeSet::new();
+    for seed in 0..100 {
+        let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
+        reached.extend(report.counts.into_keys());
+    }
+    assert_eq!(reached, BTreeSet::from(COVERAGE));
+}
+
+#[test]
+fn a_seed_determines_its_run() {
+    let options = Options { trace: true, ..Options::new(7) };
+    assert_eq!(run(options), run(options));
+    assert_ne!(run(options), run(Options { seed: 8, ..options }));
+}
+
+#[test]
+fn every_mutant_is_caught() {
+    for mutant in Mutant::ALL {
+        assert_eq!(mutant.name().parse(), Ok(*mutant));
+        assert!(catch(*mutant, 0..300).is_some(), "{}: its check is silent in 300 seeds", mutant.name());
+    }
+}
