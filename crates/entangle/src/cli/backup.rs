@@ -129,7 +129,7 @@ pub(crate) struct RestoreArgs {
     /// Restore this group of a whole cluster's backup, instead of the root
     #[arg(long, value_name = "GROUP", requires = "key_file")]
     pub(crate) group: Option<String>,
-    /// Join token from a running group, or @FILE. The restored group keeps its place in that cluster
+    /// Join token of the running root, or @FILE; to restore the root beside running groups, a token of one of them
     #[arg(long, value_name = "TOKEN", requires = "key_file", conflicts_with = "list")]
     pub(crate) join: Option<String>,
     /// Policy, or directory of policies, that the backup's checkpoint must satisfy [default: the one in the backup]

@@ -97,7 +97,11 @@ async fn locate(args: &RestoreArgs, console: Console) -> anyhow::Result<(PathBuf
 
 /// Refuses before the download what would fail after it.
 fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Result<(), Failure> {
-    let advice = "print one with `entangle cluster token` at a running node of the cluster";
+    let advice = if backup.group == GroupId::ROOT.0 {
+        "print one with `entangle cluster token` at a running node of another group"
+    } else {
+        "print one with `entangle cluster token` at a running node of the root group"
+    };
     match token {
         Some(token) if token.role() == Role::Gateway => {
             Err(Failure::usage(format!("--join is a gateway token; {advice}")))
@@ -108,8 +112,8 @@ fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Res
             backup.cluster
         ))),
         None if backup.group != GroupId::ROOT.0 => Err(Failure::usage(format!(
-            "this is a backup of group {}, which needs a join token in --join; {advice}. If no group runs, restore the \
-             root first",
+            "this is a backup of group {}, which needs a join token in --join; {advice}. If the root is lost too, restore \
+             it first",
             backup.group
         ))),
         None if !backup.other_groups.is_empty() => {
