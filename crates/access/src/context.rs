@@ -4,17 +4,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::StatusCode;
+use http::{Request, Response, StatusCode};
 use node::memory::Reservation;
 use node::{AsOf, CachedObject};
 use parking_lot::Mutex;
-use s3s::{S3Request, S3Result, s3_error};
+use s3s::{Body, S3Request, S3Result, s3_error};
 use s3wire::body::{Inbound, Payload};
 use s3wire::delegation::Delegate;
 use s3wire::request::{RemovedHeaders, RequestId};
 use s3wire::signature::Signer;
 use s3wire::summary::HeadSummary;
 use tokio::sync::OwnedSemaphorePermit;
+use types::groups::Route;
 
 use crate::auth::Caller;
 use crate::permission::Permission;
@@ -38,6 +39,8 @@ pub struct RequestContext {
     pub condition_values: ConditionValues,
     /// The stateless gateway that offers to handle the body.
     pub delegate: Option<Arc<Delegate>>,
+    /// `None` in a cluster of one group.
+    pub groups: Option<Box<GroupAccess>>,
     document: Mutex<Document>,
     form_file: Mutex<Option<Box<Payload>>>,
     memory: Mutex<Option<Reservation>>,
@@ -60,6 +63,35 @@ pub struct Document {
     pub budget: Option<OwnedSemaphorePermit>,
 }
 
+/// Routes the requests that a node makes itself. `frontend` implements it.
+#[async_trait::async_trait]
+pub trait GroupCalls: Send + Sync {
+    /// Serves a request here or in another group, as its target and its header `x-entangle-group` demand.
+    async fn call(self: Arc<Self>, request: Request<Bytes>, origin: Option<String>) -> Response<Body>;
+
+    /// Whether this node may serve a bucket with this route to a request from `origin`.
+    fn admits(&self, route: &Route, origin: Option<&str>) -> bool;
+}
+
+/// What a request has of the other groups.
+#[derive(Clone)]
+pub struct GroupAccess {
+    /// The node's router.
+    pub calls: Arc<dyn GroupCalls>,
+    /// The region in which the request has entered the cluster; `None` for this node's.
+    pub origin: Option<String>,
+    /// False behind a gateway that was started without `--allow-admin`.
+    pub allows_administration: bool,
+}
+
+impl GroupAccess {
+    /// Whether a bucket's location, if it is strict, admits the request.
+    #[must_use]
+    pub fn admits(&self, route: &Route) -> bool {
+        self.calls.admits(route, self.origin.as_deref())
+    }
+}
+
 impl RequestContext {
     /// The context of a request whose head has not been read yet.
     pub fn new(id: RequestId, inbound: Arc<Inbound>) -> Self {
@@ -72,6 +104,7 @@ impl RequestContext {
             removed_headers: RemovedHeaders::default(),
             condition_values: ConditionValues::default(),
             delegate: None,
+            groups: None,
             document: Mutex::default(),
             form_file: Mutex::default(),
             memory: Mutex::default(),

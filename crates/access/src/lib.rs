@@ -14,6 +14,7 @@ mod decision;
 pub mod documents;
 mod explain;
 mod exposure;
+mod groups;
 mod history;
 pub mod limits;
 mod network;
@@ -27,7 +28,7 @@ pub mod sts;
 
 pub use action::Action;
 pub use authorizer::{Authorizer, denied, reads_object_tags};
-pub use context::{Document, RequestContext};
+pub use context::{Document, GroupAccess, GroupCalls, RequestContext};
 pub use cors::{Cors, vary};
 pub use decision::PolicySource;
 pub use explain::{Explanation, Finding, Question, Reason};

@@ -7,7 +7,7 @@ use node::CachedObject;
 use s3s::dto::CopySource;
 use s3wire::alias::Alias;
 use s3wire::request::RemovedHeaders;
-use s3wire::signature::{Location, Signer, Version};
+use s3wire::signature::Signer;
 use types::command::VersionSelector;
 use types::history::Point;
 
@@ -271,14 +271,8 @@ pub fn head_condition_values(
     let mut condition_values = ConditionValues {
         referer: headers.get("referer").map(text),
         user_agent: headers.get("user-agent").map(text),
-        signature_version: signer.map(|signer| if signer.version == Version::V2 { "AWS" } else { "AWS4-HMAC-SHA256" }),
-        auth_type: signer.map(|signer| match signer.location {
-            Location::Header => "REST-HEADER",
-            Location::Query => "REST-QUERY-STRING",
-            Location::Form => "POST",
-        }),
         values: sent.filter_map(|(name, value)| Some((known(name.as_str())?, text(value)))).collect(),
-        ..ConditionValues::default()
+        ..ConditionValues::of_signer(signer)
     };
     // Only `*` prevents an overwrite. With an entity tag, a write would pass a policy that demands the header, and replace the object.
     if let Some(value) = condition_values.value("if-none-match") {

@@ -22,6 +22,7 @@ mod whole;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use s3wire::signature::{Location, Signer, Version};
 use types::OrderKey;
 
 use crate::action::{Action, Actions};
@@ -105,6 +106,17 @@ pub struct ConditionValues {
 }
 
 impl ConditionValues {
+    /// The values that describe a signature.
+    pub(crate) fn of_signer(signer: Option<&Signer>) -> Self {
+        let version = |signer: &Signer| if signer.version == Version::V2 { "AWS" } else { "AWS4-HMAC-SHA256" };
+        let auth_type = signer.map(|signer| match signer.location {
+            Location::Header => "REST-HEADER",
+            Location::Query => "REST-QUERY-STRING",
+            Location::Form => "POST",
+        });
+        Self { signature_version: signer.map(version), auth_type, ..Self::default() }
+    }
+
     /// Looks up one of `values`.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.values.iter().find(|(found, _)| *found == name).map(|(_, value)| value.as_str())

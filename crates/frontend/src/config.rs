@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::limits::REVOCATION_BOUND;
@@ -65,6 +66,18 @@ pub struct PortsConfig {
     pub links: Option<LinksReport>,
     /// Issues tokens at a node of a cluster.
     pub tokens: Option<TokenIssuer>,
+    /// Reaches the other groups, at a node of a cluster.
+    pub groups: Option<OtherGroups>,
+}
+
+/// A node's connections to the other groups of its cluster.
+#[derive(Clone)]
+pub struct OtherGroups(pub Arc<dyn gateway::Groups>);
+
+impl std::fmt::Debug for OtherGroups {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OtherGroups")
+    }
 }
 
 impl PortsConfig {
@@ -97,6 +110,7 @@ impl PortsConfig {
             sending_len_max: SENDING_LEN_MAX,
             links: None,
             tokens: None,
+            groups: None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The member's end of the streams from gateways. Their requests are served like those of the member's own S3 port.
+//! The member's end of the streams from gateways and from other groups. Their requests are served like those of its own S3 port.
 
 mod batches;
 mod parked;
@@ -25,8 +25,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::limits::BATCH_STREAMS_MAX;
-use crate::pipeline::PipelineService;
 use crate::response::CountedBody;
+use crate::routing::{RouterService, Sender};
 use parked::ParkedResponses;
 
 /// The response to a forwarded request.
@@ -43,11 +43,13 @@ pub struct ForwardedRequests {
     parked: ParkedResponses,
     /// A permit for each batch stream of one connection.
     batch_streams: Arc<Semaphore>,
+    /// Who is at the other end of that connection.
+    sender: Sender,
 }
 
 enum Phase {
     Starting,
-    Serving(PipelineService),
+    Serving(RouterService),
     Draining,
     Drained,
 }
@@ -61,16 +63,23 @@ impl ForwardedRequests {
             rendezvous: Rendezvous::default(),
             parked: ParkedResponses::default(),
             batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)),
+            sender: Sender::Gateway,
         }
     }
 
     /// A handle for the streams of one gateway, with that connection's own limits.
     #[must_use]
     pub fn for_connection(&self) -> Self {
-        Self { batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)), ..self.clone() }
+        Self { batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)), sender: Sender::Gateway, ..self.clone() }
     }
 
-    pub(crate) fn start(&self, service: PipelineService) {
+    /// The same for a node of another group. It may name the callers of its requests, which are not forwarded again.
+    #[must_use]
+    pub fn for_node_connection(&self) -> Self {
+        Self { sender: Sender::Node, ..self.for_connection() }
+    }
+
+    pub(crate) fn start(&self, service: RouterService) {
         self.phase.send_replace(Phase::Serving(service));
     }
 
@@ -136,7 +145,7 @@ impl ForwardedRequests {
     }
 
     /// The pipeline, while this node starts requests.
-    fn service(&self) -> Option<PipelineService> {
+    fn service(&self) -> Option<RouterService> {
         match &*self.phase.borrow() {
             Phase::Serving(service) if self.node.ready().is_ok() => Some(service.clone()),
             _ => None,
@@ -150,9 +159,10 @@ impl ForwardedRequests {
     }
 
     /// Passes a request through the pipeline, whichever kind of stream has carried it.
-    async fn respond(&self, service: Option<PipelineService>, mut request: Request<RequestBody>) -> Served {
+    async fn respond(&self, service: Option<RouterService>, mut request: Request<RequestBody>) -> Served {
         let Some(service) = service else { return unserved() };
-        let forwarded = Forwarded::of_header(request.headers_mut().remove(FORWARDED).as_ref());
+        let header = request.headers_mut().remove(FORWARDED);
+        let forwarded = Forwarded::of_header(header.as_ref());
         request.extensions_mut().insert(forwarded);
         if let Some(client) = forwarded.client {
             request.extensions_mut().insert(Peer(client));
@@ -162,7 +172,7 @@ impl ForwardedRequests {
             request.extensions_mut().insert(Arc::clone(delegate));
         }
         let is_read = request.method().is_safe();
-        let mut response = Box::pin(service.respond(request)).await;
+        let mut response = Box::pin(service.respond(request, self.sender, header)).await;
         // This node has stopped serving during the read, which another member can repeat.
         if is_read && response.status() == StatusCode::SERVICE_UNAVAILABLE && !self.is_ready() {
             return unserved();

@@ -1,7 +1,8 @@
 //! The ports of a node: S3 and the native API on one, health, metrics, status and the console on another. Also the ports for
 //! websites and of a witness.
 //!
-//! This crate assembles `serving`, `access`, `s3` and `admin`. `pipeline` takes each request on the S3 port through these stages:
+//! This crate assembles `serving`, `access`, `s3` and `admin`. In a cluster of several groups, `routing` first finds the group for
+//! a request. `pipeline` then takes it through these stages:
 //!
 //! 1. `access::auth` verifies the signature, or `s3::form` does for a browser upload.
 //! 2. `s3wire::request` normalizes the head, and `documents` reads an XML or JSON body.
@@ -23,11 +24,12 @@ pub mod limits;
 mod pipeline;
 mod ports;
 mod response;
+mod routing;
 mod website;
 mod witness_port;
 
 pub use admin::{LinksReport, TokenIssuer};
-pub use config::PortsConfig;
+pub use config::{OtherGroups, PortsConfig};
 pub use forwarded::ForwardedRequests;
 pub use ports::Ports;
 pub use s3wire::host::DomainError;

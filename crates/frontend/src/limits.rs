@@ -32,3 +32,11 @@ pub const BATCH_BACKLOG_LEN_MAX: usize = 1024 * 1024;
 pub const PARKED_TIMEOUT: Duration = Duration::from_secs(10);
 /// The S3 port serves this many times as many connections at once as the website port.
 pub const WEBSITE_CONNECTIONS_DIVISOR: usize = 4;
+/// Bytes of the request bodies that a node holds while it finds their groups and forwards them.
+pub const FORWARDED_LEN_MAX: usize = 64 * 1024 * 1024;
+/// Bytes of that memory that one forwarded request counts as, at most. The rest of its body is streamed.
+pub const FORWARDED_HELD_LEN: u32 = 256 * 1024;
+/// Time that a request waits for that memory before it gets `SlowDown`.
+pub const FORWARDED_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that a request follows the route of a bucket that is being created or deleted.
+pub const REROUTE_TIMEOUT: Duration = Duration::from_secs(5);

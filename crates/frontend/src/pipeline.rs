@@ -1,17 +1,15 @@
 //! The request pipeline of the S3 port. It authenticates and normalizes every request before s3s sees it, and completes every response.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use access::auth::{Authenticator, Identities, SignedIn, requires_v4};
 use access::sts::{self, Sts};
-use access::{Authorizer, ConditionValues, RequestContext, head_condition_values};
+use access::{Authorizer, ConditionValues, Document, GroupAccess, RequestContext, head_condition_values};
 use admin::rewrite_object_request;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version, header};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt as _, Limited};
 use node::Node;
 use percent_encoding::percent_decode_str;
 use s3::{S3Api, SimpleRequest, form, scheme};
@@ -20,8 +18,9 @@ use s3s::{Body, S3Result, s3_error};
 use s3wire::body::{BodyFault, Inbound, Payload, RequestBody, discard};
 use s3wire::elements::ExtraElements;
 use s3wire::forwarded::Forwarded;
+use s3wire::groups::{GROUP_HEADER, no_such_group};
 use s3wire::host::Domains;
-use s3wire::limits::UNRESERVED_LEN_MAX;
+use s3wire::limits::{DOCUMENT_LEN_MAX, UNRESERVED_LEN_MAX};
 use s3wire::names::is_bucket_name;
 use s3wire::request::{Address, Query, RequestIds, Resource, normalize};
 use s3wire::response::of_error;
@@ -39,7 +38,7 @@ use crate::limits::KEEP_ALIVE_INTERVAL;
 use crate::response::{self, CountedBody};
 use crate::{health, hosts, keep_alive};
 
-/// The service of the S3 port.
+/// Serves the requests of this group.
 #[derive(Clone)]
 pub(crate) struct PipelineService(pub(crate) Arc<Pipeline>);
 
@@ -85,7 +84,12 @@ enum Plan {
 }
 
 impl PipelineService {
-    pub(crate) async fn respond(self, request: Request<RequestBody>) -> Response<CountedBody> {
+    /// `groups` is `None` in a cluster of one group.
+    pub(crate) async fn respond(
+        &self,
+        request: Request<RequestBody>,
+        groups: Option<Box<GroupAccess>>,
+    ) -> Response<CountedBody> {
         let started = Instant::now();
         let pipeline = &self.0;
         let in_flight = pipeline.metrics.request_started();
@@ -96,7 +100,7 @@ impl PipelineService {
         }
         let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
-        context.delegate = head.extensions.remove();
+        (context.delegate, context.groups) = (head.extensions.remove(), groups);
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
         if logged.is_some() {
             context.enable_logging();
@@ -171,6 +175,58 @@ impl Pipeline {
         (response::complete(response, &target.method, target.uri.path(), &context), context)
     }
 
+    /// Runs this group's part of an operation that another node coordinates. The router has verified the caller.
+    pub(crate) async fn respond_to_group(
+        &self,
+        name: &str,
+        mut head: Parts,
+        body: RequestBody,
+        groups: Option<Box<GroupAccess>>,
+    ) -> Response<CountedBody> {
+        let (started, in_flight) = (Instant::now(), self.metrics.request_started());
+        let mut context = RequestContext::new(self.ids.draw(), Arc::default());
+        context.groups = groups;
+        let logged = self.access_log.as_ref().map(|log| log.begin(&head));
+        if logged.is_some() {
+            context.enable_logging();
+        }
+        let prepared = self.prepare_group_call(&mut head, body, &mut context).await;
+        let context = Arc::new(context);
+        let result = match prepared {
+            Ok(()) => self.s3.serve_group_call(name, &context, head.headers).await,
+            Err(error) => Err(error),
+        };
+        context.drop_document();
+        let response = match result {
+            Ok(response) => response::complete(self.charge(response), &head.method, head.uri.path(), &context),
+            // The coordinator completes the error.
+            Err(error) => {
+                context.set_error_code(error.code().as_str());
+                of_error(error)
+            }
+        };
+        let status = response.status();
+        response.map(|body| CountedBody::new(body, in_flight, context, status, started, logged))
+    }
+
+    async fn prepare_group_call(
+        &self,
+        head: &mut Parts,
+        body: RequestBody,
+        context: &mut RequestContext,
+    ) -> S3Result<()> {
+        context.set_signer(head.extensions.remove::<SignedIn>().map(|signed_in| (signed_in.signer, signed_in.caller)));
+        let source = head.extensions.get::<Peer>().map(|peer| peer.0);
+        let secure = head.extensions.get::<Forwarded>().is_some_and(|forwarded| forwarded.is_secure);
+        context.condition_values = ConditionValues { source, secure, ..head.extensions.remove().unwrap_or_default() };
+        context.removed_headers = normalize(head, &Query::default(), None, &self.owner_id)?;
+        context.summary = HeadSummary::of(&head.headers, context.signer.as_ref())?;
+        let read = timeout(self.body_idle, Limited::new(body, DOCUMENT_LEN_MAX).collect()).await;
+        let arguments = read.ok().and_then(Result::ok).ok_or_else(|| s3_error!(IncompleteBody))?;
+        context.set_document(Document { bytes: arguments.to_bytes(), budget: None });
+        Ok(())
+    }
+
     /// Replaces the address and the scheme of a trusted proxy with those of its client. A gateway has done so by its own list.
     fn see_through_proxy(&self, head: &mut Parts) {
         if head.extensions.get::<Forwarded>().is_some() {
@@ -213,7 +269,10 @@ impl Pipeline {
             context.condition_values = ConditionValues { source, secure, ..condition_values };
             return Box::pin(self.call_sts(head, &query, context)).await.map(Plan::Respond);
         }
-        let mut plan = Plan::Call;
+        if address.resource == Resource::Native && context.groups.is_none() {
+            expect_root(head)?;
+        }
+        let (mut plan, is_signed_in) = (Plan::Call, signed_in.is_some());
         if let Some(SignedIn { signer, caller }) = signed_in {
             context.set_signer(Some((signer, caller)));
         } else if let Some(parser) = form::parser(head, &address, &query)? {
@@ -233,7 +292,10 @@ impl Pipeline {
         let signer = context.signer.as_ref();
         context.removed_headers = normalize(head, &query, signer, &self.owner_id)?;
         context.summary = HeadSummary::of(&head.headers, signer)?;
-        let condition_values = head_condition_values(&head.headers, &context.removed_headers, signer);
+        // A request that another node has made has the values of its client's request.
+        let relayed = if is_signed_in { head.extensions.remove::<ConditionValues>() } else { None };
+        let condition_values =
+            relayed.unwrap_or_else(|| head_condition_values(&head.headers, &context.removed_headers, signer));
         context.condition_values = ConditionValues { source, secure, ..condition_values };
         self.refuse_unprotected(&address, context)?;
         if head.method == Method::GET
@@ -279,7 +341,8 @@ impl Pipeline {
         if bucket.as_deref().is_some_and(|bucket| !is_bucket_name(bucket)) {
             return Err(s3_error!(InvalidBucketName));
         }
-        self.s3.listen(context, bucket.as_deref(), query, self.stopped.clone()).await
+        let is_part = head.headers.contains_key(GROUP_HEADER);
+        self.s3.listen(context, bucket.as_deref(), (query, is_part), self.stopped.clone()).await
     }
 
     /// The signature of an STS request covers its body, so the body is read first, within the limits for anonymous clients.
@@ -335,9 +398,17 @@ impl Pipeline {
     }
 }
 
+/// A cluster of one group has only the root.
+fn expect_root(head: &Parts) -> S3Result<()> {
+    match head.headers.get(GROUP_HEADER) {
+        Some(name) if name != "root" && name != "1" => Err(no_such_group()),
+        _ => Ok(()),
+    }
+}
+
 /// Handles a request body that was not read to its end. Closing the connection could reset it before the client reads the response, so
 /// the rest is read and dropped. A client that waits for `100 Continue` sends no body, and its connection is closed.
-fn finish_request_body(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
+pub(crate) fn finish_request_body(inbound: &Inbound, version: Version, response: &mut Response<Body>) {
     let Some(unread) = inbound.take_body().filter(|_| version <= Version::HTTP_11) else { return };
     let waits = inbound.expects_continue && inbound.received_len() == 0;
     if waits || inbound.fault() == Some(BodyFault::Stalled) {
@@ -345,15 +416,4 @@ fn finish_request_body(inbound: &Inbound, version: Version, response: &mut Respo
         return;
     }
     discard(unread);
-}
-
-impl hyper::service::Service<Request<Incoming>> for PipelineService {
-    type Response = Response<CountedBody>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
-
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
-        let service = self.clone();
-        Box::pin(async move { Ok(service.respond(request.map(RequestBody::Streamed)).await) })
-    }
 }

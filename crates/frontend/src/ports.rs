@@ -9,7 +9,6 @@ use access::Authorizer;
 use access::auth::Authenticator;
 use access::sts::Sts;
 use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
-use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use node::Node;
 use s3::{S3Api, S3Config};
@@ -29,6 +28,7 @@ use crate::documents::Documents;
 use crate::forwarded::ForwardedRequests;
 use crate::limits::WEBSITE_CONNECTIONS_DIVISOR;
 use crate::pipeline::{Pipeline, PipelineService};
+use crate::routing::{ForwardedCounts, RouterService, Sender, WebsiteRouter};
 use crate::website::WebsiteService;
 
 /// The bound ports of a node. Clients can connect, and are served once [`Ports::run`] is called.
@@ -69,10 +69,11 @@ impl WebsitePort {
     fn serve(
         self,
         s3: &Port,
-        pipeline: PipelineService,
+        router: RouterService,
         stopped: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + use<> {
-        let service = WebsiteService { pipeline, domains: Arc::new(self.domains), is_secure: self.tls.is_some() };
+        let local = WebsiteService { domains: Arc::new(self.domains), is_secure: self.tls.is_some() };
+        let service = WebsiteRouter { router, local };
         let port = Port {
             name: "website",
             listener: self.listener,
@@ -149,13 +150,16 @@ impl Ports {
         let website = self.website.as_ref().and_then(|website| website.tls.clone());
         let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), website, mesh };
         let metrics = node_metrics(self.node.clone(), self.config.links.clone()).with_access_log(dropped);
-        let metrics = Arc::new(metrics.with_certificates(certificates));
+        let counts = ForwardedCounts::default();
+        let metrics = Arc::new(metrics.with_certificates(certificates).with_collector(counts.clone()));
         // Weak, because the metrics hold the node.
         let counted = Arc::downgrade(&metrics);
         self.node.count_requests_with(move || Some(counted.upgrade()?.requests_in_flight()));
         let (stop, stopped) = watch::channel(false);
-        let service = self.pipeline(&metrics, stopped.clone());
-        let console = self.config.console.then(|| self.console(&service));
+        let (pipeline, groups) = (self.pipeline(&metrics, stopped.clone()), self.config.groups.clone());
+        let service = RouterService::new(pipeline.clone(), groups.map(|groups| groups.0), counts);
+        let console = self.config.console.then(|| self.console(&pipeline.0, &service));
+        drop(pipeline);
         self.forwarded.start(service.clone());
         let (forwarded, drain) = (self.forwarded, self.config.drain_timeout);
         let s3 = Port {
@@ -246,15 +250,17 @@ impl Ports {
         }))
     }
 
-    fn console(&self, service: &PipelineService) -> Console {
+    fn console(&self, pipeline: &Pipeline, service: &RouterService) -> Console {
         let relayed = service.clone();
         let s3 = S3Port {
             service: Arc::new(move |request| {
-                let request = request.map(RequestBody::Streamed);
-                Box::pin(relayed.clone().respond(request).map(|response| response.map(Body::http_body_unsync)))
+                let (request, relayed) = (request.map(RequestBody::Streamed), relayed.clone());
+                Box::pin(
+                    async move { relayed.respond(request, Sender::Client, None).await.map(Body::http_body_unsync) },
+                )
             }),
-            authenticator: service.0.authenticator.clone(),
-            identities: service.0.identities.clone(),
+            authenticator: pipeline.authenticator.clone(),
+            identities: pipeline.identities.clone(),
             region: self.config.region.clone(),
             port: self.s3_address.port(),
             has_tls: self.config.tls.is_some(),

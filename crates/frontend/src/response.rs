@@ -8,16 +8,14 @@ use std::time::{Duration, Instant};
 
 use access::RequestContext;
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderValue, Method, Response, StatusCode, header};
 use http_body::{Frame, SizeHint};
 use node::AsOf;
 use s3s::Body;
+use s3wire::response::AGE_HEADER;
 use serving::InFlight;
 
 use crate::access_log::Pending;
-
-/// An upper bound on the staleness of a read that was not linearizable, in milliseconds.
-const AGE_HEADER: HeaderName = HeaderName::from_static("x-entangle-age-ms");
 
 /// Adds what s3s leaves out of a response, and corrects what it gets wrong.
 pub(crate) fn complete(
@@ -69,7 +67,8 @@ fn unquote_etag(response: &mut Response<Body>) {
 pub(crate) struct CountedBody {
     inner: Body,
     in_flight: InFlight,
-    context: Arc<RequestContext>,
+    /// `None` if the request is recorded elsewhere.
+    context: Option<Arc<RequestContext>>,
     status: u16,
     started: Instant,
     sent: u64,
@@ -85,7 +84,12 @@ impl CountedBody {
         started: Instant,
         logged: Option<Box<Pending>>,
     ) -> Self {
-        Self { inner, in_flight, context, status: status.as_u16(), started, sent: 0, logged }
+        Self { inner, in_flight, context: Some(context), status: status.as_u16(), started, sent: 0, logged }
+    }
+
+    /// A body that only keeps its request in flight.
+    pub(crate) fn uncounted(inner: Body, in_flight: InFlight) -> Self {
+        Self { inner, in_flight, context: None, status: 0, started: Instant::now(), sent: 0, logged: None }
     }
 }
 
@@ -102,7 +106,8 @@ impl http_body::Body for CountedBody {
             Poll::Ready(Some(Err(error))) => {
                 // The client has seen a successful status, but the metrics and the access log record the failure.
                 self.status = StatusCode::INTERNAL_SERVER_ERROR.as_u16();
-                tracing::error!(%error, request = self.context.id.as_str(), "a response was interrupted");
+                let request = self.context.as_ref().map(|context| context.id.as_str());
+                tracing::error!(%error, request, "a response was interrupted");
             }
             Poll::Ready(None) | Poll::Pending => {}
         }
@@ -120,16 +125,17 @@ impl http_body::Body for CountedBody {
 
 impl Drop for CountedBody {
     fn drop(&mut self) {
+        let Some(context) = &self.context else { return };
         let took = self.started.elapsed();
-        self.sent += self.context.delegate.as_ref().map_or(0, |delegate| delegate.sent_len.load(Ordering::Relaxed));
-        let operation = self.context.operation();
-        let status = self.context.late_status().map_or(self.status, |status| status.as_u16());
-        self.in_flight.ended(operation, status, took, self.context.inbound.received_len(), self.sent);
+        self.sent += context.delegate.as_ref().map_or(0, |delegate| delegate.sent_len.load(Ordering::Relaxed));
+        let operation = context.operation();
+        let status = context.late_status().map_or(self.status, |status| status.as_u16());
+        self.in_flight.ended(operation, status, took, context.inbound.received_len(), self.sent);
         if let Some(logged) = &self.logged {
-            logged.finish(&self.context, status, took, self.sent);
+            logged.finish(context, status, took, self.sent);
         }
         tracing::debug!(
-            request = self.context.id.as_str(),
+            request = context.id.as_str(),
             operation,
             status,
             took_us = took.as_micros(),

@@ -3,30 +3,28 @@
 //! Every object is read by an anonymous request through the S3 pipeline, which has no credentials, parameters or S3 headers of the
 //! client's. A site therefore shows only what the bucket's rules open to everyone, and this port has no other operation.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use access::{RequestContext, reads_object_tags};
+use access::{Action, GroupAccess, Permission, RequestContext, head_condition_values, reads_object_tags};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
-use hyper::body::Incoming;
 use percent_encoding::{CONTROLS, percent_decode_str, percent_encode, utf8_percent_encode};
 use s3::scheme;
 use s3::site::{Origin, Redirect, Site};
 use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::body::{Inbound, RequestBody};
 use s3wire::forwarded::Forwarded;
+use s3wire::groups::MISROUTED;
 use s3wire::host::Domains;
 use s3wire::names::is_bucket_name;
-use s3wire::reads;
-use s3wire::request::{PATH_ESCAPES, host};
+use s3wire::request::{PATH_ESCAPES, RemovedHeaders, host};
+use s3wire::{error, reads};
 use serving::Peer;
 use types::limits::KEY_LEN_MAX;
 
-use crate::pipeline::PipelineService;
+use crate::pipeline::Pipeline;
 use crate::response::CountedBody;
 
 /// The headers of the client that policies and CORS rules see.
@@ -48,10 +46,9 @@ const SELECTING: [HeaderName; 6] = [
     header::IF_UNMODIFIED_SINCE,
 ];
 
-/// The service of the website port.
+/// The settings of the website port.
 #[derive(Clone)]
 pub(crate) struct WebsiteService {
-    pub(crate) pipeline: PipelineService,
     /// Domains whose subdomains name buckets. Any other host is itself the name of a bucket.
     pub(crate) domains: Arc<Domains>,
     /// Whether the port has TLS.
@@ -60,7 +57,7 @@ pub(crate) struct WebsiteService {
 
 /// One request to a site.
 struct Visit<'a> {
-    service: &'a WebsiteService,
+    pipeline: &'a Pipeline,
     head: &'a Parts,
     context: &'a RequestContext,
     bucket: &'a str,
@@ -70,63 +67,90 @@ struct Visit<'a> {
 }
 
 impl WebsiteService {
-    async fn respond(self, request: Request<Incoming>) -> Response<CountedBody> {
-        let (started, pipeline) = (Instant::now(), &self.pipeline.0);
-        let in_flight = pipeline.metrics.request_started();
-        let (mut head, _) = request.into_parts();
+    /// Finds the client behind a trusted proxy. Returns the bucket that the host names, and whether the client uses TLS.
+    pub(crate) fn identify(&self, pipeline: &Pipeline, head: &mut Parts) -> (Option<String>, bool) {
         let peer = head.extensions.remove::<Peer>().map(|peer| peer.0);
         let (client, is_secure) = pipeline.trusted_proxies.client(peer, self.is_secure, &head.headers);
         if let Some(client) = client {
             head.extensions.insert(Peer(client));
         }
-        let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, no_body()));
-        context.set_operation("Website");
-        let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
-        if logged.is_some() {
-            context.enable_logging();
-        }
-        let mut response = self.visit(&head, &context, is_secure).await.unwrap_or_else(|error| {
-            context.set_error_code(error.code().as_str());
-            error_page(&error)
-        });
-        if head.method == Method::HEAD {
-            *response.body_mut() = Body::empty();
-        }
-        s3wire::response::identify(response.headers_mut(), context.id);
-        let status = response.status();
-        response.map(|body| CountedBody::new(body, in_flight, Arc::new(context), status, started, logged))
-    }
-
-    async fn visit(&self, head: &Parts, context: &RequestContext, is_secure: bool) -> S3Result<Response<Body>> {
-        let pipeline = &self.pipeline.0;
-        if !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS) {
-            return Err(s3_error!(MethodNotAllowed));
-        }
         let host = host(head).unwrap_or_default();
         let bucket = self.domains.bucket(host).or_else(|| self.domains.unconfigured(host));
-        let bucket = bucket.filter(|bucket| is_bucket_name(bucket)).ok_or_else(no_site)?;
-        let path = head.uri.path().strip_prefix('/').ok_or_else(|| s3_error!(InvalidURI))?;
-        let key = percent_decode_str(path).decode_utf8().map_err(|_| s3_error!(InvalidURI))?;
-        if key.len() > KEY_LEN_MAX {
-            return Err(s3_error!(KeyTooLongError));
-        }
-        context.set_target(&bucket, Some(&key));
-        let (origin, client) = (Origin { scheme: scheme(is_secure), host }, head.extensions.get().copied());
-        let visit = Visit { service: self, head, context, bucket: &bucket, key: &key, origin, client };
-        let inner = visit.inner_head(&head.method, &key, &[])?;
-        if head.method == Method::OPTIONS {
-            return pipeline.cors.preflight(&inner).await;
-        }
-        let mut response = visit.serve().await?;
-        pipeline.cors.complete(&pipeline.cors.note(&inner), &head.method, context, response.headers_mut());
-        Ok(response)
+        (bucket.filter(|bucket| is_bucket_name(bucket)), is_secure)
     }
+}
+
+/// Serves a visit that has arrived on the website port of this node, or of a node in another group.
+pub(crate) async fn respond(
+    pipeline: &Pipeline,
+    head: Parts,
+    bucket: Option<String>,
+    is_secure: bool,
+    groups: Option<Box<GroupAccess>>,
+) -> Response<CountedBody> {
+    let (started, in_flight) = (Instant::now(), pipeline.metrics.request_started());
+    let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, no_body()));
+    context.set_operation("Website");
+    let source = head.extensions.get::<Peer>().map(|peer| peer.0);
+    (context.groups, context.condition_values.source, context.condition_values.secure) = (groups, source, is_secure);
+    let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
+    if logged.is_some() {
+        context.enable_logging();
+    }
+    let mut response = visit(pipeline, &head, &context, bucket).await.unwrap_or_else(|error| {
+        context.set_error_code(error.code().as_str());
+        let mut page = error_page(&error);
+        page.headers_mut()
+            .extend(error.headers().and_then(|set| set.get(MISROUTED)).map(|mark| (MISROUTED, mark.clone())));
+        page
+    });
+    if head.method == Method::HEAD {
+        *response.body_mut() = Body::empty();
+    }
+    s3wire::response::identify(response.headers_mut(), context.id);
+    let status = response.status();
+    response.map(|body| CountedBody::new(body, in_flight, Arc::new(context), status, started, logged))
+}
+
+/// The page for a visit that cannot be routed. A strict location looks like a missing site from outside.
+pub(crate) fn refusal(error: &S3Error, method: &Method) -> Response<Body> {
+    let page =
+        if error.status_code() == Some(StatusCode::FORBIDDEN) { error_page(&no_site()) } else { error_page(error) };
+    if method == Method::HEAD { page.map(|_| Body::empty()) } else { page }
+}
+
+async fn visit(
+    pipeline: &Pipeline,
+    head: &Parts,
+    context: &RequestContext,
+    bucket: Option<String>,
+) -> S3Result<Response<Body>> {
+    if !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS) {
+        return Err(s3_error!(MethodNotAllowed));
+    }
+    let bucket = bucket.ok_or_else(no_site)?;
+    let path = head.uri.path().strip_prefix('/').ok_or_else(|| s3_error!(InvalidURI))?;
+    let key = percent_decode_str(path).decode_utf8().map_err(|_| s3_error!(InvalidURI))?;
+    if key.len() > KEY_LEN_MAX {
+        return Err(s3_error!(KeyTooLongError));
+    }
+    context.set_target(&bucket, Some(&key));
+    let origin = Origin { scheme: scheme(context.condition_values.secure), host: host(head).unwrap_or_default() };
+    let client = head.extensions.get().copied();
+    let visit = Visit { pipeline, head, context, bucket: &bucket, key: &key, origin, client };
+    let inner = visit.inner_head(&head.method, &key, &[])?;
+    if head.method == Method::OPTIONS {
+        return pipeline.cors.preflight(&inner).await;
+    }
+    let mut response = visit.serve().await?;
+    pipeline.cors.complete(&pipeline.cors.note(&inner), &head.method, context, response.headers_mut());
+    Ok(response)
 }
 
 impl Visit<'_> {
     /// Reading an object brings the local state up to date. So the configuration is checked afterwards, which saves a round trip.
     async fn serve(&self) -> S3Result<Response<Body>> {
-        let pipeline = &self.service.pipeline.0;
+        let pipeline = self.pipeline;
         let assumed = pipeline.s3.website(self.bucket)?;
         match assumed.as_ref().filter(|site| site.redirect(self.origin, self.key, None).is_none()) {
             Some(site) => {
@@ -185,19 +209,50 @@ impl Visit<'_> {
 
     /// Reads an object as an anonymous client.
     async fn read(&self, method: &Method, key: &str, passed: &[HeaderName]) -> S3Result<Response<Body>> {
-        let pipeline = &self.service.pipeline.0;
+        let pipeline = self.pipeline;
         let head = self.inner_head(method, key, passed)?;
-        let context = RequestContext::new(self.context.id, Inbound::new(&head, no_body()));
-        let (mut response, context) = Box::pin(pipeline.read(head, context)).await;
+        let (mut response, permission) = if self.is_in_other_shard(key)? {
+            Box::pin(self.read_in_other_shard(head, key)).await?
+        } else {
+            let context = RequestContext::new(self.context.id, Inbound::new(&head, no_body()));
+            let (response, context) = Box::pin(pipeline.read(head, context)).await;
+            if response.headers().contains_key(MISROUTED) {
+                return Err(error::wrong_group());
+            }
+            let permission = context.permission().ok().filter(|_| response.status() == StatusCode::FORBIDDEN).cloned();
+            (response, permission)
+        };
         // S3 denies a missing key to clients that may not list. If a policy lets everyone read the key, its absence is no secret.
         if response.status() == StatusCode::FORBIDDEN
-            && let Ok(permission) = context.permission()
-            && pipeline.authorizer.still_grants(permission)
+            && permission.is_some_and(|permission| pipeline.authorizer.still_grants(&permission))
             && !reads_object_tags(&access::Principal::default(), pipeline.authorizer.rules(self.bucket)?.as_deref())
         {
             *response.status_mut() = StatusCode::NOT_FOUND;
         }
         Ok(response)
+    }
+
+    fn is_in_other_shard(&self, key: &str) -> S3Result<bool> {
+        if self.context.groups.is_none() {
+            return Ok(false);
+        }
+        let node = &self.pipeline.node;
+        let row = node.bucket(self.bucket).map_err(|error| error::read(&error))?;
+        Ok(row.is_some_and(|row| row.route().is_some_and(|route| route.owner(key) != node.group_id())))
+    }
+
+    /// An index or an error document need not be in the shard of the requested path. Also returns the permission for the read.
+    async fn read_in_other_shard(&self, head: Parts, key: &str) -> S3Result<(Response<Body>, Option<Permission>)> {
+        let mut condition_values = head_condition_values(&head.headers, &RemovedHeaders::default(), None);
+        let known = &self.context.condition_values;
+        (condition_values.source, condition_values.secure) = (known.source, known.secure);
+        let permission =
+            Permission { condition_values, ..Permission::default() }.to(Action::GetObject, self.bucket, key);
+        // The configuration and the rules are read here, and must be as current as after a local read.
+        let caught_up = reads::catch_up(&self.pipeline.node, self.bucket, "");
+        let ((), response) =
+            tokio::try_join!(caught_up, self.context.call_owner(Request::from_parts(head, Bytes::new())))?;
+        Ok((response, Some(permission)))
     }
 
     /// The head of a path-style request for an object, with only those of the client's headers that are safe to pass on.
@@ -270,15 +325,4 @@ fn status_page(status: StatusCode, detail: &str) -> Response<Body> {
     page.headers_mut().insert(header::CONTENT_LENGTH, len);
     page.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     page
-}
-
-impl hyper::service::Service<Request<Incoming>> for WebsiteService {
-    type Response = Response<CountedBody>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
-
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
-        let service = self.clone();
-        Box::pin(async move { Ok(service.respond(request).await) })
-    }
 }

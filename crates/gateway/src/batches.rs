@@ -35,7 +35,7 @@ pub(crate) fn is_small(head: &Parts, body: &SizeHint) -> bool {
     let may_continue = !head.headers.contains_key(header::EXPECT) || head.headers.contains_key(header::AUTHORIZATION);
     // Watches and administrative requests can last long, and end when their stream is closed.
     let is_data = match head.uri.path().strip_prefix("/_entangle/") {
-        Some(route) => route.starts_with("v1/o/") || route == "v1/txn",
+        Some(route) => route.starts_with("v1/o/") || route == "v1/txn" || route.starts_with("group/"),
         None => head.uri.path_and_query().is_some_and(|target| target.as_str().starts_with('/')),
     };
     let is_prompt = match head.method {
@@ -54,8 +54,7 @@ fn is_long_range(range: &str) -> bool {
     first > 0 && last.is_none_or(|last| last.saturating_sub(first) >= BODY_LEN_MAX as u64)
 }
 
-/// The batch streams of a gateway.
-#[derive(Default)]
+/// The batch streams to the members of one group.
 pub(crate) struct Batches {
     streams: Arc<Mutex<Streams>>,
     pub(crate) counters: Arc<BatchCounters>,
@@ -69,6 +68,10 @@ struct Streams {
 }
 
 impl Batches {
+    pub(crate) fn new(counters: Arc<BatchCounters>) -> Self {
+        Self { streams: Arc::default(), counters }
+    }
+
     /// The link whose next batch can take another request. Members take turns by batch, not by request, which keeps batches large.
     pub(crate) fn filling(&self) -> Option<Arc<dyn MemberLink>> {
         self.streams.lock().open.first().filter(|(_, sender)| sender.is_filling()).map(|(link, _)| Arc::clone(link))

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -13,10 +13,10 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, h
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use s3s::{Body, S3Error, s3_error};
-use s3wire::batch::BODY_LEN_MAX;
 use s3wire::body::RequestBody;
 use s3wire::delegation::Offer;
 use s3wire::forwarded::{FORWARDED, Forwarded};
+use s3wire::groups::ROUTE;
 use s3wire::response;
 use serving::{InFlight, Peer};
 use tokio::sync::OwnedSemaphorePermit;
@@ -24,12 +24,9 @@ use tokio::task::JoinSet;
 use types::limits::INLINE_BODY_LEN_MAX;
 
 use crate::batches;
-use crate::forward::{Exchange, Relayed};
+use crate::forward::{Exchange, Pool, Relayed, Undelivered};
 use crate::replay::Replay;
 use crate::state::State;
-
-/// Time that a short body may take to arrive. A slower request gets a stream of its own, where the member checks its head at once.
-const GATHER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The service of a gateway's S3 port.
 #[derive(Clone)]
@@ -50,14 +47,10 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
     let (started, in_flight) = (Instant::now(), state.metrics.request_started());
     let (mut head, incoming) = request.into_parts();
     let is_small = batches::is_small(&head, &http_body::Body::size_hint(&incoming));
-    let request_body = take_body(&mut head, incoming, is_small);
+    let request_body = take_body(&mut head, RequestBody::Streamed(incoming), is_small);
     let mut slot = state.load.admit().await;
-    let offer = if may_have_large_body(&head) { state.worker.offer() } else { None };
-    prepare(state, &mut head, offer);
     let relayed = match slot {
-        Some(_) => {
-            forward(Exchange { state, head: &head, body: &request_body, batched_body: None, offer }, is_small).await
-        }
+        Some(_) => forward(state, &mut head, &request_body, is_small).await,
         None => Err(s3_error!(SlowDown, "Please reduce your request rate.")),
     };
     let (mut response, tasks) = relayed
@@ -88,14 +81,34 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
     response.map(|body| ResponseBody { body, cut_off, record, _slot: slot, _tasks: tasks })
 }
 
-async fn forward(exchange: Exchange<'_>, is_small: bool) -> Result<Relayed, S3Error> {
-    let gathered = if is_small { exchange.body.gather(BODY_LEN_MAX, GATHER_TIMEOUT).await } else { Ok(None) };
-    let body = gathered.map_err(|_| s3_error!(IncompleteBody))?;
-    Exchange { batched_body: body.as_deref(), ..exchange }.forward().await
+/// Prefers the group that owns the request's object. While none of its members is connected, the gateway's own group passes it on.
+async fn forward(state: &State, head: &mut Parts, body: &Replay, is_small: bool) -> Result<Relayed, S3Error> {
+    let offer = if may_have_large_body(head) { state.worker.offer() } else { None };
+    address_to_member(head);
+    let (mut forwarded, mut owner) = (describe_client(state, head, offer).to_header(), None);
+    if let Some(routes) = &state.routes {
+        (forwarded, owner) = routes.find(head, &forwarded);
+    }
+    head.headers.insert(FORWARDED, forwarded);
+    let own = Pool { members: &*state.members, batches: &state.batches };
+    let both = [owner.as_deref().map_or(own, |owner| Pool { members: owner, batches: &owner.batches }), own];
+    let (pools, load) = (&both[usize::from(owner.is_none())..], state.load.in_flight());
+    let transfer = offer.map(|offer| (offer, &state.worker));
+    let exchange = Exchange { pools, member: None, load, head, body, batched_body: None, transfer };
+    let (mut response, tasks) = exchange.run(is_small).await.map_err(|failure| match failure {
+        Undelivered::NoMember => {
+            s3_error!(ServiceUnavailable, "This gateway reaches no ready member. Please try again.")
+        }
+        Undelivered::Failed(error) => error,
+    })?;
+    if let Some((routes, hint)) = state.routes.as_ref().zip(response.headers_mut().remove(ROUTE)) {
+        routes.learn(&hint);
+    }
+    Ok((response, tasks))
 }
 
 /// A large body is sent only once the member asks for it. Unread bodies would fill the window that all streams share.
-fn take_body(head: &mut Parts, incoming: Incoming, is_small: bool) -> Replay {
+pub(crate) fn take_body(head: &mut Parts, incoming: RequestBody, is_small: bool) -> Replay {
     use http_body::Body as _;
     let is_continue = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"100-continue");
     let client_waits = head.headers.get(header::EXPECT).is_some_and(is_continue);
@@ -107,11 +120,7 @@ fn take_body(head: &mut Parts, incoming: Incoming, is_small: bool) -> Replay {
     } else if !is_small && incoming.size_hint().upper().is_none_or(|len| len > INLINE_BODY_LEN_MAX as u64) {
         head.headers.entry(header::EXPECT).or_insert(HeaderValue::from_static("100-continue"));
     }
-    Replay::new(
-        RequestBody::Streamed(incoming),
-        head.headers.get(header::EXPECT).is_some_and(is_continue),
-        client_waits,
-    )
+    Replay::new(incoming, head.headers.get(header::EXPECT).is_some_and(is_continue), client_waits)
 }
 
 /// Whether the request or its response may carry a body that is worth delegating.
@@ -125,20 +134,22 @@ fn may_have_large_body(head: &Parts) -> bool {
 }
 
 /// Turns the head of a client's request into that of an HTTP/1.1 request to a member. Nothing that may be signed changes.
-fn prepare(state: &State, head: &mut Parts, offer: Option<Offer>) {
+pub(crate) fn address_to_member(head: &mut Parts) {
     if let Some(authority) = head.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
         head.headers.entry(header::HOST).or_insert(authority);
     }
     if let Some(target) = head.uri.path_and_query() {
         head.uri = Uri::from(target.clone());
     }
-    let peer = head.extensions.get::<Peer>().map(|peer| peer.0);
-    let (client, is_secure) = state.config.trusted_proxies.client(peer, state.config.tls.is_some(), &head.headers);
-    let forwarded = Forwarded { client, is_secure, allows_administration: state.config.allows_administration, offer };
-    head.headers.insert(FORWARDED, forwarded.to_header());
 }
 
-fn remove_hop_headers(headers: &mut HeaderMap) {
+fn describe_client(state: &State, head: &Parts, offer: Option<Offer>) -> Forwarded {
+    let peer = head.extensions.get::<Peer>().map(|peer| peer.0);
+    let (client, is_secure) = state.config.trusted_proxies.client(peer, state.config.tls.is_some(), &head.headers);
+    Forwarded { client, is_secure, allows_administration: state.config.allows_administration, offer }
+}
+
+pub(crate) fn remove_hop_headers(headers: &mut HeaderMap) {
     headers.remove(header::CONNECTION);
     headers.remove(header::TRANSFER_ENCODING);
 }

@@ -10,7 +10,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use s3s::{Body, S3Error, s3_error};
-use s3wire::batch::{COLLECT_MARK, Outcome, Ticket};
+use s3wire::batch::{BODY_LEN_MAX, COLLECT_MARK, Outcome, Ticket};
 use s3wire::delegation::{Channel, Duplex, Job, Offer};
 use s3wire::forwarded::{DELEGATED, UNSERVED};
 use serving::limits::HTTP1_BUF_LEN_MAX;
@@ -18,13 +18,16 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use crate::members::MemberLink;
+use crate::batches::Batches;
+use crate::members::{MemberLink, Members};
 use crate::replay::{Attempt, Replay};
-use crate::state::State;
+use crate::transfer::Worker;
 
 /// Time that a request waits for a ready member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
-const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Time that a short body may take to arrive. A slower request gets a stream of its own, where the member checks its head at once.
+const GATHER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A member's response, with the task that reads it if it has a stream of its own. Dropping the task cancels the request.
 pub(crate) type Relayed = (Response<Body>, Option<JoinSet<()>>);
@@ -32,12 +35,38 @@ pub(crate) type Relayed = (Response<Body>, Option<JoinSet<()>>);
 /// A request that is being forwarded.
 #[derive(Clone, Copy)]
 pub(crate) struct Exchange<'a> {
-    pub(crate) state: &'a State,
+    /// In the order of preference.
+    pub(crate) pools: &'a [Pool<'a>],
+    /// The replica number of the only member that may serve the request.
+    pub(crate) member: Option<u32>,
+    /// The requests in flight, which decide whether a batch waits for more.
+    pub(crate) load: usize,
     pub(crate) head: &'a Parts,
     pub(crate) body: &'a Replay,
     /// The whole body, if the request may travel in a batch.
     pub(crate) batched_body: Option<&'a [u8]>,
-    pub(crate) offer: Option<Offer>,
+    /// The offer to handle a large body, and who would handle it.
+    pub(crate) transfer: Option<(Offer, &'a Worker)>,
+}
+
+/// The members of one group, and the batch streams to them.
+#[derive(Clone, Copy)]
+pub(crate) struct Pool<'a> {
+    pub(crate) members: &'a dyn Members,
+    pub(crate) batches: &'a Batches,
+}
+
+/// Why a request has no response.
+pub(crate) enum Undelivered {
+    /// No member was ready in time, and the request has had no effect.
+    NoMember,
+    Failed(S3Error),
+}
+
+impl From<S3Error> for Undelivered {
+    fn from(error: S3Error) -> Self {
+        Self::Failed(error)
+    }
 }
 
 /// Why a member gave no response.
@@ -57,39 +86,46 @@ impl Failure {
     }
 }
 
-impl Exchange<'_> {
+impl<'a> Exchange<'a> {
+    /// Forwards the request. A small one is read whole first, for a batch.
+    pub(crate) async fn run(self, is_small: bool) -> Result<Relayed, Undelivered> {
+        let gathered = if is_small { self.body.gather(BODY_LEN_MAX, GATHER_TIMEOUT).await } else { Ok(None) };
+        let body = gathered.map_err(|_| s3_error!(IncompleteBody))?;
+        Exchange { batched_body: body.as_deref(), ..self }.forward().await
+    }
+
     /// Tries members until one responds. A write goes to another member only if it provably was not started.
-    pub(crate) async fn forward(self) -> Result<Relayed, S3Error> {
+    async fn forward(self) -> Result<Relayed, Undelivered> {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let mut tried = Vec::new();
         loop {
-            let Some(link) = self.choose(&tried) else {
+            let Some((link, batches)) = self.choose(&tried) else {
                 if Instant::now() >= deadline {
-                    return Err(s3_error!(
-                        ServiceUnavailable,
-                        "This gateway reaches no ready member. Please try again."
-                    ));
+                    return Err(Undelivered::NoMember);
                 }
                 tokio::time::sleep(MEMBER_POLL_INTERVAL).await;
                 tried.clear();
                 continue;
             };
             let member = link.replica();
-            match self.send(&link).await {
+            match self.send(&link, batches).await {
                 Ok((response, _)) if response.headers().contains_key(UNSERVED) => {}
                 Ok(relayed) if !relayed.0.headers().contains_key(DELEGATED) => return Ok(relayed),
                 Ok((response, tasks)) => match Box::pin(self.download(&*link, response)).await {
                     Some(response) => return Ok((response?, tasks)),
                     None if Instant::now() < deadline => {}
-                    None => return Err(s3_error!(ServiceUnavailable, "The member is stopping. Please try again.")),
+                    None => {
+                        return Err(s3_error!(ServiceUnavailable, "The member is stopping. Please try again.").into());
+                    }
                 },
-                Err(_) if self.body.has_failed() => return Err(s3_error!(IncompleteBody)),
+                Err(_) if self.body.has_failed() => return Err(s3_error!(IncompleteBody).into()),
                 Err(Failure::NotStarted) => {}
                 Err(Failure::BodyConsumed) => {
                     return Err(s3_error!(
                         ServiceUnavailable,
                         "The member is stopping, and stored nothing. Please try again."
-                    ));
+                    )
+                    .into());
                 }
                 Err(Failure::Unknown) if self.head.method.is_safe() => {
                     tracing::debug!(member, "a read failed; trying another member");
@@ -98,22 +134,28 @@ impl Exchange<'_> {
                     tracing::debug!(member, "the outcome of a write is unknown");
                     return Err(s3wire::error::outcome_unknown(
                         "The connection to the member broke. The request may or may not have taken effect.",
-                    ));
+                    )
+                    .into());
                 }
             }
             tried.push(member);
         }
     }
 
-    fn choose(self, tried: &[u32]) -> Option<Arc<dyn MemberLink>> {
+    fn choose(self, tried: &[u32]) -> Option<(Arc<dyn MemberLink>, &'a Batches)> {
         let may_join = self.batched_body.is_some() && tried.is_empty();
-        let filling = if may_join { self.state.batches.filling() } else { None };
-        filling.or_else(|| self.state.members.choose(tried))
+        self.pools.iter().find_map(|pool| {
+            let link = match self.member {
+                Some(member) => find(pool.members, member, tried),
+                None if may_join => pool.batches.filling().or_else(|| pool.members.choose(tried)),
+                None => pool.members.choose(tried),
+            };
+            Some((link?, pool.batches))
+        })
     }
 
-    async fn send(self, link: &Arc<dyn MemberLink>) -> Result<Relayed, Failure> {
-        let in_flight = self.state.load.in_flight();
-        let queued = self.batched_body.and_then(|body| self.state.batches.send(link, (self.head, body), in_flight));
+    async fn send(self, link: &Arc<dyn MemberLink>, batches: &Batches) -> Result<Relayed, Failure> {
+        let queued = self.batched_body.and_then(|body| batches.send(link, (self.head, body), self.load));
         let Some(outcome) = queued else { return Box::pin(self.send_alone(&**link)).await };
         match outcome.await {
             Outcome::Response(response) => Ok((response.map(Body::from), None)),
@@ -156,10 +198,10 @@ impl Exchange<'_> {
 
     /// Receives the body if the member has a job for it, and otherwise sends the body to the member.
     async fn upload(self, link: &dyn MemberLink) {
-        if let Some((channel, Job::Upload(job))) = self.job(link).await
+        if let Some((worker, channel, Job::Upload(job))) = self.job(link).await
             && let Some(inbound) = self.body.divert(self.head)
         {
-            self.state.worker.upload(channel, &job, &inbound).await;
+            worker.upload(channel, &job, &inbound).await;
         } else {
             self.body.release();
         }
@@ -174,15 +216,23 @@ impl Exchange<'_> {
         let (mut head, serving) = response.into_parts();
         let len: u64 = head.headers.remove(DELEGATED)?.to_str().ok()?.parse().ok()?;
         head.headers.insert(header::CONTENT_LENGTH, len.into());
-        let (channel, Job::Download(segments)) = self.job(link).await? else { return None };
-        let body = self.state.worker.download(channel, (segments, len), serving).await;
+        let (worker, channel, Job::Download(segments)) = self.job(link).await? else { return None };
+        let body = worker.download(channel, (segments, len), serving).await;
         Some(body.map(|body| Response::from_parts(head, body)))
     }
 
-    async fn job(self, link: &dyn MemberLink) -> Option<(Channel, Job)> {
-        let offer = self.offer?;
-        Channel::open(link.open().await?, offer).await.ok()
+    async fn job(self, link: &dyn MemberLink) -> Option<(&'a Worker, Channel, Job)> {
+        let (offer, worker) = self.transfer?;
+        let (channel, job) = Channel::open(link.open().await?, offer).await.ok()?;
+        Some((worker, channel, job))
     }
+}
+
+/// The connection to one member, if that member is ready and not in `tried`.
+fn find(members: &dyn Members, replica: u32, tried: &[u32]) -> Option<Arc<dyn MemberLink>> {
+    let others = members.status().into_iter().map(|member| member.replica).filter(|other| *other != replica);
+    let skipped: Vec<u32> = others.chain(tried.iter().copied()).collect();
+    members.choose(&skipped).filter(|link| link.replica() == replica)
 }
 
 /// Fetches a response that was too long for its batch stream.

@@ -6,6 +6,8 @@
 //! | binding, serving and draining | `ports` |
 //! | one request: admission and the response | `exchange` |
 //! | the choice of a member, and failover | `forward` |
+//! | the routes of buckets in other groups, and the members of those groups | `routes`, `groups` |
+//! | the same hop for a node that forwards to another group | `hop` |
 //! | batches of small requests | `batches` |
 //! | request bodies that can be sent again | `replay` |
 //! | large bodies that members delegate to the gateway | `transfer` |
@@ -16,14 +18,18 @@ mod admin;
 mod batches;
 mod exchange;
 mod forward;
+mod groups;
+mod hop;
 mod load;
 mod members;
 mod ports;
 mod replay;
+mod routes;
 mod state;
 mod transfer;
 
-pub use members::{MemberLink, MemberStatus, Members};
+pub use hop::{Delivery, Forwarder};
+pub use members::{Groups, MemberLink, MemberStatus, Members};
 pub use ports::Gateway;
 pub use s3wire::batch::VERSION as BATCH_VERSION;
 pub use s3wire::delegation::Duplex;

@@ -4,6 +4,13 @@ use std::sync::Arc;
 
 pub use api::gateway::ConnectedMember as MemberStatus;
 use s3wire::delegation::Duplex;
+use types::GroupId;
+
+/// The connections of a node or a gateway to the groups other than its own.
+pub trait Groups: Send + Sync + 'static {
+    /// The members of a group. The first call starts to connect and does not wait, so there may be no members yet.
+    fn members(&self, group: GroupId) -> Option<Arc<dyn Members>>;
+}
 
 /// The members that a gateway is connected to.
 pub trait Members: Send + Sync + 'static {

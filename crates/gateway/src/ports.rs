@@ -13,8 +13,10 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::batches::Batches;
+use crate::groups::Destinations;
 use crate::load::{self, Load};
-use crate::members::Members;
+use crate::members::{Groups, Members};
+use crate::routes::Routes;
 use crate::state::{GatewayConfig, State};
 use crate::transfer::Worker;
 use crate::{admin, exchange};
@@ -26,6 +28,7 @@ pub struct Gateway {
     admin: Option<(TcpListener, SocketAddr)>,
     tls: Option<Tls>,
     admin_tls: Option<Tls>,
+    groups: Option<Arc<dyn Groups>>,
 }
 
 impl Gateway {
@@ -38,7 +41,13 @@ impl Gateway {
             Some(address) => Some(listen(address).await?),
             None => None,
         };
-        Ok(Self { config, s3, admin, tls, admin_tls })
+        Ok(Self { config, s3, admin, tls, admin_tls, groups: None })
+    }
+
+    /// Lets the gateway learn routes, and send requests straight to other groups. Otherwise its members pass them on.
+    #[must_use]
+    pub fn with_groups(self, groups: Arc<dyn Groups>) -> Self {
+        Self { groups: Some(groups), ..self }
     }
 
     /// The bound S3 address and the bound admin address.
@@ -54,7 +63,8 @@ impl Gateway {
         let vaults =
             self.config.accesses_vaults.then(|| Arc::new(DirectVaults::new(self.config.vault_credentials.clone())));
         let worker = Worker::new(vaults.clone(), self.config.transfer_memory_len);
-        let batches = Batches::default();
+        let batches = Batches::new(Arc::default());
+        let routes = self.groups.map(|groups| Routes::new(Destinations::new(groups, Arc::clone(&batches.counters))));
         let collector = admin::LoadCollector {
             load: Arc::clone(&load),
             members: Arc::clone(&members),
@@ -79,6 +89,7 @@ impl Gateway {
             config: self.config,
             members,
             batches,
+            routes,
             load,
             worker,
             ids,

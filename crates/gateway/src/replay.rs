@@ -95,6 +95,14 @@ impl Replay {
         tokio::time::timeout(time_max, read).await.unwrap_or(Ok(None))
     }
 
+    /// Takes the body back, from its start. `None` if that is no longer available.
+    pub(crate) fn restart(&self) -> Option<RequestBody> {
+        // Ends the last attempt, whose task may still be reading.
+        self.attempt()?;
+        let mut source = self.0.lock();
+        Some(RequestBody::resume(source.kept.concat().into(), source.incoming.take()))
+    }
+
     /// Starts reading a body that was held.
     pub(crate) fn release(&self) {
         let mut source = self.0.lock();

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::batches::Batches;
 use crate::load::Load;
 use crate::members::Members;
+use crate::routes::Routes;
 use crate::transfer::Worker;
 
 /// The settings of a stateless gateway.
@@ -43,6 +44,8 @@ pub(crate) struct State {
     pub(crate) config: GatewayConfig,
     pub(crate) members: Arc<dyn Members>,
     pub(crate) batches: Batches,
+    /// `None` if the gateway cannot reach other groups.
+    pub(crate) routes: Option<Routes>,
     pub(crate) load: Arc<Load>,
     pub(crate) worker: Worker,
     /// For the errors that the gateway makes itself.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ledger::note::{KeyKind, VerifierKey};
 use types::command::Member;
-use types::{ClusterId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId};
 
 /// The group of a node, as it was founded. Equal at all nodes of the cluster but for `replica`; one that is none of the
 /// members waits to be added.
@@ -22,6 +22,12 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
+    /// The group's number, which follows from the numbers of its replicas.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        GroupId::of(self.replica)
+    }
+
     /// The other members.
     pub fn others(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         self.members.iter().map(|member| member.replica).filter(|replica| *replica != self.replica)
@@ -145,6 +151,8 @@ pub struct NodeConfig {
     /// The group, if there is more than this node, or will be. Its keys folder must be there: all nodes share the cluster
     /// key.
     pub group: Option<GroupConfig>,
+    /// In a group other than the root: refuse clients when the keys and rules here may be older than this.
+    pub root_age_max: Option<Duration>,
     /// What orders the commands.
     pub engine: Engine,
     /// Scrub, repair and the cache of remote chunks.
@@ -180,6 +188,7 @@ impl NodeConfig {
             witnesses: Vec::new(),
             witness_quorum: 0,
             group: None,
+            root_age_max: None,
             engine: Engine::Dace,
             storage: StorageConfig::default(),
         }

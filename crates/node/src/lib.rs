@@ -57,6 +57,11 @@ pub mod peer {
     pub use driver::FrameError;
 }
 
+/// What a transport needs to connect a node to other groups.
+pub mod groups {
+    pub use crate::net::groups::{CallError, GroupLinks, REQUEST_LEN_MAX, Response};
+}
+
 /// What a stateless gateway needs to transfer bodies in place of a member.
 pub mod grant {
     pub use crate::blobs::direct::{DirectTraffic, DirectVaults, describe_chunk};

@@ -13,24 +13,28 @@ use types::command::{AccessVersion, DeleteItem, Source};
 use types::history::Point;
 
 use crate::call::{Call, Publishes};
+use crate::copy_source::SourcePlace;
 use crate::history::addressed;
 use crate::state::S3Api;
 use crate::tags::Tags;
 
 impl S3Api {
-    /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write. If the source
-    /// is a snapshot or a time, returns that, and leaves the real bucket in `source`.
-    pub(crate) async fn authorize_source(&self, call: &mut Call, source: &mut Source) -> S3Result<Option<Point>> {
+    /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write. A source in
+    /// another group is left to that group. Replaces an alias in `source` with the real bucket.
+    pub(crate) async fn authorize_source(&self, call: &mut Call, source: &mut Source) -> S3Result<SourcePlace> {
         let mut point = None;
         if let Some(alias) = addressed(&call.context, &source.bucket, &call.headers, COPY_SOURCE_SNAPSHOT_HEADER)? {
             (source.bucket, point) = (alias.bucket, Some(alias.point));
+        }
+        if self.is_foreign(&call.context, source)? {
+            return Ok(SourcePlace { point, is_foreign: true });
         }
         let action = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         let permission = call.context.permission()?.to(action, &source.bucket, &source.key).of_version(source.version);
         let permission = permission.at(point.clone());
         self.authorizer.authorize(&permission).await?;
         call.others.push(permission);
-        Ok(point)
+        Ok(SourcePlace { point, is_foreign: false })
     }
 
     /// The source of a copy, with a linearizable read. One at a point is authorized again, now that its version and tags are known.

@@ -11,7 +11,7 @@ use s3s::dto::{
 };
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3wire::names::is_bucket_name;
-use s3wire::reads;
+use s3wire::{error, reads};
 use types::Op;
 use types::attributes::{BucketChange, CannedAcl, DocumentKind, InertSetting, Ownership};
 use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
@@ -42,6 +42,7 @@ impl S3Api {
             return Err(s3_error!(NotImplemented, "Directory buckets are not implemented; create an ordinary bucket."));
         }
         let region = configuration.location_constraint.map(|region| region.as_str().to_owned());
+        let region = self.without_own_region(region).await?;
         let location = format!("/{}", input.bucket);
         let requested = input.object_ownership.as_ref().and_then(|requested| ownership(requested.as_str()));
         let (acl, ownership) = (call.take_acl(), requested.unwrap_or_default());
@@ -66,6 +67,16 @@ impl S3Api {
             self.configure(&call, create.bucket, BucketChange::Document(DocumentKind::Tagging, tags)).await?;
         }
         Ok(S3Response::with_headers(CreateBucketOutput { location: Some(location) }, headers))
+    }
+
+    /// SDKs send their region as the constraint. Once locations exist, that asks for the default one, and any other name for a location.
+    async fn without_own_region(&self, constraint: Option<String>) -> S3Result<Option<String>> {
+        if !self.node.has_groups() || constraint.as_deref() != Some(&*self.region) {
+            return Ok(constraint);
+        }
+        let map = self.node.refresh_map().await.map_err(|error| error::write(&error))?;
+        let is_location = map.locations.iter().any(|location| *location.name == *self.region);
+        Ok(constraint.filter(|_| is_location || map.locations.is_empty()))
     }
 
     /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here the existing bucket must also
@@ -119,13 +130,14 @@ impl S3Api {
         Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region }))
     }
 
-    /// The location constraint with which a bucket was created, or else the region of this node. Clients sign their requests for this
+    /// The location of a bucket, the constraint with which it was created, or else the region of this node. Clients sign for this
     /// region, so a constraint that cannot be part of a credential scope does not count.
     fn region_of<'a>(&'a self, row: &'a BucketRow) -> &'a str {
         let is_name = |region: &&str| {
             !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         };
-        row.region.as_deref().filter(is_name).unwrap_or(&self.region)
+        let location = row.route().map(|route| route.location.as_str());
+        location.filter(is_name).or_else(|| row.region.as_deref().filter(is_name)).unwrap_or(&self.region)
     }
 
     pub(crate) async fn list_buckets(

@@ -1,5 +1,5 @@
 //! CopyObject. The copy normally shares the source's body in the catalog. The body is read only for a different checksum, to encrypt a
-//! plain source, with SSE-C, or from a snapshot.
+//! plain source, with SSE-C, from a snapshot, or from another group.
 
 use std::sync::Arc;
 
@@ -16,8 +16,6 @@ use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::{version_selector, version_text};
 use s3wire::{error, reads};
 use types::command::{Condition, CopyObject, PutObject, Source};
-use types::history::Point;
-use types::limits::PUT_LEN_MAX;
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
 use types::outcome::Written;
 use types::{Op, OrderKey, Outcome, Refusal};
@@ -27,6 +25,7 @@ use crate::authorization::copied_tag_permissions;
 use crate::call::Call;
 use crate::checksums;
 use crate::convert::{etag, timestamp};
+use crate::copy_source::{Extent, SourcePlace, expect_copyable};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::put::checksum_of;
@@ -60,7 +59,7 @@ impl S3Api {
                 ..Condition::default()
             },
         )?;
-        let point = self.authorize_source(&mut call, &mut source).await?;
+        let place = self.authorize_source(&mut call, &mut source).await?;
         let metadata = match input.metadata_directive.as_ref().map(MetadataDirective::as_str) {
             None | Some(MetadataDirective::COPY) if call.headers.contains_key("x-amz-website-redirect-location") => {
                 return Err(s3_error!(
@@ -97,10 +96,10 @@ impl S3Api {
             encrypted: requests_encryption,
             ..CopyObject::default()
         };
-        let source_key = CustomerKey::of_source(&call.context)?;
-        let (written, headers) = if point.is_some() || source_key.is_some() || customer_key.is_some() {
+        let has_customer_key = CustomerKey::of_source(&call.context)?.is_some() || customer_key.is_some();
+        let (written, headers) = if place.point.is_some() || place.is_foreign || has_customer_key {
             let encryption = Encryption { by_node: is_encrypted, customer_key: customer_key.as_ref() };
-            Box::pin(self.copy_bytes(&mut call, (copy, point.as_ref()), requested, source_key, encryption)).await?
+            Box::pin(self.copy_bytes(&mut call, (copy, &place), requested, encryption)).await?
         } else {
             let Derived { checksum, expect, anew } =
                 self.derive(&call, &copy.source, &copy.bucket, requested, is_encrypted).await?;
@@ -157,22 +156,21 @@ impl S3Api {
         }
     }
 
-    /// A copy from a snapshot or a time, or with SSE-C on either side: reads the source, and writes it as a new object.
+    /// A copy from a snapshot, a time or another group, or with SSE-C on either side: reads the source, and writes it as a new object.
     async fn copy_bytes(
         &self,
         call: &mut Call,
-        (copy, point): (CopyObject, Option<&Point>),
+        (copy, place): (CopyObject, &SourcePlace),
         requested: Option<ChecksumAlgorithm>,
-        source_key: Option<CustomerKey>,
         mut encryption: Encryption<'_>,
     ) -> S3Result<(Written, HeaderMap)> {
         let CopyObject { source, bucket, key, metadata, mut condition, mut attributes, replaces_tags, .. } = copy;
         reads::expect_bucket(&self.node, &bucket).await?;
-        let object = self.find_source(call, &source, point).await?;
-        let row = &object.row;
-        let source_key = CustomerKey::verify(source_key, &row.attributes)?;
+        let extent = Extent { range: None, has_tags: !replaces_tags };
+        let opened = self.open_source(call, (&source, place), extent).await?;
+        let (row, point) = (&opened.row().clone(), place.point.as_ref());
         // The copy of an encrypted object is never stored unencrypted.
-        encryption.by_node |= (row.encrypted || source_key.is_some()) && encryption.customer_key.is_none();
+        encryption.by_node |= opened.is_encrypted() && encryption.customer_key.is_none();
         if !catalog::may_copy(&source.condition, row) {
             return Err(conditions::refusal(&Refusal::SourcePreconditionFailed, &call.headers));
         }
@@ -181,15 +179,13 @@ impl S3Api {
             row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
         let algorithm =
             requested.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
-        let pieces = self.plain_body(&object, 0..row.len, source_key);
+        let pieces = self.source_body(opened, 0..row.len);
         let stored = self.take_stored(call, &bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
             attributes.tags.clone_from(&row.attributes.tags);
-            call.others.extend(copied_tag_permissions(
-                call.context.permission()?,
-                (&source, point),
-                attributes.tags.clone(),
-            ));
+            let needed = copied_tag_permissions(call.context.permission()?, (&source, point), attributes.tags.clone());
+            // The first is for the source, whose own group has authorized it.
+            call.others.extend(needed.into_iter().skip(usize::from(place.is_foreign)));
         }
         let is_unconditional = condition == Condition::default();
         // A key rotation must not put the old content over a write that arrived meanwhile.
@@ -309,16 +305,6 @@ impl S3Api {
         hashes.finish(wanted, &mut digests);
         digests.checksum.map(|(_, value)| value.into()).ok_or_else(|| s3_error!(InternalError))
     }
-}
-
-pub(crate) fn expect_copyable(len: u64) -> S3Result<()> {
-    if len > PUT_LEN_MAX {
-        return Err(s3_error!(
-            InvalidRequest,
-            "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_LEN_MAX}"
-        ));
-    }
-    Ok(())
 }
 
 /// Converts a copy source for the command.

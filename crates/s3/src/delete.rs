@@ -1,24 +1,38 @@
 //! DeleteObject and DeleteObjects.
 
+use std::collections::BTreeMap;
+
 use access::denied;
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
-use http::HeaderMap;
+use futures::future::join_all;
+use http::{HeaderMap, Method};
 use s3s::dto::{
     DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, Error,
     ObjectIdentifier,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::{version_selector, version_text};
-use s3wire::{error, reads};
+use s3wire::{error, groups, reads};
 use types::command::{Condition, DeleteItem, DeleteObjects, EtagMatch};
+use types::groups::Route;
 use types::limits::{DELETE_ITEMS_MAX, KEY_LEN_MAX};
 use types::outcome::DeleteResult;
-use types::{Op, Outcome};
+use types::{GroupId, Op, Outcome};
 
 use crate::call::Call;
 use crate::conditions::{self, etag_match, unix_secs};
+use crate::shard_pages::sharded;
 use crate::state::S3Api;
 use crate::write::{rules_keep_changing, unexpected};
+
+/// The headers that apply to each group's part of a DeleteObjects.
+const PASSED_HEADERS: [&str; 3] = ["amz-sdk-invocation-id", "x-entangle-request-id", "x-entangle-wait"];
+
+/// The result for each item of a DeleteObjects, `None` where it is denied, and the headers of the write.
+type Deletions = (Vec<Option<DeleteResult>>, HeaderMap);
+
+/// The indices of the items that one group owns, and what became of them.
+type Part = (Vec<usize>, S3Result<Deletions>);
 
 impl S3Api {
     pub(crate) async fn delete_object(
@@ -66,7 +80,7 @@ impl S3Api {
         if named.is_empty() || named.len() > DELETE_ITEMS_MAX {
             return Err(s3_error!(MalformedXML));
         }
-        reads::expect_bucket(&self.node, &input.bucket).await?;
+        let row = reads::expect_bucket(&self.node, &input.bucket).await?;
         let bypass = self.bypass(&input.bucket, input.bypass_governance_retention).await?;
         let mut errors = Vec::new();
         let mut items = Vec::with_capacity(named.len());
@@ -83,18 +97,25 @@ impl S3Api {
         let mut output = DeleteObjectsOutput::default();
         let mut headers = HeaderMap::new();
         if !items.is_empty() {
-            let (results, receipt_headers) = self.delete_granted(&call, &input.bucket, &items).await?;
-            headers = receipt_headers;
+            let parts = match sharded(&row) {
+                Some(route) => Box::pin(delete_in_shards(&call, &input.bucket, route, &items)).await?,
+                None => {
+                    vec![((0..items.len()).collect(), Ok(self.delete_granted(&call, &input.bucket, &items).await?))]
+                }
+            };
+            let results = in_order(&parts);
+            headers = parts.iter().find_map(|(_, part)| Some(part.as_ref().ok()?.1.clone())).unwrap_or_default();
             let quiet = input.delete.quiet.unwrap_or(false);
             let mut deleted = Vec::new();
             for (object, result) in requested.into_iter().zip(results) {
-                match &result {
-                    None => errors.push(failed(&object, &denied())),
-                    Some(DeleteResult { refused: Some(refused), .. }) => {
+                match result {
+                    Err(error) => errors.push(failed(&object, error)),
+                    Ok(None) => errors.push(failed(&object, &denied())),
+                    Ok(Some(DeleteResult { refused: Some(refused), .. })) => {
                         errors.push(failed(&object, &error::refusal(refused)));
                     }
-                    Some(_) if quiet => {}
-                    Some(result) => deleted.push(done(object, result)),
+                    Ok(Some(_)) if quiet => {}
+                    Ok(Some(result)) => deleted.push(done(object, result)),
                 }
             }
             output.deleted = Some(deleted);
@@ -104,12 +125,7 @@ impl S3Api {
     }
 
     /// Deletes the items that the caller may delete. The result for every other item is `None`.
-    async fn delete_granted(
-        &self,
-        call: &Call,
-        bucket: &str,
-        items: &[DeleteItem],
-    ) -> S3Result<(Vec<Option<DeleteResult>>, HeaderMap)> {
+    pub(crate) async fn delete_granted(&self, call: &Call, bucket: &str, items: &[DeleteItem]) -> S3Result<Deletions> {
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let (versions, granted) = self.authorize_deletions(call, bucket, items).await?;
             let items: Vec<DeleteItem> =
@@ -125,6 +141,54 @@ impl S3Api {
         }
         Err(rules_keep_changing())
     }
+}
+
+/// Has each group authorize and delete its own items. The part with the first item comes first. Fails only if every part does.
+async fn delete_in_shards(call: &Call, bucket: &str, route: &Route, items: &[DeleteItem]) -> S3Result<Vec<Part>> {
+    let mut owned: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+    for (index, item) in items.iter().enumerate() {
+        owned.entry(route.owner(&item.key)).or_default().push(index);
+    }
+    let headers = &groups::select(&call.headers, &PASSED_HEADERS);
+    let delete = |(group, indices): (GroupId, Vec<usize>)| async move {
+        let items = indices.iter().map(|index| items[*index].clone()).collect();
+        let deleted = delete_in_group(call, group, headers, &DeleteObjects { bucket: bucket.to_owned(), items }).await;
+        (indices, deleted)
+    };
+    let mut parts = join_all(owned.into_iter().map(delete)).await;
+    parts.sort_by_key(|(indices, _)| indices.first().copied());
+    if parts.iter().all(|(_, part)| part.is_err())
+        && let Some((_, Err(error))) = parts.pop()
+    {
+        return Err(error);
+    }
+    Ok(parts)
+}
+
+async fn delete_in_group(
+    call: &Call,
+    group: GroupId,
+    headers: &HeaderMap,
+    part: &DeleteObjects,
+) -> S3Result<Deletions> {
+    let request = groups::internal_request(Method::POST, "delete", headers, part)?;
+    let response = call.context.call_group(group, request).await?;
+    let (head, results) = groups::decode_response::<Vec<Option<DeleteResult>>>(response).await?.into_parts();
+    if results.len() != part.items.len() {
+        return Err(s3_error!(InternalError));
+    }
+    Ok((results, groups::select(&head.headers, &["x-entangle-order", "x-entangle-receipt"])))
+}
+
+/// The result for each item, in the order of the request. A part that has failed gives its error to all its items.
+fn in_order(parts: &[Part]) -> Vec<Result<Option<&DeleteResult>, &S3Error>> {
+    let mut results = Vec::new();
+    for (indices, part) in parts {
+        let result = |at: usize| part.as_ref().map(|(deleted, _)| deleted.get(at).and_then(Option::as_ref));
+        results.extend(indices.iter().enumerate().map(|(at, index)| (*index, result(at))));
+    }
+    results.sort_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 fn size(size: i64) -> S3Result<u64> {

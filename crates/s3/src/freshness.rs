@@ -6,11 +6,12 @@ use node::{Position, ReadView};
 use s3s::{S3Result, s3_error};
 use s3wire::signature::Version;
 use s3wire::{error, reads};
-use types::OrderKey;
+use types::{GroupId, OrderKey};
 
+use crate::shard_pages::sharded;
 use crate::state::S3Api;
 
-const READ_HEADER: HeaderName = HeaderName::from_static("x-entangle-read");
+pub(crate) const READ_HEADER: HeaderName = HeaderName::from_static("x-entangle-read");
 
 /// How current the state must be for a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ impl S3Api {
         bucket: &str,
         key: &str,
     ) -> S3Result<()> {
-        let freshness = Freshness::of(headers)?;
+        let freshness = self.freshness(context, headers, bucket)?;
         if freshness == Freshness::Linearizable {
             return reads::catch_up(&self.node, bucket, key).await;
         }
@@ -75,6 +76,22 @@ impl S3Api {
         Ok(())
     }
 
+    /// A position names one group's ledger. A linearizable read has all that a position in another ledger could ask for.
+    fn freshness(&self, context: &RequestContext, headers: &HeaderMap, bucket: &str) -> S3Result<Freshness> {
+        let is_sharded = || self.node.bucket(bucket).is_ok_and(|row| row.is_some_and(|row| sharded(&row).is_some()));
+        match Freshness::of(headers)? {
+            freshness if context.groups.is_none() => Ok(freshness),
+            Freshness::After(Position::Order(order)) if order.group() != Some(GroupId::of(self.node.replica())) => {
+                Ok(Freshness::Linearizable)
+            }
+            Freshness::After(Position::Size(_)) if is_sharded() => Err(s3_error!(
+                InvalidArgument,
+                "A sharded bucket has a ledger in each of its groups, so x-entangle-read cannot name a size. Use the x-entangle-order of a write."
+            )),
+            freshness => Ok(freshness),
+        }
+    }
+
     /// A view for listing the keys with a prefix, as fresh as the request demands.
     pub(crate) async fn view(
         &self,
@@ -83,7 +100,7 @@ impl S3Api {
         bucket: &str,
         prefix: &str,
     ) -> S3Result<ReadView> {
-        if Freshness::of(headers)? == Freshness::Linearizable {
+        if self.freshness(context, headers, bucket)? == Freshness::Linearizable {
             return self.node.read_prefix(bucket, prefix).await.map_err(|error| error::write(&error));
         }
         self.refresh(context, headers, bucket, "").await?;

@@ -282,7 +282,12 @@ impl S3Api {
     }
 
     /// Looks up an object version in the local state.
-    async fn find_local(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
+    pub(crate) async fn find_local(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<&str>,
+    ) -> S3Result<Arc<CachedObject>> {
         let selector = version_selector(version)?;
         let found = self.node.object(bucket, key, selector).map_err(|error| error::read(&error))?;
         let Some(object) = found else {

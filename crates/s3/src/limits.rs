@@ -28,3 +28,5 @@ pub const WEBSITE_LEN_MAX: usize = 128 * 1024;
 pub const ROUTING_RULES_MAX: usize = 50;
 /// Bytes of the cache of decoded website configurations.
 pub const WEBSITE_CACHE_LEN_MAX: usize = 4 * 1024 * 1024;
+/// Bytes of the row that another group sends with the source of a copy.
+pub const SOURCE_ROW_LEN_MAX: usize = 1024 * 1024;

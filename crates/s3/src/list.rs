@@ -16,12 +16,16 @@ use s3s::dto::{
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::request::PATH_ESCAPES;
-use s3wire::{error, reads};
+use s3wire::{error, groups, reads};
+use types::OrderKey;
+use types::groups::Route;
 use types::limits::LIST_PAGE_MAX;
 use types::state::ReadError;
 
+use crate::freshness::READ_HEADER;
 use crate::list_entries::Entries;
 use crate::listed_metadata::{Listing, asks_for_metadata};
+use crate::shard_pages::{self, Item, Kind, Marker, PageQuery, sharded};
 use crate::state::S3Api;
 
 /// Whether a listing percent-encodes names, for clients whose XML parser rejects control characters.
@@ -109,16 +113,22 @@ struct Page {
     rows: Vec<(String, ObjectRow)>,
     /// The key or prefix after which the next page begins.
     next: Option<String>,
+    /// Headers for the response.
+    headers: HeaderMap,
 }
 
 impl S3Api {
     async fn list_page(&self, context: &RequestContext, headers: &HeaderMap, page: PageRequest<'_>) -> S3Result<Page> {
         let Permission { bucket, point, .. } = context.permission()?;
-        reads::expect_bucket(&self.node, bucket).await?;
+        let row = reads::expect_bucket(&self.node, bucket).await?;
+        if let Some(route) = sharded(&row).filter(|_| point.is_none()) {
+            return Box::pin(self.list_shards(context, headers, (route, row.created), page)).await;
+        }
         let (view, position) = match point {
             None => (self.view(context, headers, bucket, page.prefix.unwrap_or_default()).await?, None),
             Some(point) => self.view_at(context, headers, (bucket, point)).await.map(|(view, at)| (view, Some(at)))?,
         };
+        self.expect_unsharded(bucket)?;
         let owned = |text: Option<&str>| text.unwrap_or_default().to_owned();
         let (bucket, prefix, delimiter) = (bucket.clone(), owned(page.prefix), owned(page.delimiter));
         let PageRequest { after, max, encoding, shows_owner, keeps_rows, .. } = page;
@@ -143,9 +153,40 @@ impl S3Api {
                 None => query::visit_objects(view, &list, &mut visit)?,
                 Some(position) => catalog::history::visit_objects_at(view, &list, position, &mut visit)?,
             };
-            Ok(Page { entries, rows, next })
+            Ok(Page { entries, rows, next, headers: HeaderMap::new() })
         })
         .await
+    }
+
+    async fn list_shards(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        (route, created): (&Route, OrderKey),
+        page: PageRequest<'_>,
+    ) -> S3Result<Page> {
+        let query = PageQuery {
+            kind: Kind::Objects,
+            bucket: context.permission()?.bucket.clone(),
+            created,
+            prefix: page.prefix.unwrap_or_default().to_owned(),
+            delimiter: page.delimiter.unwrap_or_default().to_owned(),
+            after: page.after.map(|name| Marker { name, id: None }),
+            max: page.max,
+            has_metadata: page.keeps_rows,
+        };
+        let passed = groups::select(headers, &[READ_HEADER.as_str()]);
+        let (merged, headers) = shard_pages::list(context, route, query, &passed).await?;
+        let (mut entries, mut rows) = (Entries::new(page.max, page.shows_owner.then(|| self.owner())), Vec::new());
+        for (name, item) in merged.entries {
+            if let Item::Object(row, _) = item {
+                entries.push(&Listed::Object(&name, &row), &page.encoding.borrowed(&name));
+                rows.extend(page.keeps_rows.then_some((name, *row)));
+            } else {
+                entries.push(&Listed::Prefix(&name), &page.encoding.borrowed(&name));
+            }
+        }
+        Ok(Page { entries, rows, next: merged.next.map(|next| next.name), headers })
     }
 
     pub(crate) async fn list_objects_v2(
@@ -179,21 +220,24 @@ impl S3Api {
         let rows = page.rows.iter().map(|(key, row)| (key.as_str(), row));
         let metadata = self.listed_metadata(&context, &request.uri, Listing::Objects, rows)?;
         let extra = page.entries.into_elements().then(metadata);
-        Ok(extra.attach(S3Response::new(ListObjectsV2Output {
-            name: Some(input.bucket),
-            prefix: Some(encoding.name(input.prefix.as_deref().unwrap_or_default())),
-            max_keys: i32::try_from(max).ok(),
-            key_count: i32::try_from(count).ok(),
-            continuation_token: input.continuation_token,
-            is_truncated: Some(page.next.is_some()),
-            next_continuation_token: page.next.as_deref().map(write_token),
-            contents: None,
-            common_prefixes: None,
-            delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
-            encoding_type: input.encoding_type,
-            start_after: input.start_after.map(|after| encoding.name(&after)),
-            request_charged: None,
-        })))
+        Ok(extra.attach(S3Response::with_headers(
+            ListObjectsV2Output {
+                name: Some(input.bucket),
+                prefix: Some(encoding.name(input.prefix.as_deref().unwrap_or_default())),
+                max_keys: i32::try_from(max).ok(),
+                key_count: i32::try_from(count).ok(),
+                continuation_token: input.continuation_token,
+                is_truncated: Some(page.next.is_some()),
+                next_continuation_token: page.next.as_deref().map(write_token),
+                contents: None,
+                common_prefixes: None,
+                delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
+                encoding_type: input.encoding_type,
+                start_after: input.start_after.map(|after| encoding.name(&after)),
+                request_charged: None,
+            },
+            page.headers,
+        )))
     }
 
     pub(crate) async fn list_objects(
@@ -219,20 +263,23 @@ impl S3Api {
                 },
             )
             .await?;
-        Ok(page.entries.into_elements().attach(S3Response::new(ListObjectsOutput {
-            name: Some(input.bucket),
-            prefix: Some(encoding.echo(input.prefix.as_deref().unwrap_or_default())),
-            marker: Some(encoding.name(input.marker.as_deref().unwrap_or_default())),
-            max_keys: i32::try_from(max).ok(),
-            is_truncated: Some(page.next.is_some()),
-            // AWS returns it only with a delimiter, but a page that ends early always needs it.
-            next_marker: page.next.as_deref().map(|next| encoding.name(next)),
-            contents: None,
-            common_prefixes: None,
-            delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
-            encoding_type: input.encoding_type,
-            request_charged: None,
-        })))
+        Ok(page.entries.into_elements().attach(S3Response::with_headers(
+            ListObjectsOutput {
+                name: Some(input.bucket),
+                prefix: Some(encoding.echo(input.prefix.as_deref().unwrap_or_default())),
+                marker: Some(encoding.name(input.marker.as_deref().unwrap_or_default())),
+                max_keys: i32::try_from(max).ok(),
+                is_truncated: Some(page.next.is_some()),
+                // AWS returns it only with a delimiter, but a page that ends early always needs it.
+                next_marker: page.next.as_deref().map(|next| encoding.name(next)),
+                contents: None,
+                common_prefixes: None,
+                delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
+                encoding_type: input.encoding_type,
+                request_charged: None,
+            },
+            page.headers,
+        )))
     }
 }
 

@@ -2,32 +2,36 @@
 
 use std::time::Duration;
 
-use access::{Action, Authorizer, ObjectTags, Permission, RequestContext, denied, reads_object_tags};
+use access::{Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, denied, reads_object_tags};
 use bytes::Bytes;
 use events::{Dialect, Event, Kind, Source, Support};
-use futures::stream::{self, StreamExt as _};
-use http::{HeaderName, HeaderValue, Response, header};
+use futures::future::try_join_all;
+use futures::stream::{self, Stream, StreamExt as _};
+use http::{HeaderName, HeaderValue, Request, Response, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use node::Node;
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use s3s::{Body, S3Error, S3Result, StdError, s3_error};
 use s3wire::request::Query;
-use s3wire::{error, reads};
+use s3wire::{error, groups, reads};
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
+use types::GroupId;
+use types::groups::{GroupState, Route};
 
 use crate::limits::{LISTEN_EVENTS_MAX, LISTEN_HEARTBEAT};
+use crate::shard_pages::sharded;
 use crate::state::S3Api;
 
 impl S3Api {
     /// Streams the events of a bucket, or of all buckets, until `stopped` becomes true. The caller gets only the events of objects that
-    /// it may list and read.
+    /// it may list and read. `is_part`: the request has named this group, and gets no events of other groups.
     pub async fn listen(
         &self,
         context: &RequestContext,
         bucket: Option<&str>,
-        query: &Query,
+        (query, is_part): (&Query, bool),
         stopped: Receiver<bool>,
     ) -> S3Result<Response<Body>> {
         context.set_operation(if bucket.is_some() { "ListenBucketNotification" } else { "ListenNotification" });
@@ -39,14 +43,26 @@ impl S3Api {
         let prefix = query.get("prefix").unwrap_or_default();
         let mut base = context.native_permission();
         base.condition_values.prefix = Some(prefix.to_owned());
+        let mut owners = None;
         if let Some(bucket) = bucket {
             context.set_target(bucket, None);
             let permission = to_listen(&base, bucket);
             // Catches up first, so that a permission that was just revoked opens no stream.
             reads::catch_up(&self.node, bucket, "").await?;
             self.authorizer.authorize(&permission).await?;
-            reads::expect_bucket(&self.node, bucket).await?;
+            let row = reads::expect_bucket(&self.node, bucket).await?;
+            row.admits(None).map_err(|refusal| error::refusal(&refusal))?;
+            owners = sharded(&row).map(Route::groups);
             context.set_permission(permission);
+        } else if context.groups.is_some() {
+            let map = self.node.map();
+            let complete = map.groups.iter().filter(|group| group.state == GroupState::Complete);
+            let mut all: Vec<GroupId> = complete.map(|group| group.id).collect();
+            all.extend((!all.contains(&GroupId::ROOT)).then_some(GroupId::ROOT));
+            owners = Some(all);
+        }
+        if let Some(owners) = owners.filter(|_| !is_part) {
+            return Box::pin(listen_in_groups(context, &owners, bucket, query)).await;
         }
         let watch = self.node.watch(bucket.unwrap_or_default(), prefix, WatchFrom::Now).await;
         let listener = Listener {
@@ -55,6 +71,7 @@ impl S3Api {
             source: Source::of(&self.node),
             authorizer: self.authorizer.clone(),
             bucket: bucket.map(str::to_owned),
+            groups: context.groups.clone(),
             base,
             selection,
         };
@@ -65,18 +82,46 @@ impl S3Api {
             };
             Some((text?, (listener, stopped)))
         });
-        let frames = pieces.map(|text| Ok::<_, StdError>(Frame::data(Bytes::from(text))));
-        let mut response = Response::new(Body::http_body_unsync(StreamBody::new(frames)));
-        for (name, value) in [
-            (header::CONTENT_TYPE, "text/event-stream"),
-            (header::CACHE_CONTROL, "no-store"),
-            // Otherwise proxies such as nginx buffer the events.
-            (HeaderName::from_static("x-accel-buffering"), "no"),
-        ] {
-            response.headers_mut().insert(name, HeaderValue::from_static(value));
-        }
-        Ok(response)
+        Ok(event_stream(pieces.map(Bytes::from)))
     }
+}
+
+/// Listens in each group, and merges their lines. The stream ends when that of any group does, also when this node drains.
+async fn listen_in_groups(
+    context: &RequestContext,
+    owners: &[GroupId],
+    bucket: Option<&str>,
+    query: &Query,
+) -> S3Result<Response<Body>> {
+    let pairs = query.pairs().filter(|(name, _)| ["events", "ping", "prefix", "suffix"].contains(name));
+    let pairs = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+    let target = &format!("/{}?{pairs}", bucket.unwrap_or_default());
+    let open = |group: GroupId| async move {
+        let request = Request::get(target).body(Bytes::new()).map_err(|_| s3_error!(InvalidURI))?;
+        groups::expect_success(context.call_group(group, request).await?).await.map(Response::into_body)
+    };
+    let bodies = try_join_all(owners.iter().copied().map(open)).await?;
+    Ok(event_stream(groups::merge(bodies, whole_lines).map(|(_, lines)| lines)))
+}
+
+/// A heartbeat may be a space without the end of a line.
+fn whole_lines(text: &[u8]) -> usize {
+    let lines = memchr::memrchr(b'\n', text).map_or(0, |at| at + 1);
+    lines + text[lines..].iter().take_while(|byte| **byte == b' ').count()
+}
+
+fn event_stream(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Response<Body> {
+    let frames = pieces.map(|piece| Ok::<_, StdError>(Frame::data(piece)));
+    let mut response = Response::new(Body::http_body_unsync(StreamBody::new(frames)));
+    for (name, value) in [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CACHE_CONTROL, "no-store"),
+        // Otherwise proxies such as nginx buffer the events.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
 }
 
 /// What the query asks for, besides the prefix.
@@ -124,6 +169,7 @@ struct Listener {
     source: Source,
     authorizer: Authorizer,
     bucket: Option<String>,
+    groups: Option<Box<GroupAccess>>,
     /// The caller and the values for conditions, without an action.
     base: Permission,
     selection: Selection,
@@ -165,6 +211,13 @@ impl Listener {
         let grants = |permission: &Permission| self.authorizer.grants(permission, &principal, rules.as_deref());
         if self.bucket.is_none() && !grants(&to_listen(&self.base, bucket)) {
             return Ok(false);
+        }
+        if let Some(groups) = self.groups.as_ref().filter(|_| self.bucket.is_none()) {
+            // The keys of a strict location stay in its regions. Without the bucket, its location is not known any more.
+            let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
+            if !row.is_some_and(|row| row.route().is_none_or(|route| groups.admits(route))) {
+                return Ok(false);
+            }
         }
         let mut read = self.base.to(Action::GetObject, bucket, key);
         read.condition_values.prefix = None;

@@ -27,6 +27,7 @@ use crate::call::Call;
 use crate::checksums;
 use crate::conditions::{self, ReadCondition, Verdict};
 use crate::convert::{etag, len_i64, timestamp, upload_id};
+use crate::copy_source::{Extent, copy_range};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::list::{blocking, page_len};
@@ -135,28 +136,28 @@ impl S3Api {
         let number = part_number(input.part_number)?;
         let upload = upload_id(&input.upload_id)?;
         let mut source = crate::copy::source(&input.copy_source, Condition::default())?;
-        let point = self.authorize_source(&mut call, &mut source).await?;
+        let place = self.authorize_source(&mut call, &mut source).await?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
         self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let object = self.find_source(&mut call, &source, point.as_ref()).await?;
-        let source_key = CustomerKey::verify(CustomerKey::of_source(&call.context)?, &object.row.attributes)?;
+        let extent = Extent { range: input.copy_source_range.clone(), has_tags: false };
+        let opened = self.open_source(&mut call, (&source, &place), extent).await?;
+        let source_version = opened.row().version_id();
         let condition = ReadCondition {
             if_match: input.copy_source_if_match.as_ref(),
             if_none_match: input.copy_source_if_none_match.as_ref(),
             if_modified_since: input.copy_source_if_modified_since.as_ref(),
             if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
         };
-        let verdict = condition.evaluate(&object.row.etag(), object.row.modified_ms() / 1000);
+        let verdict = condition.evaluate(&opened.row().etag(), opened.row().modified_ms() / 1000);
         if verdict != Verdict::Proceed {
             return Err(error::precondition(format!("x-amz-copy-source-{}", condition.name(verdict))));
         }
-        let range = copy_range(input.copy_source_range.as_deref(), object.row.len)?;
+        let range = copy_range(input.copy_source_range.as_deref(), opened.row().len)?;
         let algorithm = row.checksum.map(|(algorithm, _)| algorithm);
         // As with CopyObject, the copy of an encrypted source is always encrypted.
-        let was_encrypted = object.row.encrypted || source_key.is_some();
-        let by_node = row.encrypted || (was_encrypted && customer_key.is_none());
-        let (len, pieces) = (range.end - range.start, self.plain_body(&object, range, source_key));
+        let by_node = row.encrypted || (opened.is_encrypted() && customer_key.is_none());
+        let (len, pieces) = (range.end - range.start, self.source_body(opened, range));
         let encryption = Encryption { by_node, customer_key: customer_key.as_ref() };
         let stored = self.take_stored(&call, &input.bucket, pieces, len, algorithm, encryption).await?;
         let checksum = checksum_of(&stored);
@@ -169,7 +170,7 @@ impl S3Api {
         let result = CopyPartResult { e_tag: Some(etag(tag)), last_modified: modified, ..CopyPartResult::default() };
         let output = UploadPartCopyOutput {
             copy_part_result: Some(result),
-            copy_source_version_id: object.row.version_id().map(OrderKey::to_hex),
+            copy_source_version_id: source_version.map(OrderKey::to_hex),
             server_side_encryption: encryption::shown(by_node && customer_key.is_none()),
             ..UploadPartCopyOutput::default()
         };
@@ -476,52 +477,10 @@ fn completed_part(part: &CompletedPartDto) -> S3Result<CompletedPart> {
     })
 }
 
-/// `x-amz-copy-source-range`: `bytes=first-last`, both given, within the source.
-fn copy_range(text: Option<&str>, len: u64) -> S3Result<std::ops::Range<u64>> {
-    let range = match text {
-        None => 0..len,
-        Some(text) => {
-            let ends = text.strip_prefix("bytes=").and_then(|range| range.split_once('-'));
-            let ends = ends.and_then(|(first, last)| Some((first.parse::<u64>().ok()?, last.parse::<u64>().ok()?)));
-            let Some((first, last)) = ends.filter(|(first, last)| first <= last) else {
-                return Err(s3_error!(
-                    InvalidArgument,
-                    "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the zero-based offsets of the first and last bytes to copy"
-                ).argument("x-amz-copy-source-range", text));
-            };
-            if last >= len {
-                return Err(s3_error!(
-                    InvalidArgument,
-                    "Range specified is not valid for source object of size: {len}"
-                )
-                .argument("x-amz-copy-source-range", text));
-            }
-            first..last + 1
-        }
-    };
-    crate::copy::expect_copyable(range.end - range.start)?;
-    Ok(range)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use types::limits::{PART_LEN_MIN, PUT_LEN_MAX};
-
     use super::*;
-
-    #[test]
-    fn copy_ranges() {
-        let len = PART_LEN_MIN * 2;
-        assert_eq!(copy_range(None, 3).unwrap(), 0..3);
-        assert_eq!(copy_range(Some("bytes=1-2"), len).unwrap(), 1..3);
-        assert_eq!(copy_range(Some(&format!("bytes=0-{}", len - 1)), len).unwrap(), 0..len);
-        for bad in ["1-2", "bytes=2-1", "bytes=1-", "bytes=-5", "bytes=a-b", &format!("bytes=0-{len}")] {
-            assert!(copy_range(Some(bad), len).is_err(), "{bad}");
-        }
-        assert_eq!(copy_range(Some("bytes=0-1"), 5).unwrap(), 0..2);
-        assert!(copy_range(None, PUT_LEN_MAX + 1).is_err());
-    }
 
     #[test]
     fn upload_checksums() {

@@ -60,7 +60,7 @@ impl S3Api {
     pub(crate) fn check_growth(&self, bucket: &str, growth: &Growth<'_>) -> S3Result<()> {
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         let Some(row) = row.filter(|row| row.quota != Quota::default()) else { return Ok(()) };
-        let Some(used) = self.node.usage(bucket) else { return Ok(()) };
+        let Some(used) = self.node.quota_usage(bucket) else { return Ok(()) };
         let mut added = growth.added;
         for key in growth.replaced.iter().filter(|_| row.versioning != Versioning::Enabled) {
             let old =

@@ -1,14 +1,17 @@
 //! ListMultipartUploads.
 
 use access::RequestContext;
-use catalog::query::{self, UploadEntry};
+use catalog::query::{self, UploadEntry, UploadsPage};
+use http::HeaderMap;
 use s3s::dto::{Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::reads;
 use types::OrderKey;
+use types::command::VersionSelector;
 
 use crate::convert::timestamp;
 use crate::list::{Encoding, blocking, page_len};
+use crate::shard_pages::{self, Kind, Marker, PageQuery, sharded};
 use crate::state::S3Api;
 use crate::{checksums, storage_class};
 
@@ -17,12 +20,13 @@ impl S3Api {
         &self,
         request: S3Request<ListMultipartUploadsInput>,
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
+        let context = RequestContext::of(&request)?;
         // Anonymous clients that list a public bucket must not learn the access key IDs of its writers.
-        let is_signed = RequestContext::of(&request)?.signer.is_some();
+        let is_signed = context.signer.is_some();
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let max = page_len(input.max_uploads, "max-uploads")?;
-        reads::expect_bucket(&self.node, &input.bucket).await?;
+        let row = reads::expect_bucket(&self.node, &input.bucket).await?;
         let key_after = input.key_marker.clone().filter(|marker| !marker.is_empty());
         // As AWS documents it: without a key marker the upload marker is ignored.
         let upload_after = match input.upload_id_marker.as_deref().filter(|marker| !marker.is_empty()) {
@@ -31,22 +35,20 @@ impl S3Api {
             }
             _ => None,
         };
-        let (bucket, prefix) = (input.bucket.clone(), input.prefix.clone().unwrap_or_default());
-        let delimiter = input.delimiter.clone().unwrap_or_default();
-        let page = blocking(&self.node, &input.bucket, input.prefix.as_deref(), move |view| {
-            query::list_uploads(
-                view,
-                &query::ListUploads {
-                    bucket: &bucket,
-                    prefix: &prefix,
-                    delimiter: &delimiter,
-                    key_after: key_after.as_deref(),
-                    upload_after,
-                    max,
-                },
-            )
-        })
-        .await?;
+        let query = PageQuery {
+            kind: Kind::Uploads,
+            bucket: input.bucket.clone(),
+            created: row.created,
+            prefix: input.prefix.clone().unwrap_or_default(),
+            delimiter: input.delimiter.clone().unwrap_or_default(),
+            after: key_after.map(|name| Marker { name, id: upload_after.map(VersionSelector::Id) }),
+            max,
+            has_metadata: false,
+        };
+        let page = match sharded(&row) {
+            Some(route) => Box::pin(shard_pages::list(&context, route, query, &HeaderMap::new())).await?.0.into(),
+            None => self.list_uploads_here(query).await?,
+        };
         let (next_key, next_upload) = match page.next {
             Some((key, upload)) => (Some(key), upload.map(OrderKey::to_hex)),
             None => (None, None),
@@ -66,6 +68,22 @@ impl S3Api {
             encoding_type: input.encoding_type,
             request_charged: None,
         }))
+    }
+
+    async fn list_uploads_here(&self, query: PageQuery) -> S3Result<UploadsPage> {
+        let (bucket, prefix) = (query.bucket.clone(), query.prefix.clone());
+        let page = blocking(&self.node, &bucket, Some(&prefix), move |view| {
+            let PageQuery { bucket, prefix, delimiter, after, max, .. } = &query;
+            let key_after = after.as_ref().map(|after| after.name.as_str());
+            let upload_after = after.as_ref().and_then(Marker::upload);
+            query::list_uploads(
+                view,
+                &query::ListUploads { bucket, prefix, delimiter, key_after, upload_after, max: *max },
+            )
+        })
+        .await?;
+        self.expect_unsharded(&bucket)?;
+        Ok(page)
     }
 
     fn upload(&self, entry: UploadEntry, encoding: Encoding, is_signed: bool) -> MultipartUpload {

@@ -1,6 +1,8 @@
 //! ListObjectVersions.
 
-use catalog::query::{self, VersionEntry};
+use access::RequestContext;
+use catalog::query::{self, VersionEntry, VersionsPage};
+use http::HeaderMap;
 use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
@@ -8,7 +10,8 @@ use s3wire::{error, reads};
 
 use crate::convert::{etag, len_i64, selector_text, timestamp};
 use crate::list::{Encoding, of_view, page_len};
-use crate::listed_metadata::Listing;
+use crate::listed_metadata::{Listing, asks_for_metadata};
+use crate::shard_pages::{self, Kind, Marker, PageQuery, sharded};
 use crate::state::S3Api;
 use crate::{checksums, storage_class};
 
@@ -17,41 +20,31 @@ impl S3Api {
         &self,
         request: S3Request<ListObjectVersionsInput>,
     ) -> S3Result<S3Response<ListObjectVersionsOutput>> {
-        let context = access::RequestContext::of(&request)?;
+        let context = RequestContext::of(&request)?;
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let max = page_len(input.max_keys, "max-keys")?;
         let access::Permission { bucket, point, .. } = context.permission()?;
-        reads::expect_bucket(&self.node, bucket).await?;
+        let row = reads::expect_bucket(&self.node, bucket).await?;
         let key_after = input.key_marker.clone().filter(|marker| !marker.is_empty());
         let version_after = version_selector(input.version_id_marker.as_deref().filter(|marker| !marker.is_empty()))?;
         if version_after.is_some() && key_after.is_none() {
             return Err(s3_error!(InvalidArgument, "A version-id marker cannot be specified without a key marker."));
         }
-        let (prefix, delimiter) =
-            (input.prefix.clone().unwrap_or_default(), input.delimiter.clone().unwrap_or_default());
-        let (view, position) = match point {
-            None => (self.node.read_prefix(bucket, &prefix).await.map_err(|error| error::write(&error))?, None),
-            Some(point) => {
-                self.view_at(&context, &request.headers, (bucket, point)).await.map(|(view, at)| (view, Some(at)))?
-            }
+        let query = PageQuery {
+            kind: Kind::Versions,
+            bucket: bucket.clone(),
+            created: row.created,
+            prefix: input.prefix.clone().unwrap_or_default(),
+            delimiter: input.delimiter.clone().unwrap_or_default(),
+            after: key_after.map(|name| Marker { name, id: version_after }),
+            max,
+            has_metadata: asks_for_metadata(&request.uri),
         };
-        let bucket = bucket.clone();
-        let page = of_view(view, move |view| {
-            let list = query::ListVersions {
-                bucket: &bucket,
-                prefix: &prefix,
-                delimiter: &delimiter,
-                key_after: key_after.as_deref(),
-                version_after,
-                max,
-            };
-            match position {
-                None => query::list_versions(view, &list),
-                Some(position) => catalog::history::list_versions_at(view, &list, position),
-            }
-        })
-        .await?;
+        let page = match sharded(&row).filter(|_| point.is_none()) {
+            Some(route) => Box::pin(shard_pages::list(&context, route, query, &HeaderMap::new())).await?.0.into(),
+            None => self.list_versions_here(&context, &request.headers, query).await?,
+        };
         let (markers, versions): (Vec<VersionEntry>, Vec<VersionEntry>) =
             page.versions.into_iter().partition(|entry| entry.row.marker);
         let next = page.next;
@@ -73,6 +66,35 @@ impl S3Api {
             encoding_type: input.encoding_type,
             request_charged: None,
         })))
+    }
+
+    async fn list_versions_here(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        query: PageQuery,
+    ) -> S3Result<VersionsPage> {
+        let PageQuery { bucket, prefix, delimiter, after, max, .. } = query;
+        let (view, position) = match &context.permission()?.point {
+            None => (self.node.read_prefix(&bucket, &prefix).await.map_err(|error| error::write(&error))?, None),
+            Some(point) => self.view_at(context, headers, (&bucket, point)).await.map(|(view, at)| (view, Some(at)))?,
+        };
+        self.expect_unsharded(&bucket)?;
+        of_view(view, move |view| {
+            let list = query::ListVersions {
+                bucket: &bucket,
+                prefix: &prefix,
+                delimiter: &delimiter,
+                key_after: after.as_ref().map(|after| after.name.as_str()),
+                version_after: after.as_ref().and_then(|after| after.id),
+                max,
+            };
+            match position {
+                None => query::list_versions(view, &list),
+                Some(position) => catalog::history::list_versions_at(view, &list, position),
+            }
+        })
+        .await
     }
 
     fn version(&self, entry: VersionEntry, encoding: Encoding) -> ObjectVersion {

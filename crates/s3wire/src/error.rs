@@ -4,6 +4,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use node::{BodyError, HistoryError, WriteError};
 use s3s::{S3Error, S3ErrorCode, s3_error};
 use types::Refusal;
+use types::groups::GroupRefusal;
 use types::history::HistoryRefusal;
 use types::state::ReadError;
 
@@ -11,7 +12,10 @@ use crate::body::{BodyFault, FormError, ReceiveError};
 use crate::error_fields::ErrorFields as _;
 
 /// Tells the client that a write which was not acknowledged may have been applied (`unknown`), or was (`done`).
-const OUTCOME_HEADER: HeaderName = HeaderName::from_static("x-entangle-outcome");
+pub(crate) const OUTCOME_HEADER: HeaderName = HeaderName::from_static("x-entangle-outcome");
+
+/// Marks a response to a request that has had no effect, because this group does not own what it names.
+pub const MISROUTED: HeaderName = HeaderName::from_static("entangle-misrouted");
 
 /// An error with a code that s3s does not know, or with another status than s3s gives it.
 pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
@@ -109,7 +113,33 @@ pub fn refusal(refusal: &Refusal) -> S3Error {
         Refusal::Invalid(rule) => s3_error!(InvalidArgument, "{rule}"),
         Refusal::Unsettled => s3_error!(ServiceUnavailable, "The bucket is being rolled back. Please try again."),
         Refusal::History(reason) => history_refusal(*reason),
+        Refusal::WrongGroup => wrong_group(),
+        Refusal::Group(reason) => group_refusal(*reason),
     }
+}
+
+/// The error of a group that does not own a bucket or a key. The router follows it; a client that gets it may retry.
+pub fn wrong_group() -> S3Error {
+    let mut error = s3_error!(ServiceUnavailable, "The bucket is being created or deleted. Please try again.");
+    error.set_headers(HeaderMap::from_iter([(MISROUTED, HeaderValue::from_static("1"))]));
+    error
+}
+
+fn group_refusal(reason: GroupRefusal) -> S3Error {
+    let (code, status) = match reason {
+        GroupRefusal::Closing => return wrong_group(),
+        GroupRefusal::Stale | GroupRefusal::Busy | GroupRefusal::Forming | GroupRefusal::OutOfOrder => {
+            ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE)
+        }
+        GroupRefusal::Orphaned => ("BucketOrphaned", StatusCode::CONFLICT),
+        GroupRefusal::Sharded => ("BucketIsSharded", StatusCode::BAD_REQUEST),
+        GroupRefusal::UnknownLocation => ("InvalidLocationConstraint", StatusCode::BAD_REQUEST),
+        GroupRefusal::NoSuchGroup => ("NoSuchGroup", StatusCode::NOT_FOUND),
+        GroupRefusal::NoSuchLocation => ("NoSuchLocation", StatusCode::NOT_FOUND),
+        GroupRefusal::Exists => ("NameTaken", StatusCode::CONFLICT),
+        GroupRefusal::Replaced => ("GroupReplaced", StatusCode::CONFLICT),
+    };
+    custom(code, status, sentence(&reason.to_string()))
 }
 
 /// The error when the history of a bucket cannot be read or changed.
@@ -145,10 +175,14 @@ fn history_refusal(reason: HistoryRefusal) -> S3Error {
 pub fn write(error: &WriteError) -> S3Error {
     let mut response = match error {
         WriteError::SlowDown(_) => s3_error!(SlowDown, "Please reduce your request rate."),
+        WriteError::WrongGroup | WriteError::Closing => return wrong_group(),
+        WriteError::Orphaned => return group_refusal(GroupRefusal::Orphaned),
         // A full disk is 503 and not 507: SDKs retry a 503, and space may be free by then.
         WriteError::DiskFull { .. }
         | WriteError::NotReady(_)
         | WriteError::NoQuorum { .. }
+        | WriteError::Unconfirmed { .. }
+        | WriteError::GroupUnreachable { .. }
         | WriteError::Copies(_)
         | WriteError::Vaults(_) => S3Error::with_message(S3ErrorCode::ServiceUnavailable, sentence(&error.to_string())),
         WriteError::Outdated { .. } | WriteError::NoWitnesses | WriteError::NoErasure => {

@@ -11,7 +11,7 @@ use s3s::S3Error;
 use crate::elements::element;
 
 /// Has one line for each element, in hexadecimal. It never reaches a client.
-const FIELD: HeaderName = HeaderName::from_static("entangle-error-field");
+pub(crate) const FIELD: HeaderName = HeaderName::from_static("entangle-error-field");
 
 /// Adds elements to the document of an error.
 pub trait ErrorFields: Sized {

@@ -33,6 +33,11 @@ impl Domains {
         Ok(Self(domains))
     }
 
+    /// The domains, in lower case.
+    pub fn names(&self) -> &[String] {
+        &self.0
+    }
+
     /// The bucket that the host names, lower case.
     pub fn bucket(&self, host: &str) -> Option<String> {
         if self.0.is_empty() {

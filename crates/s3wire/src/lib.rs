@@ -11,6 +11,7 @@ pub mod elements;
 pub mod error;
 pub mod error_fields;
 pub mod forwarded;
+pub mod groups;
 pub mod host;
 pub mod import;
 pub mod limits;

@@ -22,3 +22,9 @@ pub const HASH_BATCH_LEN: usize = 256 * 1024;
 pub const CHUNK_LINE_LEN_MAX: usize = 256;
 /// Bytes of the trailers of an aws-chunked body.
 pub const TRAILERS_LEN_MAX: usize = 4 * 1024;
+/// Bytes of another group's response that is read whole.
+pub const GROUP_RESPONSE_LEN_MAX: usize = 64 * 1024 * 1024;
+/// Time that the body of such a response may take.
+pub const GROUP_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Bytes of one event in another group's change feed.
+pub const STREAM_MESSAGE_LEN_MAX: usize = 64 * 1024;

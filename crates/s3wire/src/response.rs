@@ -8,6 +8,8 @@ use crate::error_fields;
 use crate::request::RequestId;
 
 const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-amz-request-id");
+/// An upper bound on the staleness of a read that was not linearizable, in milliseconds.
+pub const AGE_HEADER: HeaderName = HeaderName::from_static("x-entangle-age-ms");
 const SERVER_NAME: HeaderValue = HeaderValue::from_static("Entangle");
 
 /// The end of every error document from s3s.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use node::{Node, Wait, WriteError, WriteRequest};
 use types::command::CreateBucket;
-use types::{Op, Outcome};
+use types::{Op, Outcome, Refusal};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -17,6 +17,8 @@ pub(crate) async fn create(node: &Node, names: &[String]) -> Result<(), WriteErr
         match node.write(request).await?.outcome {
             // Another node may have created it meanwhile.
             Outcome::Refused(_) if matches!(node.bucket(name), Ok(Some(_))) => {}
+            // Outside the root, only the buckets of the node's own group are known.
+            Outcome::Refused(Refusal::BucketAlreadyExists | Refusal::BucketAlreadyOwnedByYou) => {}
             Outcome::Refused(refusal) => tracing::error!(bucket = name, ?refusal, "the bucket was not created"),
             _ => tracing::info!(bucket = name, "bucket created"),
         }

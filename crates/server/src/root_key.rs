@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::Credentials;
 use node::{Node, Secret};
 use tokio::task::JoinSet;
-use types::Outcome;
+use types::{GroupId, Outcome};
 
 use crate::cluster::{self, ClusterError};
 use crate::credentials;
@@ -48,15 +48,17 @@ pub(crate) async fn provide(
     tasks: &mut JoinSet<()>,
 ) -> Result<RootKey, ServerError> {
     let is_member = node.membership().has(node.replica());
+    // Outside the root, access keys arrive from the root, and are never generated.
+    let is_shared = node.membership().members.len() > 1 || node.group_id() != GroupId::ROOT;
     match given {
         // The node must start even if it lags or the cluster has no quorum, so the key is stored in the background.
-        Some(given) if !is_member || node.membership().members.len() > 1 => {
+        Some(given) if !is_member || is_shared || node.has_groups() => {
             tasks.spawn(give_root_key(node.clone(), given.clone()));
             Ok(RootKey::Given(given))
         }
         None if !is_member
             || keys.join(PENDING).exists()
-            || (node.membership().members.len() > 1 && node.access_keys()?.is_empty()) =>
+            || (is_shared && node.access_keys()?.is_empty()) =>
         {
             // A new member receives the cluster's access keys with its first snapshot.
             tasks.spawn(save_when_ready(node.clone(), keys.to_owned()));

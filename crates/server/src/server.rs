@@ -73,6 +73,7 @@ impl Server {
             links.carry(node)?;
             links.conflicts.check_before_serving(node).await.map_err(ServerError::Conflict)?;
             config.ports.tokens = Some(cluster::issuer(config.node.keys.clone()));
+            config.ports.groups = links.other_groups();
             config.ports.links = Some(LinksReport::from_fn(links.report()));
         }
         let (s3, website, keys) = (config.ports.s3, config.ports.website, config.node.keys);
@@ -87,7 +88,7 @@ impl Server {
         }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;
         // A single node has its buckets before it accepts the first request.
-        let is_alone = node.membership().members == [node.replica()];
+        let is_alone = node.membership().members == [node.replica()] && !node.has_groups();
         if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
             tasks.spawn(buckets::create_when_ready(node.clone(), config.buckets));
         }

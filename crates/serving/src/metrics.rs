@@ -94,6 +94,12 @@ impl Metrics {
         self
     }
 
+    /// Adds more metrics.
+    pub fn with_collector(mut self, collector: impl Collector) -> Self {
+        self.registry.register_collector(Box::new(collector));
+        self
+    }
+
     /// Adds the counter of the lines that the access log has dropped.
     pub fn with_access_log(mut self, dropped: Counter) -> Self {
         self.registry.register("access_log_dropped", "Lines that could not be written to the access log", dropped);

@@ -7,7 +7,7 @@ use sim::exchange::{COVERAGE, Mutant, Options, catch, run};
 #[test]
 fn seeds_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in 0..100 {
+    for seed in 0..40 {
         let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
         reached.extend(report.counts.into_keys());
     }

@@ -55,6 +55,10 @@ impl Caller {
         self.0.as_ref().map(|credential| &credential.credentials)
     }
 
+    pub(super) fn session_token(&self) -> Option<String> {
+        self.0.as_ref()?.session.as_ref().map(|(token, _)| token.to_text())
+    }
+
     /// The session, if the credentials are temporary.
     pub(crate) fn session(&self) -> Option<&Session> {
         self.0.as_ref()?.session.as_ref().map(|(token, _)| &token.session)

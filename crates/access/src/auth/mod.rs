@@ -6,6 +6,7 @@
 mod identities;
 mod login;
 mod mismatch;
+mod relayed;
 mod session;
 mod signing_keys;
 mod v2;
@@ -23,6 +24,7 @@ use s3wire::signature::{Location, Signer, Version};
 use crate::limits::CLOCK_SKEW_SECONDS_MAX;
 pub use identities::{Caller, Identities, Unsigned};
 pub use login::{Login, SignedIn, presign_get};
+pub use relayed::{Relayed, relay};
 pub(crate) use session::{Session, SourceKey, provider_fingerprint};
 
 /// Verifies signatures against the access keys of the cluster.

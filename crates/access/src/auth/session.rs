@@ -138,6 +138,11 @@ impl Token {
         Some(Self { session, signed: signed.to_vec(), tag: *tag })
     }
 
+    /// The inverse of [`Token::parse`].
+    pub(super) fn to_text(&self) -> String {
+        BASE64.encode([&self.signed[..], &self.tag].concat())
+    }
+
     pub(super) fn secret(&self, node: &Node) -> Option<Secret> {
         node.verify_session(&self.signed, &self.tag)
     }

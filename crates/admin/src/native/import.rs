@@ -1,5 +1,7 @@
 //! The routes of `entangle import`: what a bucket has of an import, and the changes that have no body.
 
+mod shards;
+
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext};
 use api::import::{
@@ -12,6 +14,7 @@ use catalog::rows::{BucketRow, ObjectRow};
 use http::{Method, StatusCode, Uri};
 use node::{Wait, WriteError, WriteRequest};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::groups::GROUP_HEADER;
 use s3wire::limits::DOCUMENT_LEN_MAX;
 use s3wire::request::Query;
 use s3wire::{error, import, reads};
@@ -23,6 +26,7 @@ use types::{Op, Outcome, Refusal};
 
 use super::{NativeRoutes, document, json, no_such_route};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
+use shards::Shards;
 
 /// A page ends after the key that brings it to this many versions.
 const PAGE_VERSIONS: usize = 4000;
@@ -36,9 +40,17 @@ impl NativeRoutes {
         path: &str,
     ) -> S3Result<S3Response<Body>> {
         let (bucket, part) = path.split_once('/').unwrap_or((path, ""));
+        let is_read = request.method == Method::GET || part == "lookup";
+        let may_merge = is_read && context.groups.is_some() && !request.headers.contains_key(GROUP_HEADER);
+        let row = if may_merge { Some(reads::read_bucket(&self.node, bucket).await?) } else { None };
+        let route = row.as_ref().and_then(|row| row.route()).filter(|route| route.is_sharded());
+        let shards = route.map(|route| Shards { context, route, uri: &request.uri });
         match (request.method, part) {
             (Method::POST, "") => self.change_import(context, bucket).await,
             (Method::GET, "") => {
+                if let Some(shards) = shards {
+                    return json(StatusCode::OK, &shards.list().await?);
+                }
                 let (prefix, after) = listing_parameters(&request.uri)?;
                 self.read_import(bucket, move |state, bucket| list(state, bucket, &prefix, after.as_deref())).await
             }
@@ -47,10 +59,16 @@ impl NativeRoutes {
                 if keys.len() > LOOKUP_KEYS_MAX {
                     return Err(s3_error!(InvalidArgument, "A lookup has at most {LOOKUP_KEYS_MAX} keys."));
                 }
+                if let Some(shards) = shards {
+                    return json(StatusCode::OK, &shards.look_up(keys).await?);
+                }
                 self.read_import(bucket, |state, bucket| Ok(Page { keys: look_up(state, bucket, keys)?, next: None }))
                     .await
             }
-            (Method::GET, "uploads") => self.read_import(bucket, |state, (name, _)| uploads(state, name)).await,
+            (Method::GET, "uploads") => match shards {
+                Some(shards) => json(StatusCode::OK, &shards.uploads().await?),
+                None => self.read_import(bucket, |state, (name, _)| uploads(state, name)).await,
+            },
             (_, "" | "lookup" | "uploads") => Err(s3_error!(MethodNotAllowed)),
             _ => Err(no_such_route()),
         }

@@ -1,6 +1,8 @@
 //! Streams object changes as server-sent events (WHATWG HTML, section 9.2). An event's ID is the position to resume from. Clients send
 //! it back as `Last-Event-ID` when they reconnect, to any node.
 
+mod shards;
+
 use std::fmt::Write as _;
 
 use access::{Action, Authorizer, Permission, RequestContext};
@@ -12,6 +14,7 @@ use http_body::Frame;
 use http_body_util::StreamBody;
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, StdError, s3_error};
+use s3wire::groups::GROUP_HEADER;
 use s3wire::{error, reads};
 use tokio::sync::watch::Receiver;
 use types::OrderKey;
@@ -59,20 +62,36 @@ impl NativeRoutes {
         if !matches!(from, WatchFrom::Position(_)) {
             reads::read_bucket(&self.node, &bucket).await?;
         }
+        if context.groups.is_some()
+            && let Some(row) = self.node.bucket(&bucket).map_err(|error| error::read(&error))?
+        {
+            row.admits(None).map_err(|refusal| error::refusal(&refusal))?;
+            if let Some(route) = row.route().filter(|route| route.is_sharded())
+                && !request.headers.contains_key(GROUP_HEADER)
+            {
+                return Box::pin(shards::events(context, route.groups(), (&bucket, &prefix), &from))
+                    .await
+                    .map(event_stream);
+            }
+        }
         let watch = self.node.watch(&bucket, &prefix, from).await.map_err(|error| refused(&error))?;
         let watcher = AuthorizedWatch { watch, authorizer: self.authorizer.clone(), permission };
-        let frames = events(watcher, self.stopped.clone()).map(|piece| Ok::<_, StdError>(Frame::data(piece)));
-        let mut response = S3Response::new(Body::http_body_unsync(StreamBody::new(frames)));
-        for (name, value) in [
-            (header::CONTENT_TYPE, "text/event-stream"),
-            (header::CACHE_CONTROL, "no-store"),
-            // Otherwise proxies such as nginx buffer the events.
-            (header::HeaderName::from_static("x-accel-buffering"), "no"),
-        ] {
-            response.headers.insert(name, HeaderValue::from_static(value));
-        }
-        Ok(response)
+        Ok(event_stream(events(watcher, self.stopped.clone())))
     }
+}
+
+fn event_stream(events: impl Stream<Item = Bytes> + Send + 'static) -> S3Response<Body> {
+    let frames = events.map(|piece| Ok::<_, StdError>(Frame::data(piece)));
+    let mut response = S3Response::new(Body::http_body_unsync(StreamBody::new(frames)));
+    for (name, value) in [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CACHE_CONTROL, "no-store"),
+        // Otherwise proxies such as nginx buffer the events.
+        (header::HeaderName::from_static("x-accel-buffering"), "no"),
+    ] {
+        response.headers.insert(name, HeaderValue::from_static(value));
+    }
+    response
 }
 
 /// A watch, with the permission that is checked again for each batch of events.

@@ -166,6 +166,10 @@ pub(crate) struct ServeArgs {
     /// Time after which a write fails with an unknown outcome [default: 30s]
     #[arg(long, value_name = "TIME")]
     write_timeout: Option<String>,
+    /// In a group other than the root: refuse clients after this long without contact with the root group; at least 5s
+    /// [default: no limit]
+    #[arg(long, value_name = "TIME")]
+    root_max_age: Option<String>,
     /// Free disk space below which writes are refused; deletes still work [default: 256MiB]
     #[arg(long, value_name = "SIZE")]
     disk_reserve: Option<String>,
@@ -273,6 +277,7 @@ impl ServeArgs {
             ("ledger.witnesses", &witnesses),
             ("ledger.witness_quorum", &self.witness_quorum),
             ("write.timeout", &self.write_timeout),
+            ("root.max_age", &self.root_max_age),
             ("disk.reserve", &self.disk_reserve),
             ("disk.timeout", &self.disk_timeout),
             ("disk.journal", &self.disk_journal),

@@ -7,7 +7,7 @@ use gateway::TlsConfig;
 use gateway::{Gateway, GatewayConfig};
 use serde_json::{Value, json};
 use server::cluster::Role;
-use server::gateways::MemberPool;
+use server::gateways::{GroupPools, MemberPool};
 
 use super::join::read_token;
 use super::serve::{endpoint, raise_open_files};
@@ -49,6 +49,8 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
     let (s3, admin) = gateway.addresses();
     let (endpoint, token_id) = (endpoint(&settings, s3), format!("{:016x}", token.id()));
     let pool = MemberPool::new(token);
+    let groups = GroupPools::of_gateway(pool.clone());
+    let gateway = gateway.with_groups(groups.clone());
     let drain = async move {
         let (signal, _) = shutdown.next().await;
         tracing::info!("{signal}: draining; a second signal exits at once");
@@ -70,6 +72,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         });
     }
     pool.close();
+    groups.close();
     tokio::time::sleep(CLOSE_DELAY).await;
     Ok(Report::done(Value::Null, ""))
 }

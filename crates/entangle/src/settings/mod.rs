@@ -96,6 +96,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("ledger.witnesses", "witness", "ENTANGLE_WITNESSES", ""),
     setting("ledger.witness_quorum", "witness-quorum", "ENTANGLE_WITNESS_QUORUM", ""),
     setting("write.timeout", "write-timeout", "ENTANGLE_WRITE_TIMEOUT", "30s"),
+    setting("root.max_age", "root-max-age", "ENTANGLE_ROOT_MAX_AGE", ""),
     setting("disk.reserve", "disk-reserve", "ENTANGLE_DISK_RESERVE", "256MiB"),
     setting("disk.timeout", "disk-timeout", "ENTANGLE_DISK_TIMEOUT", "15s"),
     setting("disk.journal", "disk-journal", "ENTANGLE_DISK_JOURNAL", "256MiB"),
@@ -195,6 +196,7 @@ pub(crate) struct Settings {
     /// How many of them have to.
     pub(crate) witness_quorum: usize,
     pub(crate) write_timeout: Duration,
+    pub(crate) root_age_max: Option<Duration>,
     pub(crate) disk_reserve_len: u64,
     pub(crate) disk_journal_len: u64,
     pub(crate) memory: memory::Memory,
@@ -266,6 +268,7 @@ impl Settings {
             witness_quorum: witnesses::quorum(&layers.find("ledger.witness_quorum"), &witnesses)?,
             witnesses,
             write_timeout: parse::duration(&layers.find("write.timeout"))?,
+            root_age_max: layers.optional("root.max_age").map(|found| parse::root_age(&found)).transpose()?,
             disk_reserve_len: parse::size(&layers.find("disk.reserve"))?,
             disk_journal_len: parse::size(&layers.find("disk.journal"))?,
             memory: memory::load(&layers)?,

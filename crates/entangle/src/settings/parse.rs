@@ -92,6 +92,12 @@ pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
         .ok_or_else(|| refuse(found, "not a duration; write it as 30s, 500ms or 1h30m"))
 }
 
+/// The maximum age of a group's copy of the root's rows. A shorter one would expire between two contacts.
+pub(super) fn root_age(found: &Sourced) -> Result<Duration, Failure> {
+    let age = duration(found)?;
+    if age < Duration::from_secs(5) { Err(refuse(found, "too short; give at least 5s")) } else { Ok(age) }
+}
+
 pub(crate) fn region(found: &Sourced) -> Result<String, Failure> {
     let valid = (1..=64).contains(&found.text.len())
         && found.text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');

@@ -17,6 +17,7 @@ use s3wire::batch::{BODY_LEN_MAX, MessageReader, Reply, WINDOW_LEN, decode_reque
 use s3wire::body::RequestBody;
 use s3wire::delegation::Duplex;
 use s3wire::forwarded::DELEGATED;
+use s3wire::groups::INTERNAL_PREFIX;
 use s3wire::limits::UNRESERVED_LEN_MAX;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -24,7 +25,7 @@ use tokio::task::JoinSet;
 
 use super::{ForwardedRequests, Served, empty};
 use crate::limits::{BATCH_BACKLOG_LEN_MAX, BATCH_TASK_LEN_MAX};
-use crate::pipeline::PipelineService;
+use crate::routing::RouterService;
 
 /// Serves a batch stream until it ends or the node drains. Returns when the gateway has a reply to every request that was started.
 pub(super) async fn serve(member: &ForwardedRequests, stream: impl Duplex) {
@@ -120,7 +121,9 @@ impl Dispatcher {
 /// Listings, bulk deletions and transactions can compute for milliseconds, which would delay the other requests of their task.
 fn is_expensive(request: &Request<Bytes>) -> bool {
     let lists = |query: &str| ["list-type=", "prefix=", "marker=", "versions"].iter().any(|name| query.contains(name));
-    request.method() == Method::POST || request.uri().query().is_some_and(lists)
+    request.method() == Method::POST
+        || request.uri().query().is_some_and(lists)
+        || request.uri().path().starts_with(INTERNAL_PREFIX)
 }
 
 /// What the tasks of one stream share.
@@ -154,7 +157,7 @@ impl Shared {
         .await;
     }
 
-    async fn answer(&self, service: Option<PipelineService>, mut job: Job) {
+    async fn answer(&self, service: Option<RouterService>, mut job: Job) {
         let is_head = job.request.as_ref().is_some_and(|request| request.method() == Method::HEAD);
         let response = match job.request.take() {
             Some(request) => self.member.respond(service, request.map(RequestBody::Buffered)).await,

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
-use types::ReplicaId;
 use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_WELCOME_LEN_MAX};
+use types::{GroupId, ReplicaId};
 
 use super::config::{Admitted, Config, Newcomer};
 use super::conflict;
@@ -30,7 +30,7 @@ use super::shared::Shared;
 use super::stream::{Outgoing, StreamError, frames};
 use super::tunnel::is_tunnel;
 use super::version::Versions;
-use super::{gateway, transport};
+use super::{gateway, group, transport};
 
 /// Room for handshakes. Those with addresses at which peers are expected have room of their own, which strangers cannot
 /// take: above a few at once, an address must have shown that it receives before it gets any.
@@ -155,6 +155,10 @@ async fn serve(shared: &Arc<Shared>, connection: &quinn::Connection, address: So
             let accepted = gateway::accept(&shared.credentials, shared.config.gateways.as_ref(), connection, address);
             timeout_at(deadline, accepted).await.ok().map(|accepted| accepted.map_err(|refusal| (None, refusal)))
         }
+        Some(identity::GROUP_PROTOCOL) => {
+            let accepted = timeout_at(deadline, group::accept(shared, connection, address)).await;
+            accepted.ok().map(|accepted| accepted.map_err(|refusal| (None, refusal)))
+        }
         Some(JOIN_PROTOCOL) => match timeout_at(deadline, hear_newcomer(shared, connection)).await {
             Ok(Ok(join)) => take_in(shared, connection, join, address, deadline).await,
             Ok(Err(sent_away)) => Some(Err(sent_away)),
@@ -182,6 +186,11 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
         .map_err(|fault| (None, Refusal::ours(RefusalKind::Certificate, fault.to_string())))?;
     let peer = member.replica;
     let refuse = |kind, reason: String| (Some(peer), Refusal::ours(kind, reason));
+    // A link can fetch the whole state, which must stay in its group. This holds whatever peers the user has named.
+    if GroupId::of(peer) != GroupId::of(own.replica()) {
+        let reason = format!("replica {peer} belongs to group {}, and links stay within a group", GroupId::of(peer));
+        return Err((None, Refusal::ours(RefusalKind::NotAPeer, reason)));
+    }
     let broken = |error: &StreamError| match error {
         StreamError::Connection(error) => (
             Some(peer),
@@ -249,12 +258,20 @@ fn admit(
     address: SocketAddr,
 ) -> Result<(CertificateDer<'static>, Admitted), (RefusalKind, String)> {
     let now_s = config.clock.now_s();
-    let (token, expires_s) = authority.know(&request.ticket, &request.name, now_s)?;
+    let group = authority.know(&request.ticket, &request.name, now_s)?;
     let Some(porter) = &config.porter else {
         return Err((RefusalKind::NoAuthority, "this node does not admit new nodes".to_owned()));
     };
-    let (name, introduction) = (request.name.clone(), request.introduction.clone());
-    let newcomer = Newcomer { token, expires_s, key: key.0, authority: authority.pin(), name, address, introduction };
+    let newcomer = Newcomer {
+        token: request.ticket.name(),
+        expires_s: request.ticket.expires_s(),
+        group,
+        key: key.0,
+        authority: authority.pin(),
+        name: request.name.clone(),
+        address,
+        introduction: request.introduction.clone(),
+    };
     let admitted = porter.judge(&newcomer)?;
     if admitted.welcome.len() > MESH_WELCOME_LEN_MAX {
         tracing::error!(len = admitted.welcome.len(), "the response to a joining node is too long");

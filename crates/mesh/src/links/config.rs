@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::ReplicaId;
+use types::{GroupId, ReplicaId};
 
 use super::clock::Clock;
 use super::identity::Authority;
@@ -22,6 +22,8 @@ pub struct Newcomer {
     pub token: [u8; 32],
     /// When the token expires, in seconds since the Unix epoch.
     pub expires_s: u64,
+    /// The group that the token admits it to.
+    pub group: GroupId,
     /// Its Ed25519 key for the mesh, which it has proved to own.
     pub key: [u8; 32],
     /// The pin of the CA that made its token. A rotation may have replaced that CA since.
@@ -49,7 +51,8 @@ type Judge = dyn Fn(&Newcomer) -> Result<Admitted, (RefusalKind, String)> + Send
 /// Who stands at the door of a node that keeps the authority. It is asked about each newcomer with a good token, before the
 /// certificate leaves, on a thread where it may wait. It sees to it that a token is used once, by whichever node it is
 /// used at, and that no replica id is given twice; a newcomer that comes again with the same token and key has lost the
-/// answer, and is let in as before. [`RefusalKind::Busy`] sends it to the next address of its token.
+/// answer, and is let in as before. [`RefusalKind::Busy`] sends it to the next address of its token, and
+/// [`RefusalKind::Elsewhere`] to the addresses in the reason.
 #[derive(Clone)]
 pub struct Porter(Arc<Judge>);
 
@@ -120,7 +123,7 @@ pub struct Config {
     pub authority: Option<Arc<Authority>>,
     /// Who is asked about newcomers. Without one, nobody is let in.
     pub porter: Option<Porter>,
-    /// Receives the connections of gateways. Without it, gateways are refused.
+    /// Receives the connections of gateways and of nodes of other groups. Without it, they are refused.
     pub gateways: Option<tokio::sync::mpsc::Sender<super::gateway::Accepted>>,
     /// Receives signs that this endpoint is not the node that others take it for. They repeat, and are dropped when the
     /// channel is full.

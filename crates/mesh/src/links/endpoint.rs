@@ -22,6 +22,7 @@ use super::config::Config;
 use super::connect::Connector;
 use super::credentials::Credentials;
 use super::event::Events;
+use super::group::GroupDialer;
 use super::identity::{self, Authority, Identity, IdentityError, Trust};
 use super::keying::ClusterPolicies;
 use super::link::Link;
@@ -152,6 +153,12 @@ impl Endpoint {
     #[must_use]
     pub fn link(&self, peer: ReplicaId) -> Option<Link> {
         self.shared().peers.link(peer).filter(Link::is_ready)
+    }
+
+    /// Dials nodes of other groups from this endpoint's port.
+    #[must_use]
+    pub fn group_dialer(&self) -> GroupDialer {
+        GroupDialer::new(self.shared())
     }
 
     /// Connections that are held in memory: links, and those of whom it is not known yet who they are.

@@ -11,11 +11,13 @@ use std::time::Duration;
 use quinn::{VarInt, WriteError};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
+use types::ReplicaId;
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
 use super::connect::{ConnectError, Connector, Target, transport_of};
 use super::credentials::Credentials;
+use super::group::PeerCertificate;
 use super::identity::{self, Ticket, Token};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::transport;
@@ -24,9 +26,9 @@ use crate::routing::Transport;
 /// Streams that a gateway may have open to one member.
 pub const STREAMS_MAX: u32 = 4096;
 
-const IDLE_TIMEOUT: Duration = Duration::from_millis(transport::GATEWAY_IDLE_TIMEOUT_MS as u64);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(transport::GATEWAY_IDLE_TIMEOUT_MS as u64);
 /// Time between two checks of whether a link on TCP can return to UDP.
-const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A UDP link is examined for a stall this often. It is twice the time between a member's heartbeats.
 const MTU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -56,13 +58,13 @@ impl From<ConnectError> for LinkError {
     }
 }
 
-/// Either end of a connection between a gateway and a member. It closes when its clones and streams are dropped.
+/// Either end of a connection to a member from a gateway, or from a node of another group. It closes when its clones and streams are dropped.
 #[derive(Clone, Debug)]
 pub struct GatewayLink {
-    connection: quinn::Connection,
-    address: SocketAddr,
+    pub(super) connection: quinn::Connection,
+    pub(super) address: SocketAddr,
     /// `None` at the member's end.
-    connector: Option<Connector>,
+    pub(super) connector: Option<Connector>,
 }
 
 impl GatewayLink {
@@ -89,17 +91,8 @@ impl GatewayLink {
     }
 
     async fn change_transport(&self, token: &Token, clock: &Clock) -> Result<(Self, Stream), LinkError> {
-        let Some(current) = &self.connector else { return std::future::pending().await };
+        self.other_transport_is_better().await;
         let address = self.address;
-        if self.transport() == Transport::Udp {
-            current.mtu_too_small(&self.connection, MTU_CHECK_INTERVAL).await;
-        } else {
-            let mut passed = 0;
-            while passed < 2 {
-                tokio::time::sleep(UDP_CHECK_INTERVAL).await;
-                passed = if current.check_udp(address, &self.connection).await.is_none() { passed + 1 } else { 0 };
-            }
-        }
         // A socket of its own, because a member tells gateways apart by their addresses.
         let connector = Connector::client(address, IDLE_TIMEOUT).map_err(unreachable)?;
         let target = target(token, address, clock)?;
@@ -108,6 +101,18 @@ impl GatewayLink {
             Transport::Tcp => connector.connect_udp(&target).await?,
         };
         Self { connection, address, connector: Some(connector) }.present(token).await
+    }
+
+    pub(super) async fn other_transport_is_better(&self) {
+        let Some(current) = &self.connector else { return std::future::pending().await };
+        if self.transport() == Transport::Udp {
+            return current.mtu_too_small(&self.connection, MTU_CHECK_INTERVAL).await;
+        }
+        let mut passed = 0;
+        while passed < 2 {
+            tokio::time::sleep(UDP_CHECK_INTERVAL).await;
+            passed = if current.check_udp(self.address, &self.connection).await.is_none() { passed + 1 } else { 0 };
+        }
     }
 
     async fn present(self, token: &Token) -> Result<(Self, Stream), LinkError> {
@@ -160,38 +165,60 @@ fn target(token: &Token, address: SocketAddr, clock: &Clock) -> Result<Target, L
     Ok(Target { address, name, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT })
 }
 
-fn unreachable(error: impl std::fmt::Display) -> LinkError {
+pub(super) fn unreachable(error: impl std::fmt::Display) -> LinkError {
     LinkError::Unreachable(error.to_string())
 }
 
-/// A gateway that has proved its token.
+/// A gateway that has proved its token, or a node of another group that has proved its certificate.
 pub struct Accepted {
     /// The connection.
     pub link: GatewayLink,
     /// Its first stream, after the ticket.
     pub control: Stream,
-    /// The token that the gateway has proved.
+    /// What the other end has proved.
     pub pass: Pass,
 }
 
-/// A gateway token that was valid when its gateway connected.
+/// A gateway token or a node certificate that was valid when its holder connected.
 pub struct Pass {
-    ticket: Ticket,
-    credentials: Weak<Credentials>,
+    pub(super) proof: Proof,
+    pub(super) credentials: Weak<Credentials>,
+}
+
+pub(super) enum Proof {
+    Token(Ticket),
+    Certificate(PeerCertificate),
 }
 
 impl Pass {
-    /// The token's ID.
+    /// The ID of a gateway's token; 0 for a node.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.ticket.id()
+        match &self.proof {
+            Proof::Token(ticket) => ticket.id(),
+            Proof::Certificate(_) => 0,
+        }
     }
 
-    /// Checks that the token has not expired, and that the cluster still has the CA that issued it.
+    /// The node of another group that has connected; `None` for a gateway.
+    #[must_use]
+    pub fn node(&self) -> Option<ReplicaId> {
+        match &self.proof {
+            Proof::Token(_) => None,
+            Proof::Certificate(peer) => Some(peer.replica),
+        }
+    }
+
+    /// Checks that a token has not expired, and that the cluster still has the CA that issued the token or certificate.
     pub fn check(&self) -> Result<(), RefusalKind> {
         let credentials = self.credentials.upgrade().ok_or(RefusalKind::Closing)?;
-        let authority = credentials.authority().ok_or(RefusalKind::NoAuthority)?;
-        authority.check_gateway(&self.ticket, credentials.clock.now_s())
+        match &self.proof {
+            Proof::Token(ticket) => {
+                let authority = credentials.authority().ok_or(RefusalKind::NoAuthority)?;
+                authority.check_gateway(ticket, credentials.clock.now_s())
+            }
+            Proof::Certificate(peer) => peer.check(&credentials),
+        }
     }
 }
 
@@ -208,7 +235,7 @@ pub(super) async fn accept(
     let mut control = link.accept().await.map_err(|_| refuse(RefusalKind::Garbage))?;
     let mut ticket = Zeroizing::new([0; Ticket::LEN]);
     control.receive.read_exact(ticket.as_mut_slice()).await.map_err(|_| refuse(RefusalKind::Garbage))?;
-    let pass = Pass { ticket: Ticket::from_bytes(ticket), credentials: Arc::downgrade(credentials) };
+    let pass = Pass { proof: Proof::Token(Ticket::from_bytes(ticket)), credentials: Arc::downgrade(credentials) };
     pass.check().map_err(refuse)?;
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(STREAMS_MAX));
     gateways.try_send(Accepted { link, control, pass }).map_err(|_| refuse(RefusalKind::Busy))

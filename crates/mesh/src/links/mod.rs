@@ -20,6 +20,7 @@
 
 pub mod emulate;
 pub mod gateway;
+pub mod group;
 pub mod identity;
 pub mod keying;
 pub mod probe;

@@ -43,13 +43,17 @@ pub enum RefusalKind {
     NoKey,
     /// Another process with the same identity has a working link.
     AlreadyRunning,
+    /// The token is for another group. The reason is a list of that group's addresses, separated by spaces.
+    Elsewhere,
+    /// A restored node must have a higher replica number. The reason is the highest one that its group has used.
+    NumberUsed,
     /// Anything else, among it what a newer version may say.
     Other,
 }
 
 impl RefusalKind {
     /// All kinds, and their codes on the wire; the rest is [`RefusalKind::Other`].
-    const CODES: [(Self, u32); 15] = [
+    const CODES: [(Self, u32); 17] = [
         (Self::Closing, 1),
         (Self::Duplicate, 2),
         (Self::Version, 3),
@@ -65,6 +69,8 @@ impl RefusalKind {
         (Self::TokenExpired, 13),
         (Self::NoKey, 14),
         (Self::AlreadyRunning, 15),
+        (Self::Elsewhere, 16),
+        (Self::NumberUsed, 17),
     ];
     /// The code of what has no code of its own.
     const OTHER: u32 = 63;
@@ -117,6 +123,8 @@ impl fmt::Display for RefusalKind {
             Self::Closing => "the node is stopping",
             Self::NoKey => "the link requires a QKD key, and its last one has expired",
             Self::AlreadyRunning => "another process is already running as this replica",
+            Self::Elsewhere => "the join token is for another group",
+            Self::NumberUsed => "the group has used this replica number",
             Self::Other => "for another reason",
         })
     }
@@ -154,6 +162,7 @@ impl Refusal {
                 | RefusalKind::TokenUnknown
                 | RefusalKind::Expired
                 | RefusalKind::Version
+                | RefusalKind::NumberUsed
         )
     }
 

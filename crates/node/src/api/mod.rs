@@ -5,6 +5,7 @@ mod audit;
 mod autopilot;
 mod directory;
 pub(crate) mod disks;
+mod groups;
 pub(crate) mod history;
 mod identity;
 mod ledger;
@@ -151,9 +152,16 @@ impl Node {
 
     /// Returns when what this node answers from its own state has every write of this key, and of its bucket, that anyone was
     /// told of before the call: at once under a lease and in a group of one, else after a round trip to the nearest
-    /// majority. An empty key: for the bucket alone.
+    /// majority. An empty key: for the bucket alone. Fails if another group holds the key.
     pub async fn catch_up(&self, bucket: &str, key: &str) -> Result<(), WriteError> {
-        self.group().reads.catch_up(bucket, key).await
+        self.group().reads.catch_up(bucket, key).await?;
+        let cluster = &self.group().cluster;
+        match key {
+            // The root has the settings of every bucket.
+            "" if cluster.is_root() => Ok(()),
+            "" => cluster.admits(bucket, None),
+            key => cluster.admits(bucket, Some(key)),
+        }
     }
 
     /// The same for what all keys share: buckets, access keys.
@@ -164,12 +172,23 @@ impl Node {
     /// A linearizable view of the whole state ([`Node::read`]) that has every write of which anyone was told before. `bucket`:
     /// what is to be listed; all buckets if there is none.
     pub async fn read_caught_up(&self, bucket: Option<&str>) -> Result<ReadView, WriteError> {
-        self.group().reads.caught_up_view(bucket.map(|bucket| (bucket, ""))).await.map(ReadView::new)
+        let view = self.group().reads.caught_up_view(bucket.map(|bucket| (bucket, ""))).await?;
+        self.owned(ReadView::new(view), bucket)
     }
 
     /// A view that is linearizable for the keys of `bucket` that begin with `prefix`. Writes of other keys do not delay it.
     pub async fn read_prefix(&self, bucket: &str, prefix: &str) -> Result<ReadView, WriteError> {
-        self.group().reads.caught_up_view(Some((bucket, prefix))).await.map(ReadView::new)
+        let view = self.group().reads.caught_up_view(Some((bucket, prefix))).await?;
+        self.owned(ReadView::new(view), Some(bucket))
+    }
+
+    /// The view, if this group holds a part of the bucket in it.
+    fn owned(&self, view: ReadView, bucket: Option<&str>) -> Result<ReadView, WriteError> {
+        if let Some(bucket) = bucket.filter(|_| self.has_groups()) {
+            let row = query::bucket(&view, bucket).map_err(WriteError::unreadable)?;
+            self.group().cluster.admits_row(row.as_ref(), None)?;
+        }
+        Ok(view)
     }
 
     /// As of when a read of this key from the state here, made behind this call, has every write that anyone was told of. It asks nobody

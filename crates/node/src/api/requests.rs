@@ -111,6 +111,7 @@ pub(super) async fn serve(
             let is_from_member = group.members.current().has(peer);
             encode(&(!is_from_member || drain::serve(group, is_leaving, 0)))
         }
+        Request::Root => encode(&group.cluster.reachable_root()),
         Request::Nodes => directory::answer(&group.members)?,
         Request::Observe(plan) => encode(&group.autopilot.report(peer, plan)),
         Request::Follow(plan) => {

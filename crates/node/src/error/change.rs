@@ -68,6 +68,17 @@ pub enum ChangeError {
         /// What it would have to.
         needed: u32,
     },
+    /// The root's cluster version must not exceed that of another group, which executes what the root delivers.
+    #[error(
+        "the root group is upgraded last, and these groups have a lower cluster version than {needed}: {groups}; run \
+         `entangle cluster upgrade --group NAME` for each"
+    )]
+    GroupsOutdated {
+        /// Their names.
+        groups: String,
+        /// The version that the root would get.
+        needed: u32,
+    },
     /// Nothing would change.
     #[error("the cluster version is already {0}, the newest that all members support")]
     Upgraded(u32),

@@ -8,6 +8,8 @@ mod storage;
 use std::path::PathBuf;
 
 use dace::SubmitError;
+use types::GroupId;
+use types::groups::GroupRefusal;
 use types::state::ReadError;
 
 pub use change::ChangeError;
@@ -46,6 +48,19 @@ pub enum StartError {
         found: String,
         /// What this build reads.
         expected: String,
+    },
+    /// The data directory belongs to another group than the keys directory.
+    #[error(
+        "{path} holds data of group {found}, but the keys are those of a node of group {expected}; give --data and \
+         --keys that belong together"
+    )]
+    OtherGroup {
+        /// The data directory.
+        path: PathBuf,
+        /// Its group.
+        found: GroupId,
+        /// The group of the keys.
+        expected: GroupId,
     },
     /// Another process has the folder open.
     #[error(
@@ -209,6 +224,42 @@ pub enum WriteError {
     /// Too few external vaults took the body. Nothing was proposed.
     #[error("too few vaults can store the body safely: {0}")]
     Vaults(String),
+    /// Another group holds the bucket or the key, or only the root can tell. Nothing was proposed.
+    #[error("this group does not hold the bucket or the key; try again")]
+    WrongGroup,
+    /// The bucket is being deleted. Nothing was proposed.
+    #[error("{}", GroupRefusal::Closing)]
+    Closing,
+    /// The group holds objects of an earlier bucket of this name. Nothing was proposed.
+    #[error("{}", GroupRefusal::Orphaned)]
+    Orphaned,
+    /// The root has committed the change, and it stays queued for these groups, by number and name.
+    #[error(
+        "the change is not in effect everywhere yet: no confirmation from {}; it stays queued, so repeat the request \
+         to learn when it has arrived",
+        name_groups(groups)
+    )]
+    Unconfirmed {
+        /// The groups.
+        groups: Vec<(GroupId, String)>,
+    },
+    /// No member of another group has taken the request. Nothing was proposed.
+    #[error("{} cannot be reached: {reason}", name_group(*group))]
+    GroupUnreachable {
+        /// The group.
+        group: GroupId,
+        /// Why the last attempt failed.
+        reason: String,
+    },
+}
+
+fn name_group(group: GroupId) -> String {
+    if group == GroupId::ROOT { "the root group".to_owned() } else { format!("group {group}") }
+}
+
+fn name_groups(groups: &[(GroupId, String)]) -> String {
+    let names: Vec<&str> = groups.iter().map(|(_, name)| name.as_str()).collect();
+    format!("{} {}", if names.len() == 1 { "group" } else { "groups" }, names.join(", "))
 }
 
 impl WriteError {
@@ -225,6 +276,9 @@ impl WriteError {
                 | Self::Body(_)
                 | Self::Copies(_)
                 | Self::Vaults(_)
+                | Self::WrongGroup
+                | Self::Closing
+                | Self::GroupUnreachable { .. }
         )
     }
 
@@ -242,6 +296,13 @@ impl From<SubmitError> for WriteError {
             SubmitError::NotStarted | SubmitError::Clock | SubmitError::Sealed => Self::NotReady(error.to_string()),
             SubmitError::TooLong(_) => Self::Failed(error.to_string()),
         }
+    }
+}
+
+impl WriteError {
+    /// The state could not be read before anything was proposed.
+    pub(crate) fn unreadable(error: ReadError) -> Self {
+        Self::NotReady(error.0)
     }
 }
 

@@ -10,13 +10,14 @@ use store::vault::Vault;
 use types::command::Genesis;
 use types::limits::SUBMIT_QUEUE_MAX;
 use types::state::ReadError;
-use types::{Incarnation, ReplicaId};
+use types::{GroupId, Incarnation, ReplicaId};
 
 use crate::blobs::{Blobs, Catalog};
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason, WriteError};
 use crate::group::autopilot::Autopilot;
-use crate::group::identity::{GROUP, Identity};
+use crate::group::cluster::Cluster;
+use crate::group::identity::Identity;
 use crate::group::inbox::{Event, Inbox};
 use crate::group::ledger::Ledger;
 use crate::group::members::Members;
@@ -67,6 +68,7 @@ pub(crate) struct Group {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) autopilot: Arc<Autopilot>,
     pub(crate) reads: Arc<Reads>,
+    pub(crate) cluster: Arc<Cluster>,
     pub(crate) writes: Writes,
     pub(crate) watchers: Arc<Watchers>,
     /// How often this replica has started, for the status.
@@ -90,7 +92,7 @@ impl Group {
 
         let host = Arc::new(Host::new(config, keys, folder));
         let (links, inbox) = (Arc::new(Links::default()), Inbox::new(SUBMIT_QUEUE_MAX));
-        let identity = Arc::new(Identity { group: GROUP, replica, genesis, first });
+        let identity = Arc::new(Identity { group: GroupId::of(replica), replica, genesis, first });
         let readiness = Arc::new(PublishedReadiness::new(host.clone(), inputs.readiness(replica, &membership)));
         let members = Arc::new(Members::new(identity.clone(), state.clone(), membership));
         // Weak, so that a download that outlives the node does not keep its state open.
@@ -114,6 +116,8 @@ impl Group {
             leased.clone(),
             observer.clone(),
         );
+        let reads = Arc::new(reads);
+        let cluster = Arc::new(Cluster::new(host.clone(), state.clone(), members.clone(), reads.clone(), replica));
         let watchers = Watchers::new(host.clone(), &identity, readiness.clone(), overlay.clone(), ledger.clone());
         let writes = Writes {
             host: host.clone(),
@@ -128,6 +132,7 @@ impl Group {
             inbox: inbox.clone(),
             leased,
             observer,
+            cluster: cluster.clone(),
         };
         let group = Self {
             host,
@@ -141,7 +146,8 @@ impl Group {
             transfer,
             inbox,
             autopilot: Arc::new(autopilot),
-            reads: Arc::new(reads),
+            reads,
+            cluster,
             writes,
             watchers: Arc::new(watchers),
             incarnation: AtomicU32::new(incarnation.0),
@@ -151,6 +157,12 @@ impl Group {
 
     /// Whether clients should be sent to this node. A wrong clock fails this check, though reads are still served.
     pub(crate) fn ready(&self) -> Result<(), WriteError> {
+        self.ready_in_group()?;
+        self.cluster.standing.check()
+    }
+
+    /// The same without regard to the root group.
+    pub(crate) fn ready_in_group(&self) -> Result<(), WriteError> {
         self.readiness.check()?;
         if self.host.departure.is_draining() {
             return Err(WriteError::NotReady("it is being removed from its cluster".to_owned()));

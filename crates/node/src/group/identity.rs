@@ -15,7 +15,7 @@ use crate::host::folder::{DataFolder, write_durably};
 use crate::host::keys::random;
 
 /// The one group of a single node.
-pub(crate) const GROUP: GroupId = GroupId(1);
+pub(crate) const GROUP: GroupId = GroupId::ROOT;
 
 /// Its one epoch.
 pub(crate) const EPOCH: Epoch = Epoch(1);
@@ -96,7 +96,7 @@ pub(crate) fn genesis(group: &GroupConfig) -> Genesis {
     let cluster = group.cluster;
     Genesis {
         cluster,
-        origin: origin_of(cluster, GROUP),
+        origin: origin_of(cluster, group.group()),
         members: group.members.clone(),
         // One signature tells who vouches; how many a verifier asks for is the verifier's policy.
         quorum: 1,

@@ -9,6 +9,7 @@
 //! | `handle` | `Group`, which assembles the parts below |
 //! | `watch` | change feeds |
 //! | `write` | the write path |
+//! | `cluster` | the other groups: ownership, the map, calls and confirmations |
 //! | `read` | the read path |
 //! | `autopilot` | request counters, and the plan of lease holders and homes |
 //! | `inbox` | the messages to the engine's loop |
@@ -20,6 +21,7 @@
 //! | `identity` | the group's ID, genesis and first epoch |
 
 pub(crate) mod autopilot;
+pub(crate) mod cluster;
 pub(crate) mod handle;
 pub(crate) mod identity;
 pub(crate) mod inbox;

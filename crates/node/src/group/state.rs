@@ -38,6 +38,13 @@ impl StateStore {
         read(&Layered { overlay: &self.overlay, state: state.as_ref() })
     }
 
+    /// Reads rows that only `*` commands write, all of one instant. `read` may be called more than once.
+    pub(crate) fn read_shared<T>(&self, read: impl Fn(&dyn StateRead) -> T) -> T {
+        let generation = self.overlay.shared_generation();
+        let found = self.read(|rows| read(rows));
+        if generation.is_settled() && self.overlay.shared_generation() == generation { found } else { read(&self.view()) }
+    }
+
     /// A consistent view of all rows.
     pub(crate) fn view(&self) -> View {
         let _replacing = self.replacing.read();

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use types::GroupId;
 
 use super::keys::NODE_KEY;
 use crate::config::KEYS_INSIDE;
@@ -19,8 +20,10 @@ pub(crate) const RESTORING: &str = "restoring";
 /// What a crash leaves while that marker is written.
 pub(crate) const RESTORING_NEW: &str = "restoring.new";
 
-/// What the `format` file of this version holds.
+/// What the `format` file holds in the root group.
 pub(crate) const FORMAT: &str = "entangle-data-v1\n";
+/// How it begins in other groups; the group's number follows. Older builds, which assume the root group, refuse it.
+const GROUP_FORMAT: &str = "entangle-data-v2 group ";
 
 /// The folder in it for what convicts other nodes; there once there is something (`docs/troubleshooting.md`).
 pub(crate) const EVIDENCE: &str = "evidence";
@@ -34,6 +37,8 @@ const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
 pub(crate) struct DataFolder {
     root: PathBuf,
     state: StateFolder,
+    /// What the `format` file says; the root group until that file is written.
+    group: GroupId,
     /// Held until they are dropped: of this folder, and of the keys that it is used with.
     locks: Vec<File>,
 }
@@ -42,27 +47,47 @@ impl DataFolder {
     /// Opens the folder, or makes it when `create` and it is new or empty. Tells whether it was made. One that the engine `raft` has
     /// filled is refused.
     pub(crate) fn open(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
-        let opened = Self::open_of_any(root, create)?;
-        if opened.0.raft().exists() {
-            return Err(StartError::Engine { path: root.to_owned(), engine: "raft" });
-        }
-        Ok(opened)
+        let (folder, is_new) = Self::open_of_any(root, create)?;
+        Ok((folder.of_dace()?, is_new))
     }
 
-    /// The same, whichever engine has filled it.
+    /// Opens or makes the folder of a node of `group`, and refuses that of another group.
+    pub(crate) fn open_for(root: &Path, group: GroupId) -> Result<Self, StartError> {
+        let folder = Self::open_or_create(root, true, group)?.0.of_dace()?;
+        if folder.group != group {
+            return Err(StartError::OtherGroup { path: root.to_owned(), found: folder.group, expected: group });
+        }
+        Ok(folder)
+    }
+
+    /// Like [`DataFolder::open`], whichever engine has filled it.
     pub(crate) fn open_of_any(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
+        Self::open_or_create(root, create, GroupId::ROOT)
+    }
+
+    fn of_dace(self) -> Result<Self, StartError> {
+        if self.raft().exists() { Err(StartError::Engine { path: self.root, engine: "raft" }) } else { Ok(self) }
+    }
+
+    fn lock_in(root: &Path, group: GroupId) -> Result<Self, StartError> {
+        Ok(Self { root: root.to_owned(), group, locks: vec![lock(root)?], state: StateFolder::current(root)? })
+    }
+
+    /// A folder that is made here belongs to the group `new`.
+    fn open_or_create(root: &Path, create: bool, new: GroupId) -> Result<(Self, bool), StartError> {
         Self::refuse_unfinished(root)?;
         let fresh = files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))?;
         let format = root.join("format");
         if fresh && !create {
             return Err(io(root, std::io::Error::new(ErrorKind::NotFound, "there is no data directory")));
         }
-        if fresh {
+        let group = if fresh {
             fs::create_dir_all(root).map_err(|source| io(root, source))?;
+            new
         } else {
-            check_format(root, &format)?;
-        }
-        let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
+            check_format(root, &format, new)?
+        };
+        let folder = Self::lock_in(root, group)?;
         if fresh {
             folder.make_folders()?;
             folder.finish()?;
@@ -86,7 +111,7 @@ impl DataFolder {
             return Ok(None);
         }
         fs::create_dir_all(root).map_err(|source| io(root, source))?;
-        let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
+        let folder = Self::lock_in(root, GroupId::ROOT)?;
         folder.make_folders()?;
         write_durably(&root.join(RESTORED), b"").map_err(|source| io(root, source))?;
         Ok(Some(folder))
@@ -108,7 +133,7 @@ impl DataFolder {
             return Ok(None);
         }
         fs::create_dir_all(root).map_err(|source| io(root, source))?;
-        let folder = Self { root: root.to_owned(), locks: vec![lock(root)?], state: StateFolder::current(root)? };
+        let folder = Self::lock_in(root, GroupId::ROOT)?;
         // Another restore may have finished before the lock was taken.
         Ok(is_usable()?.then_some(folder))
     }
@@ -128,8 +153,17 @@ impl DataFolder {
 
     /// Writes the `format` file: from now on a node may start here.
     pub(crate) fn finish(&self) -> Result<(), StartError> {
-        let format = self.root.join("format");
-        write_durably(&format, FORMAT.as_bytes()).map_err(|source| io(&format, source))
+        self.finish_for(self.group)
+    }
+
+    /// The same for a folder that was filled with the data of `group`.
+    pub(crate) fn finish_for(&self, group: GroupId) -> Result<(), StartError> {
+        write_format(&self.root.join("format"), group)
+    }
+
+    /// The group whose data an opened folder holds.
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
     }
 
     fn make_folders(&self) -> Result<(), StartError> {
@@ -301,10 +335,27 @@ fn io(path: &Path, source: std::io::Error) -> StartError {
     StartError::Io { path: path.to_owned(), source }
 }
 
-fn check_format(root: &Path, format: &Path) -> Result<(), StartError> {
+fn format_of(group: GroupId) -> String {
+    if group == GroupId::ROOT { FORMAT.to_owned() } else { format!("{GROUP_FORMAT}{group}\n") }
+}
+
+/// The inverse of [`format_of`].
+fn group_in(format: &[u8]) -> Option<GroupId> {
+    let group = match std::str::from_utf8(format).ok()?.strip_prefix(GROUP_FORMAT) {
+        Some(number) => GroupId(number.trim_end().parse().ok()?),
+        None => GroupId::ROOT,
+    };
+    (format_of(group).as_bytes() == format).then_some(group)
+}
+
+fn write_format(format: &Path, group: GroupId) -> Result<(), StartError> {
+    write_durably(format, format_of(group).as_bytes()).map_err(|source| io(format, source))
+}
+
+/// Returns the folder's group. A folder whose creation was interrupted is completed for the group `new`.
+fn check_format(root: &Path, format: &Path, new: GroupId) -> Result<GroupId, StartError> {
     match fs::read(format) {
-        Ok(found) if found == FORMAT.as_bytes() => Ok(()),
-        Ok(found) => Err(StartError::Format {
+        Ok(found) => group_in(&found).ok_or_else(|| StartError::Format {
             path: format.to_owned(),
             found: format!("{:?}", String::from_utf8_lossy(&found).trim().chars().take(64).collect::<String>()),
             expected: format!("{:?}", FORMAT.trim()),
@@ -322,7 +373,7 @@ fn check_format(root: &Path, format: &Path) -> Result<(), StartError> {
             if foreign {
                 return Err(StartError::NotOurs { path: root.to_owned() });
             }
-            write_durably(format, FORMAT.as_bytes()).map_err(|source| io(format, source))
+            write_format(format, new).map(|()| new)
         }
         Err(source) => Err(io(format, source)),
     }
@@ -378,6 +429,20 @@ mod tests {
             assert!(installed.number > folder.number && copy.number > folder.number);
             assert_ne!(installed.number, copy.number);
             folder = if folder.number.is_multiple_of(2) { installed } else { copy };
+        }
+    }
+
+    #[test]
+    fn a_folder_stays_in_its_group_and_only_the_root_keeps_the_first_format() {
+        for (group, other, format) in [(1, 2, "entangle-data-v1\n"), (12, 1, "entangle-data-v2 group 12\n")] {
+            let root = tempfile::tempdir().unwrap();
+            drop(DataFolder::open_for(root.path(), GroupId(group)).unwrap());
+            assert_eq!(fs::read_to_string(root.path().join("format")).unwrap(), format);
+            assert_eq!(DataFolder::open(root.path(), false).unwrap().0.group(), GroupId(group));
+            assert!(matches!(DataFolder::open_for(root.path(), GroupId(other)), Err(StartError::OtherGroup { .. })));
+        }
+        for format in ["entangle-data-v2 group 1\n", "entangle-data-v2 group 02\n", "entangle-data-v2 group 2"] {
+            assert_eq!(group_in(format.as_bytes()), None, "{format}");
         }
     }
 

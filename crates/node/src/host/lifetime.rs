@@ -18,6 +18,7 @@ const JOBS_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct Lifetime {
     stop_reason: OnceLock<StopReason>,
+    /// Notified by a failure and by a shutdown.
     failed: Notify,
     stopping: AtomicBool,
     /// Each background job holds a read lock while it works.
@@ -59,9 +60,20 @@ impl Lifetime {
         }
     }
 
+    /// Runs `work` until it ends or the node stops, for work that may wait for long.
+    pub(crate) async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, Stopping> {
+        let stopped = self.failed.notified();
+        self.running().map_err(|_| Stopping)?;
+        tokio::select! {
+            () = stopped => Err(Stopping),
+            done = work => Ok(done),
+        }
+    }
+
     /// Rejects new requests and jobs from now on.
     pub(crate) fn begin_shutdown(&self) {
         self.stopping.store(true, Ordering::Relaxed);
+        self.failed.notify_waiters();
     }
 
     /// Registers a thread for [`Lifetime::join`].

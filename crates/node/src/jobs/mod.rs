@@ -6,6 +6,7 @@ mod collect;
 mod collect_vaults;
 mod disks;
 pub(crate) mod erase;
+pub(crate) mod exchange;
 mod handovers;
 mod history;
 mod housekeeping;
@@ -41,6 +42,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(usage::run(Background::of(group)));
     tokio::spawn(key_usage::run(Background::of(group)));
     tokio::spawn(seal::run(Background::of(group)));
+    tokio::spawn(exchange::run(Background::of(group)));
     handovers::spawn(group);
     history::spawn(group);
     lifecycle::spawn(group);

@@ -3,6 +3,7 @@
 //! The catalog holds a commitment to the new secret and the stage that the cluster is at. Every member follows that row, and the node
 //! that was asked advances it whenever all members have applied it. The secret itself passes from member to member (`handover`).
 
+pub(crate) mod groups;
 mod handover;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::group::handle::Group;
 use crate::host::keys::rotation::{ApplyError, ROTATIONS_MAX, commitment};
 use crate::host::keys::{RotatedKeys, random};
 use crate::net::requests::{Request, ask_peer};
+use groups::Other;
 pub(crate) use handover::serve;
 
 /// How often the row is read, and how often members are asked for their progress.
@@ -47,6 +49,19 @@ pub enum RotationError {
         "member {0} did not confirm, and every member has to take part; start or remove that member, then run the command again"
     )]
     Unconfirmed(ReplicaId),
+    /// No member of another group responds.
+    #[error(
+        "group {name} cannot be reached ({reason}), and every group has to take part; start or remove that group, then run the command again"
+    )]
+    Group {
+        /// The group's name.
+        name: String,
+        /// Why the last call failed.
+        reason: String,
+    },
+    /// A group was started, or its members changed, during the rotation.
+    #[error("the members of a group changed during the rotation; check `entangle group list`, then run the command again")]
+    MembersChanged,
     /// Another rotation was started meanwhile.
     #[error("another key rotation is in progress; run the command again when it has finished")]
     Concurrent,
@@ -78,23 +93,30 @@ enum FollowError {
 
 /// Runs a whole rotation, and returns the members that have the new keys.
 pub(crate) async fn rotate(group: &Group, principal: &str) -> Result<Vec<ReplicaId>, RotationError> {
+    if !group.cluster.is_root() {
+        return Err(WriteError::WrongGroup.into());
+    }
     check_members(group).await?;
     if RotatedKeys::read(&group.host.config.keys).map_err(Box::new)?.len() >= ROTATIONS_MAX {
         return Err(RotationError::TooMany);
     }
     group.reads.catch_up_shared().await?;
+    let others = groups::others(group)?;
+    groups::check(group, &others).await?;
     // An interrupted rotation is finished first. It does not suffice: a member may have been removed since it began.
     if let Some(begun) = newest(group)?.filter(|begun| begun.stage == RotationStage::Active) {
         confirm(group, begun).await?;
-        advance(group, principal, Rotation { stage: RotationStage::Done, ..begun }).await?;
+        groups::confirm(group, &others, begun).await?;
+        advance(group, principal, &others, Rotation { stage: RotationStage::Done, ..begun }).await?;
     }
     let secret = Zeroizing::new(random());
     let commitment = commitment(&secret);
     *group.host.keys.rotation.proposed.lock() = Some(secret);
     for stage in [RotationStage::Prepared, RotationStage::Active, RotationStage::Done] {
-        advance(group, principal, Rotation { commitment, stage }).await?;
+        advance(group, principal, &others, Rotation { commitment, stage }).await?;
     }
-    Ok(group.members.current().members.clone())
+    let elsewhere = others.iter().flat_map(|other| &other.members).map(|member| member.replica);
+    Ok(group.members.current().members.iter().copied().chain(elsewhere).collect())
 }
 
 /// Asks every member before anything is changed. A link does not suffice: that of a killed process stays up for seconds.
@@ -109,11 +131,12 @@ async fn check_members(group: &Group) -> Result<(), RotationError> {
     futures::future::try_join_all(others.map(ask)).await.map(drop)
 }
 
-async fn advance(group: &Group, principal: &str, rotation: Rotation) -> Result<(), RotationError> {
+async fn advance(group: &Group, principal: &str, others: &[Other], rotation: Rotation) -> Result<(), RotationError> {
     match group.writes.execute(principal, Op::ChangeIdentity(Box::new(IdentityChange::Rotate(rotation)))).await? {
-        Outcome::Refused(_) => Err(RotationError::Concurrent),
-        _ => confirm(group, rotation).await,
+        Outcome::Refused(_) => return Err(RotationError::Concurrent),
+        _ => confirm(group, rotation).await?,
     }
+    groups::confirm(group, others, rotation).await
 }
 
 /// Waits until every member has applied a stage.
@@ -122,11 +145,7 @@ async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError>
     let mut last_linked = Instant::now();
     while let Some(member) = group.members.current().members.iter().copied().find(|member| !confirmed.contains(member))
     {
-        let applied = match group.links.link_to(member) {
-            _ if member == group.identity.replica => group.host.keys.rotation.applied(),
-            Some(link) => ask_peer(link.as_ref(), &Request::Rotation, 256, REQUEST_TIMEOUT).await.unwrap_or(None),
-            None => None,
-        };
+        let applied = applied_at(group, member).await;
         if member == group.identity.replica || group.links.link_to(member).is_some() {
             last_linked = Instant::now();
         }
@@ -142,6 +161,15 @@ async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError>
         }
     }
     Ok(())
+}
+
+/// The stage that a member has applied; `None` also if it does not respond.
+async fn applied_at(group: &Group, member: ReplicaId) -> Option<Rotation> {
+    match group.links.link_to(member) {
+        _ if member == group.identity.replica => group.host.keys.rotation.applied(),
+        Some(link) => ask_peer(link.as_ref(), &Request::Rotation, 256, REQUEST_TIMEOUT).await.unwrap_or(None),
+        None => None,
+    }
 }
 
 fn newest(group: &Group) -> Result<Option<Rotation>, ReadError> {

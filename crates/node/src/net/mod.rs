@@ -7,12 +7,14 @@
 //! | --- | --- |
 //! | `links.rs` | the table of open links |
 //! | `requests.rs` | the format of requests and responses |
+//! | `groups.rs` | calls between nodes of different groups |
 //! | `repair.rs` | listings and reports of repair passes |
 //! | `feed.rs` | streams the local journal to one peer |
 //! | `round_trip.rs` | the round trip of a link without its queues |
 //! | `seals.rs` | signed batches of the peers' journals, for receipts |
 
 pub(crate) mod feed;
+pub(crate) mod groups;
 mod links;
 pub(crate) mod repair;
 pub(crate) mod requests;

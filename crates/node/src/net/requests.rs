@@ -152,6 +152,9 @@ pub(crate) enum Request {
     /// A request of a backup session that the peer holds. The response is the session's.
     #[n(76)]
     Backup(#[n(0)] ByteVec),
+    /// The members of the root group, if the recipient has been in contact with them lately.
+    #[n(80)]
+    Root,
 }
 
 /// Asks for the secret of a key rotation.

@@ -6,6 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tokio::sync::Notify;
 use types::limits::SLOTS;
 use types::{Slot, SlotSet};
 
@@ -13,6 +14,7 @@ use types::{Slot, SlotSet};
 pub(crate) struct Gate {
     slots: Box<[AtomicU64]>,
     all: AtomicU64,
+    all_changed: Notify,
 }
 
 /// A generation, as seen at one instant.
@@ -31,6 +33,11 @@ impl SharedGeneration {
     pub(crate) fn is_settled(self) -> bool {
         self.0.is_multiple_of(2)
     }
+
+    /// For keeping it in an atomic.
+    pub(crate) fn number(self) -> u64 {
+        self.0
+    }
 }
 
 impl Generation {
@@ -42,7 +49,7 @@ impl Generation {
 
 impl Default for Gate {
     fn default() -> Self {
-        Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), all: AtomicU64::new(0) }
+        Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), all: AtomicU64::new(0), all_changed: Notify::new() }
     }
 }
 
@@ -60,11 +67,23 @@ impl Gate {
         SharedGeneration(self.all.load(Ordering::SeqCst))
     }
 
+    /// Waits until the generation of the shared rows is no longer `seen`.
+    pub(crate) async fn shared_changed(&self, seen: SharedGeneration) {
+        // It gets every notification from its creation on.
+        let changed = self.all_changed.notified();
+        if self.shared() == seen {
+            changed.await;
+        }
+    }
+
     /// Runs what makes an execution visible.
     pub(crate) fn pass<T>(&self, slots: &SlotSet, show: impl FnOnce() -> T) -> T {
         self.raise(slots);
         let shown = show();
         self.raise(slots);
+        if matches!(slots, SlotSet::All) {
+            self.all_changed.notify_waiters();
+        }
         shown
     }
 

@@ -114,6 +114,11 @@ impl Overlay {
         self.gate.shared()
     }
 
+    /// Waits until that generation is no longer `seen`.
+    pub(crate) async fn shared_changed(&self, seen: SharedGeneration) {
+        self.gate.shared_changed(seen).await;
+    }
+
     /// Drops what the stored state has now: every write of these at or below `cut`.
     pub fn sealed<'a>(&self, cut: Timestamp, writes: impl IntoIterator<Item = &'a Write>) {
         let mut guard = self.rows.write();

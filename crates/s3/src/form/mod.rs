@@ -138,6 +138,13 @@ pub async fn accept(
     Ok(Upload { signer, file: payload.into_file(parser, length), success })
 }
 
+/// The key that a form uploads to, for routing. [`accept`] checks it.
+#[must_use]
+pub fn key_of(mut form: Form) -> Option<String> {
+    form.fields.retain(|(name, _)| name == "key");
+    resolve(form, "").ok()?.pop().filter(|(name, _)| name == "key").map(|(_, key)| key)
+}
+
 /// The fields as the policy sees them: one value for each name, `${filename}` replaced, and the bucket of the URL.
 fn resolve(form: Form, bucket: &str) -> S3Result<Vec<(String, String)>> {
     const VARIABLE: &str = "${filename}";

@@ -14,18 +14,20 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use types::command::AdmitNode;
+use types::groups::GroupRefusal;
 use types::{Outcome, Refusal, ReplicaId};
 
 use super::ClusterError;
+use super::founding;
 use super::handshake::{Introduction, Welcome};
-use super::record::{KnownNode, Record, Standing};
+use super::record::{KnownNode, Origin, Record, Standing};
 use super::succession::{Downtime, Holder};
 
 /// How long the group is asked: less than a newcomer waits for its answer.
-const ADMIT_TIMEOUT: Duration = Duration::from_secs(8);
+pub(super) const ADMIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The refusal that is sent to the joining node.
-type Rejection = (RefusalKind, String);
+pub(super) type Rejection = (RefusalKind, String);
 
 /// Handles join requests.
 pub(super) struct Admission {
@@ -47,7 +49,18 @@ impl Admission {
         let introduction = Introduction::parse(&newcomer.introduction)
             .map_err(|reason| other(format!("the join request {reason}; use the same version on all nodes")))?;
         let node = self.node.get().ok_or_else(|| busy("the contacted node is starting"))?;
-        node.ready().map_err(busy)?;
+        if newcomer.group != node.group_id() {
+            let (founder, origin) = runtime.block_on(founding::found_group(node, newcomer, &introduction))?;
+            return self.hand_keys(founder.replica, newcomer, (vec![founder], origin), false);
+        }
+        node.ready_in_group().map_err(busy)?;
+        if self.record.lock().origin.first_token == Some(newcomer.token) {
+            return Err((RefusalKind::TokenUsed, RefusalKind::TokenUsed.to_string()));
+        }
+        if let Some(replica) = introduction.restores {
+            let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
+            return self.hand_keys(replica, newcomer, (Vec::new(), origin), false);
+        }
         let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
             token: newcomer.token,
@@ -70,15 +83,8 @@ impl Admission {
         });
         let replica = match outcome? {
             Outcome::Admitted(replica) => replica,
-            Outcome::Refused(Refusal::TokenUsed) => {
-                return Err((RefusalKind::TokenUsed, RefusalKind::TokenUsed.to_string()));
-            }
-            Outcome::Refused(Refusal::TokenExpired) => {
-                return Err((RefusalKind::TokenExpired, RefusalKind::TokenExpired.to_string()));
-            }
             Outcome::Refused(Refusal::NameTaken(replica)) => return Err(name_taken(&newcomer.name, replica)),
-            Outcome::Refused(Refusal::Invalid(rule)) => return Err(other(rule)),
-            refused => return Err(other(format!("the cluster returned {refused:?}"))),
+            refused => return Err(rejection_of(refused)),
         };
         let known = KnownNode {
             replica,
@@ -88,13 +94,9 @@ impl Admission {
             mesh: introduction.mesh,
             founder: false,
         };
-        let welcome = self.welcome(node, known, newcomer.authority).map_err(|error| {
-            tracing::error!(%error, "a joining node could not be admitted");
-            other("the contacted node could not record the join; see its log".to_owned())
-        })?;
-        let welcome = welcome.ok_or_else(|| other("the cluster's keys were rotated; create a new token".to_owned()))?;
+        let (told, replaces_member) = self.remember(node, known).map_err(|error| internal(&error))?;
         self.news.send_replace(());
-        Ok(Admitted { replica, welcome })
+        self.hand_keys(replica, newcomer, told, replaces_member)
     }
 
     /// The node whose name the newcomer takes over. With `None`, the admission is refused if the name is taken.
@@ -113,40 +115,66 @@ impl Admission {
         }
     }
 
-    /// Remembers the newcomer, durably; gives it the keys of the cluster and the nodes that it must know. `None` if a rotation has
-    /// replaced the CA that made its token, `token_pin`, since the token was verified.
-    fn welcome(&self, node: &Node, newcomer: KnownNode, token_pin: [u8; 32]) -> Result<Option<Bytes>, ClusterError> {
+    /// Remembers the newcomer, durably. Returns what it must know, and whether it has the name of a member.
+    fn remember(&self, node: &Node, newcomer: KnownNode) -> Result<(Told, bool), ClusterError> {
         let (group, replica) = (Standing::of(node)?, newcomer.replica);
         let replaces_member = node.nodes_named(&newcomer.name)?.iter().any(|named| group.members.contains(named));
-        let cluster_key = read_cluster_key(&self.keys)?;
-        let rotated_keys = RotatedKeys::read(&self.keys)?.in_use();
-        let authority = Authority::open(&self.keys)?;
-        let authority_key = authority.seed();
-        if authority.pin() != token_pin || rotated_keys.authority().current.is_some_and(|key| key != authority_key) {
-            return Ok(None);
-        }
         let mut known = self.record.lock();
         let mut updated = known.clone();
         updated.update(node.replica(), [newcomer], &group);
         updated.write(&self.keys)?;
         known.clone_from(&updated);
-        drop(known);
-        let welcome = Welcome {
-            cluster_key,
-            authority_key,
-            rotated_keys,
-            replaces_member,
-            nodes: updated.for_newcomer(replica, &group),
+        Ok(((updated.for_newcomer(replica, &group), updated.origin), replaces_member))
+    }
+
+    /// Gives an admitted node the keys of the cluster, unless a rotation has replaced the CA that made its token since the
+    /// token was verified.
+    fn hand_keys(
+        &self,
+        replica: ReplicaId,
+        newcomer: &Newcomer,
+        (nodes, origin): Told,
+        replaces_member: bool,
+    ) -> Result<Admitted, Rejection> {
+        let read = || -> Result<_, ClusterError> {
+            Ok((read_cluster_key(&self.keys)?, RotatedKeys::read(&self.keys)?.in_use(), Authority::open(&self.keys)?))
         };
-        Ok(Some(Bytes::from(welcome.to_text().as_bytes().to_vec())))
+        let (cluster_key, rotated_keys, authority) = read().map_err(|error| internal(&error))?;
+        let authority_key = authority.seed();
+        if authority.pin() != newcomer.authority || rotated_keys.authority().current.is_some_and(|key| key != authority_key) {
+            return Err(other("the cluster's keys were rotated; create a new token".to_owned()));
+        }
+        let welcome = Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin };
+        Ok(Admitted { replica, welcome: Bytes::from(welcome.to_text().as_bytes().to_vec()) })
     }
 }
 
-fn other(reason: String) -> Rejection {
+/// The nodes of its group that a newcomer must know, and where the root is.
+type Told = (Vec<KnownNode>, Origin);
+
+/// The refusal for a command that has not admitted a node.
+pub(super) fn rejection_of(outcome: Outcome) -> Rejection {
+    let of_kind = |kind: RefusalKind| (kind, kind.to_string());
+    match outcome {
+        Outcome::Refused(Refusal::TokenUsed) => of_kind(RefusalKind::TokenUsed),
+        Outcome::Refused(Refusal::TokenExpired) => of_kind(RefusalKind::TokenExpired),
+        Outcome::Refused(Refusal::Invalid(rule)) => other(rule),
+        Outcome::Refused(Refusal::Group(refusal @ GroupRefusal::Stale)) => busy(refusal),
+        Outcome::Refused(Refusal::Group(refusal)) => other(refusal.to_string()),
+        refused => other(format!("the cluster returned {refused:?}")),
+    }
+}
+
+fn internal(error: &ClusterError) -> Rejection {
+    tracing::error!(%error, "a joining node could not be admitted");
+    other("the contacted node could not record the join; see its log".to_owned())
+}
+
+pub(super) fn other(reason: String) -> Rejection {
     (RefusalKind::Other, reason)
 }
 
-fn busy(reason: impl std::fmt::Display) -> Rejection {
+pub(super) fn busy(reason: impl std::fmt::Display) -> Rejection {
     (RefusalKind::Busy, reason.to_string())
 }
 

@@ -113,6 +113,7 @@ fn is_unused(node: &Node, start_buckets: &[String]) -> bool {
     let is_alone = node.membership().members == [node.replica()]
         && node.nodes().is_ok_and(|rows| rows.iter().all(|row| row.node.member.replica == node.replica()));
     is_alone
+        && !node.has_groups()
         && node.has_objects().is_ok_and(|has_objects| !has_objects)
         && node.access_keys().is_ok_and(|keys| keys.len() <= 1)
         && node.has_bucket_except(start_buckets).is_ok_and(|has_bucket| !has_bucket)

@@ -11,8 +11,8 @@ use mesh::links::keying::ClusterPolicies;
 use node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use types::ReplicaId;
 use types::command::PutNode;
+use types::{GroupId, ReplicaId};
 
 use super::links::peers;
 use super::record::{KnownNode, Record, Standing};
@@ -51,7 +51,7 @@ impl Directory {
             }
             // Until the node has been ready once, its state can be older than the stored policies. It need not be ready
             // now: a peer that applies `require` first can take the quorum away.
-            has_caught_up = has_caught_up || self.node.ready().is_ok();
+            has_caught_up = has_caught_up || self.node.ready_in_group().is_ok();
             if has_caught_up && let Err(reason) = self.apply_qkd_policies(&mut policies) {
                 tracing::warn!(%reason, "cannot apply the cluster's QKD policies; trying again");
             }
@@ -82,6 +82,10 @@ impl Directory {
         let mut record = self.record.lock();
         let mut updated = record.clone();
         updated.update(own, said.into_iter().map(known), &group);
+        if self.node.group_id() != GroupId::ROOT {
+            // For newcomers and a rescue, which have no map yet.
+            updated.origin.root = self.node.group_addresses(GroupId::ROOT);
+        }
         if updated == *record {
             return Ok(());
         }
@@ -93,7 +97,7 @@ impl Directory {
 
     /// Writes down what is known here and not there: itself, and whom it took in.
     async fn tell(&self) {
-        if self.node.ready().is_err() {
+        if self.node.ready_in_group().is_err() {
             return;
         }
         let Ok(rows) = self.node.nodes() else { return };

@@ -101,6 +101,20 @@ pub enum ClusterError {
         /// The token's cluster.
         token: ClusterId,
     },
+    /// A node of a group other than the root was to run another engine.
+    #[error("a group other than the root requires `--engine dace`")]
+    GroupEngine,
+    /// A restore lacks a token of a running group.
+    #[error(
+        "this restore needs a join token of {0} in --join; print one with `entangle cluster token` at a node of that group"
+    )]
+    RestoreToken(&'static str),
+    /// A backup has rotated keys that the running cluster lacks.
+    #[error(
+        "the backup was taken after a key rotation that the running cluster does not know; restore the root from a backup \
+         that was taken after that rotation"
+    )]
+    NewerKeys,
     /// A joining node has data.
     #[error("{0} holds data already, and a node joins with an empty directory; name a new one with --data")]
     DataNotEmpty(PathBuf),

@@ -1,11 +1,12 @@
 //! The two messages of a join: the node's introduction and the cluster's welcome. `docs/formats/mesh.md`, joining.
 
 use node::keys::RotatedKeys;
-use toml::Table;
+use toml::{Table, Value};
+use types::ReplicaId;
 use zeroize::Zeroizing;
 
 use super::FormatError;
-use super::record::{FORMAT, KnownNode, key_of, mesh_line, nodes_of, nodes_text, optional, quoted, table_of, text_of};
+use super::record::{FORMAT, KnownNode, Origin, key_of, mesh_line, nodes_of, nodes_text, optional, quoted, table_of, text_of};
 
 /// How a newcomer introduces itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,21 +16,37 @@ pub(super) struct Introduction {
     pub(super) region: String,
     /// How its mesh is reached, if it can be dialled.
     pub(super) mesh: Option<String>,
+    /// The newest cluster version that its build supports; 0 if that build does not say.
+    pub(super) cluster_version: u32,
+    /// The node was restored from a backup of another group and has this number. It wants only the cluster's keys.
+    pub(super) restores: Option<ReplicaId>,
 }
 
 impl Introduction {
     pub(super) fn to_text(&self) -> String {
+        let restores = self.restores.map(|replica| format!("restores = {replica}\n")).unwrap_or_default();
         format!(
-            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\n{}",
+            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\ncluster_version = {}\n{}{restores}",
             hex::encode(self.key),
             quoted(&self.region),
+            self.cluster_version,
             mesh_line(self.mesh.as_deref())
         )
     }
 
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
         let table = table(bytes)?;
-        Ok(Self { key: key_of(&table, "key")?, region: text_of(&table, "region")?, mesh: optional(&table, "mesh")? })
+        let number = |name: &'static str| {
+            let parse = |value: &Value| value.as_integer().and_then(|number| u32::try_from(number).ok());
+            table.get(name).map(|value| parse(value).ok_or(FormatError::Text(name))).transpose()
+        };
+        Ok(Self {
+            key: key_of(&table, "key")?,
+            region: text_of(&table, "region")?,
+            mesh: optional(&table, "mesh")?,
+            cluster_version: number("cluster_version")?.unwrap_or(0),
+            restores: number("restores")?.map(ReplicaId),
+        })
     }
 }
 
@@ -45,6 +62,7 @@ pub(super) struct Welcome {
     pub(super) replaces_member: bool,
     /// All nodes, the newcomer among them.
     pub(super) nodes: Vec<KnownNode>,
+    pub(super) origin: Origin,
 }
 
 impl Welcome {
@@ -61,6 +79,7 @@ impl Welcome {
         if self.replaces_member {
             text.push_str("replaces_member = true\n");
         }
+        text.push_str(&self.origin.to_text());
         text.push_str(&nodes);
         text
     }
@@ -73,10 +92,11 @@ impl Welcome {
         };
         Ok(Self {
             rotated_keys,
-            replaces_member: table.get("replaces_member").and_then(toml::Value::as_bool).unwrap_or(false),
+            replaces_member: table.get("replaces_member").and_then(Value::as_bool).unwrap_or(false),
             cluster_key: Zeroizing::new(key_of(&table, "cluster_key")?),
             authority_key: Zeroizing::new(key_of(&table, "authority_key")?),
             nodes: nodes_of(&table)?,
+            origin: Origin::of(&table)?,
         })
     }
 }
@@ -88,14 +108,17 @@ fn table(bytes: &[u8]) -> Result<Table, FormatError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use types::ReplicaId;
-
     use super::*;
 
     #[test]
     fn what_is_said_is_understood() {
-        let introduction =
-            Introduction { key: [7; 32], region: "us-east4".into(), mesh: Some("b.example:9700".into()) };
+        let introduction = Introduction {
+            key: [7; 32],
+            region: "us-east4".into(),
+            mesh: Some("b.example:9700".into()),
+            cluster_version: 6,
+            restores: Some(ReplicaId(200_004)),
+        };
         assert_eq!(Introduction::parse(introduction.to_text().as_bytes()).unwrap(), introduction);
         let node = KnownNode {
             replica: ReplicaId(1),
@@ -112,9 +135,10 @@ mod tests {
             rotated_keys: RotatedKeys::default(),
             replaces_member: true,
             nodes: vec![node.clone()],
+            origin: Origin { root: vec!["a.example:9700".into()], first_token: Some([5; 32]) },
         };
         let heard = Welcome::parse(welcome.to_text().as_bytes()).unwrap();
-        assert!(heard.replaces_member);
+        assert!(heard.replaces_member && heard.origin == welcome.origin);
         assert_eq!((*heard.cluster_key, *heard.authority_key, heard.nodes), ([9; 32], [8; 32], vec![node]));
     }
 

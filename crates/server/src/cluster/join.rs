@@ -6,6 +6,7 @@ use bytes::Bytes;
 use mesh::links::Clock;
 use mesh::links::identity::{self, Authority, Identity, Role, Token};
 use node::keys::{open_node_key, write_cluster_key};
+use types::GroupId;
 use types::sign::Signer as _;
 
 use super::handshake::{Introduction, Welcome};
@@ -18,11 +19,19 @@ use crate::config::ServerConfig;
 pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> Result<(), ClusterError> {
     let (data, keys, region) = (&config.node.data, &config.node.keys, &config.node.region);
     if Record::read(keys)?.is_some() {
-        let own = Identity::open(keys)?.cluster();
-        if own == token.cluster() {
-            return Ok(());
+        let identity = Identity::open(keys)?;
+        let (own, group) = (identity.cluster(), GroupId::of(identity.replica()));
+        if own != token.cluster() {
+            return Err(ClusterError::OtherCluster { keys: keys.clone(), own, token: token.cluster() });
         }
-        return Err(ClusterError::OtherCluster { keys: keys.clone(), own, token: token.cluster() });
+        // A restored node may still be given the token of another group that it was restored with.
+        if group != token.group() {
+            tracing::warn!(%group, "the join token is for group {}, and is ignored: a node cannot change its group", token.group());
+        }
+        return Ok(());
+    }
+    if token.group() != GroupId::ROOT && config.node.engine != node::Engine::Dace {
+        return Err(ClusterError::GroupEngine);
     }
     if data.join("cluster").exists() {
         return Err(ClusterError::DataNotEmpty(data.clone()));
@@ -31,7 +40,9 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     let mesh = config.mesh.advertise.clone().or_else(|| config.mesh.listen.and_then(reachable));
     // After a failed disk, the token names this node's own address, where nothing responds yet.
     let token = &mesh.as_deref().map_or_else(|| token.clone(), |own| token.without_address(own));
-    let introduction = Bytes::from(Introduction { key, region: region.clone(), mesh }.to_text());
+    let introduction =
+        Introduction { key, region: region.clone(), mesh, cluster_version: catalog::LOGIC_VERSION, restores: None };
+    let introduction = Bytes::from(introduction.to_text());
     let name = name.map_or_else(|| name_in(region), str::to_owned);
     let joined = identity::join(token, &name, introduction, &Clock::system()).await?;
     let welcome = Welcome::parse(&joined.welcome).map_err(ClusterError::Welcome)?;
@@ -43,8 +54,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     crate::root_key::expect_credentials(keys)?;
     let requests_membership = token.role() == Role::Member || welcome.replaces_member;
     // Written last: what is there is complete.
-    Record { requests_membership, ..Record::new(Some(region.clone()), welcome.nodes) }.write(keys)?;
-    tracing::info!(cluster = %identity.cluster(), replica = %identity.replica(), name, at = %joined.address, "joined");
+    Record { requests_membership, origin: welcome.origin, ..Record::new(Some(region.clone()), welcome.nodes) }.write(keys)?;
+    tracing::info!(cluster = %identity.cluster(), replica = %identity.replica(), group = %token.group(), name, at = %joined.address, "joined");
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use api::mesh::{Mesh, PeerLink, RoundTrip};
 use mesh::links::identity::{Authority, Identity};
 use mesh::links::{Config, Endpoint, Events, PeerStatus};
+use node::groups::GroupLinks;
 use node::{GroupConfig, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -24,7 +25,7 @@ use super::succession::Downtime;
 use super::threads::MeshThreads;
 use super::{ClusterError, now_s, qkd_policies, rotation, topology};
 use crate::config::ServerConfig;
-use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
+use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected, GroupPools};
 
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
 pub(crate) struct Links {
@@ -42,6 +43,8 @@ pub(crate) struct Links {
     /// The connections of gateways, until the node serves them.
     accepted: Option<mpsc::Receiver<mesh::links::gateway::Accepted>>,
     gateways: Connected,
+    /// The connections to other groups, once the node runs.
+    groups: Option<Arc<GroupPools>>,
     /// Delivers the mesh's events to the node, and follows the directory.
     tasks: JoinSet<()>,
     threads: MeshThreads,
@@ -109,6 +112,7 @@ impl Links {
             heard,
             accepted,
             gateways,
+            groups: None,
             tasks: JoinSet::new(),
             threads,
         }))
@@ -138,6 +142,10 @@ impl Links {
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
             node.on_authority_change(rotation::hook(Arc::downgrade(&self.endpoint), self.keys.clone()));
+            let groups = GroupPools::of_node(node.clone(), self.endpoint.group_dialer());
+            let links: Arc<dyn GroupLinks> = groups.clone();
+            node.connect_groups(Arc::downgrade(&links), self.record.lock().origin.root.clone());
+            self.groups = Some(groups);
             self.tasks.spawn_on(node::peer::links::carry(events, node.peers().clone()), self.threads.handle());
             let directory = Directory {
                 endpoint: Endpoint::clone(&self.endpoint),
@@ -151,7 +159,12 @@ impl Links {
         Ok(())
     }
 
-    /// Starts serving stateless gateways.
+    /// The connections over which requests are forwarded to other groups.
+    pub(crate) fn other_groups(&self) -> Option<frontend::OtherGroups> {
+        self.groups.clone().map(|groups| frontend::OtherGroups(groups))
+    }
+
+    /// Starts serving stateless gateways and the nodes of other groups.
     pub(crate) fn serve_gateways(&mut self, node: Node, requests: frontend::ForwardedRequests) {
         if let Some(accepted) = self.accepted.take() {
             self.tasks.spawn(Acceptor { node, requests, connected: self.gateways.clone() }.run(accepted));
@@ -173,6 +186,7 @@ impl Links {
     /// Tells the peers, and closes.
     pub(crate) async fn close(mut self) {
         self.gateways.confirmed().await;
+        self.groups.iter().for_each(|groups| groups.close());
         self.endpoint.close().await;
         self.tasks.shutdown().await;
     }

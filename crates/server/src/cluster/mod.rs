@@ -8,6 +8,7 @@
 //! | join and gateway tokens | `tokens.rs` |
 //! | the joining node's side of a join | `join.rs` |
 //! | the cluster's side of a join | `admission.rs` |
+//! | a join that starts, restores or belongs to another group | `founding.rs` |
 //! | a join under the name of a failed node | `succession.rs` |
 //! | the messages of a join | `handshake.rs` |
 //! | clones, and addresses of other clusters | `conflicts.rs` |
@@ -23,6 +24,7 @@ mod bootstrap;
 mod conflicts;
 mod directory;
 mod error;
+mod founding;
 mod handshake;
 mod join;
 mod key_server;
@@ -53,7 +55,7 @@ pub(crate) use record::write_privately;
 pub use rescue::{RescueConfig, rescue, stored_group};
 pub use restore::restore;
 pub(crate) use tokens::issuer;
-pub use tokens::{issue_token, issue_token_for, token_document};
+pub use tokens::{issue_group_token, issue_token, issue_token_for, token_document};
 
 /// The default UDP port of the mesh.
 pub const DEFAULT_PORT: u16 = 9700;

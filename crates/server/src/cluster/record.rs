@@ -37,6 +37,33 @@ pub(crate) struct Record {
     pub(crate) requests_membership: bool,
     /// All nodes that are known, this one among them, in rising replica order.
     pub(crate) nodes: Vec<KnownNode>,
+    pub(crate) origin: Origin,
+}
+
+/// What a node of a group other than the root is told when it joins. Empty in the root.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Origin {
+    /// The mesh addresses of the root's members.
+    pub(crate) root: Vec<String>,
+    /// The name of the token of the group's first node. The root has recorded its use, so the group's catalog has not.
+    pub(crate) first_token: Option<[u8; 32]>,
+}
+
+impl Origin {
+    pub(super) fn of(table: &Table) -> Result<Self, FormatError> {
+        let addresses = table.get("root").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+        let address = |value: &Value| value.as_str().filter(|text| is_text(text)).map(str::to_owned);
+        let root = addresses.iter().take(NODES_MAX).map(address).collect::<Option<_>>();
+        let first_token = table.contains_key("first_token").then(|| key_of(table, "first_token")).transpose()?;
+        Ok(Self { root: root.ok_or(FormatError::Text("root"))?, first_token })
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        let addresses: Vec<String> = self.root.iter().map(|address| quoted(address)).collect();
+        let root = (!addresses.is_empty()).then(|| format!("root = [{}]\n", addresses.join(", ")));
+        let first_token = self.first_token.map(|name| format!("first_token = \"{}\"\n", hex::encode(name)));
+        root.into_iter().chain(first_token).collect()
+    }
 }
 
 /// Which nodes are members of the group now, and which were.
@@ -70,7 +97,7 @@ pub(crate) struct KnownNode {
 impl Record {
     /// The record of a node that has not been served yet.
     pub(crate) fn new(region: Option<String>, nodes: Vec<KnownNode>) -> Self {
-        Self { region, served: false, requests_membership: false, nodes }
+        Self { region, served: false, requests_membership: false, nodes, origin: Origin::default() }
     }
 
     /// Reads that of a keys folder; `None` if there is none: the node is of no cluster that has others.
@@ -91,6 +118,7 @@ impl Record {
             served: table.get("served").and_then(Value::as_bool).unwrap_or(false),
             requests_membership: table.get("requests_membership").and_then(Value::as_bool).unwrap_or(false),
             nodes: nodes_of(&table)?,
+            origin: Origin::of(&table)?,
         })
     }
 
@@ -108,6 +136,7 @@ impl Record {
         if self.requests_membership {
             text.push_str("requests_membership = true\n");
         }
+        text.push_str(&self.origin.to_text());
         text.push_str(&nodes_text(&self.nodes));
         write_privately(&path_in(keys), &text)
     }
@@ -199,10 +228,11 @@ pub(super) fn table_of(text: &str) -> Result<Table, FormatError> {
 /// A text that is not too long and has nothing in it that could deceive who reads it.
 pub(super) fn text_of(table: &Table, name: &'static str) -> Result<String, FormatError> {
     let text = table.get(name).and_then(Value::as_str).ok_or(FormatError::Missing(name))?;
-    if text.is_empty() || text.len() > TEXT_LEN_MAX || text.chars().any(|c| c.is_control() || c.is_whitespace()) {
-        return Err(FormatError::Text(name));
-    }
-    Ok(text.to_owned())
+    if is_text(text) { Ok(text.to_owned()) } else { Err(FormatError::Text(name)) }
+}
+
+fn is_text(text: &str) -> bool {
+    (1..=TEXT_LEN_MAX).contains(&text.len()) && !text.chars().any(|c| c.is_control() || c.is_whitespace())
 }
 
 pub(super) fn optional(table: &Table, name: &'static str) -> Result<Option<String>, FormatError> {
@@ -290,7 +320,8 @@ mod tests {
     fn it_is_private_and_reads_back() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Record::read(folder.path()).unwrap(), None);
-        let mut record = Record { requests_membership: true, ..Record::new(None, vec![node(1)]) };
+        let origin = Origin { root: vec!["a.example:1".to_owned(), "[::1]:2".to_owned()], first_token: Some([9; 32]) };
+        let mut record = Record { requests_membership: true, origin, ..Record::new(None, vec![node(1)]) };
         let moved = KnownNode { mesh: Some("moved.example:1".to_owned()), ..node(2) };
         record.update(ReplicaId(1), [node(3), node(2), moved], &Standing::default());
         record.write(folder.path()).unwrap();

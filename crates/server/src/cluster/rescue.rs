@@ -140,6 +140,6 @@ fn fill(
     };
     let nodes = founders.chain([own]).collect();
     // Written last: what is there is complete.
-    Record::new(Some(region.clone()), nodes).write(keys)?;
+    Record { origin: record.origin.clone(), ..Record::new(Some(region.clone()), nodes) }.write(keys)?;
     Ok(made)
 }

@@ -1,43 +1,113 @@
-//! The first node of a cluster that is restored from a backup: its CA, its identity and its `cluster.toml`.
+//! The first node of a cluster or a group that is restored from a backup: its CA, its identity and its `cluster.toml`.
 
+use bytes::Bytes;
 use client::Credentials;
-use mesh::links::Clock;
-use mesh::links::identity::{Authority, check_name};
+use mesh::links::identity::{self, Authority, JoinError, Token, check_name};
+use mesh::links::{Clock, RefusalKind};
+use node::keys::RotatedKeys;
 use node::progress::Report;
 use node::repository::{self, Repository, RepositoryError, Restore, Restored};
 use tokio::runtime::Handle;
-use types::ReplicaId;
 use types::command::Member;
+use types::{GroupId, ReplicaId};
 
-use super::record::{KnownNode, Record};
+use super::handshake::{Introduction, Welcome};
+use super::record::{KnownNode, Origin, Record};
 use super::{ClusterError, rotation};
 use crate::credentials;
 
 /// Creates the data and keys directories of the new node. Blocks, so call it outside the threads of `runtime`.
+///
+/// Without a `token`, the node gets a new CA. With one it takes the CA of the running groups: a group other than the root needs
+/// a token of the root, and the root one of any other group.
 pub fn restore(
     repository: &Repository,
     wanted: &Restore,
+    token: Option<&Token>,
     runtime: &Handle,
     report: Report<'_>,
 ) -> Result<Restored, ClusterError> {
-    // Refuse an invalid name before the download.
+    // Refuse an invalid name or token before the download.
     check_name(&wanted.name).map_err(ClusterError::Name)?;
+    let mut wanted = wanted.clone();
+    if let Some(token) = token {
+        let group = GroupId(runtime.block_on(repository.summary(wanted.backup.as_deref()))?.group);
+        check_token(group, Some(token))?;
+        wanted.replica_above = wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group))?);
+    }
     let (keys, clock) = (&wanted.keys, Clock::system());
-    let prepared = repository::prepare_restore(repository, wanted, runtime, report).map_err(|error| match error {
+    let prepared = repository::prepare_restore(repository, &wanted, runtime, report).map_err(|error| match error {
         RepositoryError::NotEmpty(path) if path == *keys => ClusterError::KeysNotEmpty(path),
         error => error.into(),
     })?;
-    let restored = &prepared.restored;
-    let authority = Authority::init(keys, restored.genesis.cluster, &clock)?;
-    authority.issue_identity(ReplicaId(restored.replica), &wanted.name, &clock)?.save(keys)?;
+    let (restored, replica) = (&prepared.restored, ReplicaId(prepared.restored.replica));
+    check_token(GroupId::of(replica), token)?;
+    let origin = match token {
+        Some(token) => runtime.block_on(take_authority(token, &wanted, replica))?,
+        None => {
+            let authority = Authority::init(keys, restored.genesis.cluster, &clock)?;
+            authority.issue_identity(replica, &wanted.name, &clock)?.save(keys)?;
+            Origin::default()
+        }
+    };
     // After a rotation, the rotated keys determine the CA key.
     rotation::open_identity(keys)?;
     if let Some((access_key, secret)) = &restored.administrator {
         credentials::write(&credentials::path_in(keys), &Credentials::new(access_key, secret.expose()))?;
     }
-    Record::new(Some(wanted.region.clone()), known_nodes(restored)).write(keys)?;
+    Record { origin, ..Record::new(Some(wanted.region.clone()), known_nodes(restored)) }.write(keys)?;
     // Last, so that no node starts with only some of its keys.
     Ok(prepared.finish()?)
+}
+
+/// Only a running group knows whether its token was used before.
+fn check_token(restored: GroupId, token: Option<&Token>) -> Result<(), ClusterError> {
+    match (restored == GroupId::ROOT, token.map(|token| token.group() == GroupId::ROOT)) {
+        (true, Some(true)) => Err(ClusterError::RestoreToken("a running group other than the root")),
+        (false, None | Some(false)) => Err(ClusterError::RestoreToken("the root group")),
+        _ => Ok(()),
+    }
+}
+
+/// The highest replica number that the running groups know of `group`. Asking for a used number leaves the token unspent.
+async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId) -> Result<u32, ClusterError> {
+    let highest = match ask(token, wanted, group.first_replica()).await {
+        Err(JoinError::Refused(refusal)) if refusal.kind == RefusalKind::NumberUsed => refusal.reason.parse().ok(),
+        Err(error) => return Err(error.into()),
+        Ok(_) => None,
+    };
+    let is_inside = |number: &u32| GroupId::of(ReplicaId(*number)) == group;
+    highest.filter(is_inside).ok_or(ClusterError::Welcome(super::FormatError::Missing("replica number")))
+}
+
+/// Spends the token, and stores the certificate, the CA and the rotated keys that it gives.
+async fn take_authority(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<Origin, ClusterError> {
+    let identity::Welcome { mut identity, welcome, .. } = ask(token, wanted, replica).await.map_err(|error| match error {
+        JoinError::Refused(refusal) if refusal.kind == RefusalKind::NumberUsed => {
+            JoinError::Unusable("the group has admitted further nodes meanwhile; stop its old members".to_owned())
+        }
+        error => error,
+    })?;
+    let welcome = Welcome::parse(&welcome).map_err(ClusterError::Welcome)?;
+    if !welcome.rotated_keys.covers(&RotatedKeys::read(&wanted.keys)?) {
+        return Err(ClusterError::NewerKeys);
+    }
+    welcome.rotated_keys.write(&wanted.keys)?;
+    identity.save(&wanted.keys)?;
+    Authority::adopt(&wanted.keys, &welcome.authority_key, &identity)?;
+    Ok(welcome.origin)
+}
+
+async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<identity::Welcome, JoinError> {
+    let introduction = Introduction {
+        // The restored state has the signing key, and the node reports it to the root.
+        key: [0; 32],
+        region: wanted.region.clone(),
+        mesh: Some(wanted.mesh.clone()),
+        cluster_version: catalog::LOGIC_VERSION,
+        restores: Some(replica),
+    };
+    Box::pin(identity::join(token, &wanted.name, Bytes::from(introduction.to_text()), &Clock::system())).await
 }
 
 /// The first members, which identify the group, and the new node. Only the new node has an address.

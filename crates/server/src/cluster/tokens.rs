@@ -8,7 +8,7 @@ use api::cluster::TokenRole;
 use frontend::TokenIssuer;
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Grant, Identity, Role, Token};
-use types::ReplicaId;
+use types::{GroupId, ReplicaId};
 
 use super::ClusterError;
 use super::record::{KnownNode, Record};
@@ -20,18 +20,29 @@ const JOIN_TOKEN_DAYS: u32 = 7;
 
 /// Creates a join token that is valid for `valid_s` seconds. It names `address`, or else this node and up to two others.
 pub fn issue_token(keys: &Path, address: Option<&str>, valid_s: u64) -> Result<Token, ClusterError> {
-    issue(keys, Role::Node, address, valid_s)
+    issue(keys, None, Role::Node, address, valid_s)
 }
 
-/// Creates a token for any role. By default a join token lasts seven days, and a gateway token until it is revoked.
+/// Creates a token for any role, and for this node's group. By default a join token lasts seven days, and a gateway token until it is revoked.
 pub fn issue_token_for(
     keys: &Path,
     role: Role,
     address: Option<&str>,
     days: Option<u32>,
 ) -> Result<Token, ClusterError> {
+    issue_group_token(keys, None, role, address, days)
+}
+
+/// The same for any group. The token names addresses of this node's group, whose nodes send its holder on.
+pub fn issue_group_token(
+    keys: &Path,
+    group: Option<GroupId>,
+    role: Role,
+    address: Option<&str>,
+    days: Option<u32>,
+) -> Result<Token, ClusterError> {
     let days = days.or((role != Role::Gateway).then_some(JOIN_TOKEN_DAYS));
-    issue(keys, role, address, days.map_or(u64::MAX, |days| u64::from(days) * DAY_S))
+    issue(keys, group, role, address, days.map_or(u64::MAX, |days| u64::from(days) * DAY_S))
 }
 
 /// The JSON form of a token, for the command and the route that issue it.
@@ -43,6 +54,7 @@ pub fn token_document(token: &Token) -> api::cluster::Token {
         cluster: token.cluster().to_string(),
         addresses: token.addresses().to_vec(),
         expires_s: Some(token.expires_s()).filter(|expires_s| *expires_s != u64::MAX),
+        group: (token.role() != Role::Gateway).then_some(token.group().0),
     }
 }
 
@@ -55,11 +67,11 @@ pub(crate) fn issuer(keys: PathBuf) -> TokenIssuer {
             TokenRole::Gateway => Role::Gateway,
         };
         let days = request.days.map(|days| u32::from(days.get()));
-        Ok(token_document(&issue_token_for(&keys, role, request.address.as_deref(), days)?))
+        Ok(token_document(&issue_group_token(&keys, request.group.map(GroupId), role, request.address.as_deref(), days)?))
     }))
 }
 
-fn issue(keys: &Path, role: Role, address: Option<&str>, valid_s: u64) -> Result<Token, ClusterError> {
+fn issue(keys: &Path, group: Option<GroupId>, role: Role, address: Option<&str>, valid_s: u64) -> Result<Token, ClusterError> {
     let record = Record::read(keys)?.ok_or_else(|| ClusterError::NotInCluster(keys.to_owned()))?;
     let authority = Authority::open(keys).map_err(ClusterError::NoAuthority)?;
     let own = Identity::open(keys)?.replica();
@@ -70,7 +82,8 @@ fn issue(keys: &Path, role: Role, address: Option<&str>, valid_s: u64) -> Result
     if addresses.is_empty() {
         return Err(ClusterError::NoAddress);
     }
-    Ok(authority.issue_token_for(role, &Grant { addresses, valid_s }, &Clock::system())?)
+    let group = group.unwrap_or_else(|| GroupId::of(own));
+    Ok(authority.issue_group_token(group, role, &Grant { addresses, valid_s }, &Clock::system())?)
 }
 
 /// Where a newcomer may come to: this node first, and then the newest, which are the least likely to have been replaced.

@@ -1,4 +1,4 @@
-//! The member's side: serves the streams of connected gateways, and sends them heartbeats.
+//! The member's side: serves the streams of connected gateways and of nodes of other groups, and sends them heartbeats.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,19 +8,26 @@ use std::time::{Duration, Instant};
 use api::mesh::ConnectedGateway;
 use frontend::ForwardedRequests;
 use mesh::links::RefusalKind;
-use mesh::links::gateway::{Accepted, Pass};
+use mesh::links::gateway::{Accepted, Pass, Stream};
 use node::Node;
 use parking_lot::Mutex;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use types::ReplicaId;
+use types::groups::GROUPS_MAX;
+use types::limits::MEMBERS_MAX;
 
-use super::Heartbeat;
+use super::{Heartbeat, call, groups};
 
 /// Gateways that have proved their token and wait to be served.
 pub(crate) const ACCEPT_QUEUE_MAX: usize = 64;
 /// Gateways that are connected to one member.
 const GATEWAYS_MAX: usize = 1024;
+/// Nodes of other groups that are connected to one member. They have their own limit, so that gateways cannot keep them out.
+const NODES_MAX: usize = 2 * GROUPS_MAX * MEMBERS_MAX;
+/// How long the first byte of a stream may take.
+const MARK_TIMEOUT: Duration = Duration::from_secs(30);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Time that a drained member waits for its gateways to confirm that they know. Gateways before 0.3.0 never confirm, and use the
 /// time to turn to other members.
@@ -62,14 +69,18 @@ impl Acceptor {
     /// Runs until the mesh endpoint closes.
     pub(crate) async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
         let heartbeat = watch::Sender::new(Heartbeat::default());
-        let mut gateways = JoinSet::new();
+        let (mut gateways, mut nodes) = (JoinSet::new(), JoinSet::new());
         let accept = async {
             while let Some(gateway) = accepted.recv().await {
-                while gateways.try_join_next().is_some() {}
-                if gateways.len() >= GATEWAYS_MAX {
-                    gateway.link.close(RefusalKind::Busy, "this member has reached its limit of gateways");
+                let (served, max, kind) = match gateway.pass.node() {
+                    Some(_) => (&mut nodes, NODES_MAX, "nodes of other groups"),
+                    None => (&mut gateways, GATEWAYS_MAX, "gateways"),
+                };
+                while served.try_join_next().is_some() {}
+                if served.len() >= max {
+                    gateway.link.close(RefusalKind::Busy, &format!("this member has reached its limit of {kind}"));
                 } else {
-                    gateways.spawn(self.clone().serve(gateway, heartbeat.subscribe()));
+                    served.spawn(self.clone().serve(gateway, heartbeat.subscribe()));
                 }
             }
         };
@@ -122,7 +133,10 @@ impl Acceptor {
         if let Err((kind, reason)) = self.check(&pass) {
             return link.close(kind, &reason);
         }
-        self.connected.tokens.lock().insert(link.address(), pass.id());
+        let peer = pass.node();
+        if peer.is_none() {
+            self.connected.tokens.lock().insert(link.address(), pass.id());
+        }
         let (mut confirmation, mut control) = tokio::io::split(control);
         let unconfirmed = self.connected.unconfirmed.subscribe();
         let confirm = async {
@@ -145,12 +159,12 @@ impl Acceptor {
                 heartbeat = heartbeats.borrow_and_update().clone();
             }
         };
-        let (mut requests, forwarded) = (JoinSet::new(), self.requests.for_connection());
+        let forwarded = if peer.is_some() { self.requests.for_node_connection() } else { self.requests.for_connection() };
+        let mut requests = JoinSet::new();
         let serve = async {
             while let Ok(stream) = link.accept().await {
                 while requests.try_join_next().is_some() {}
-                let forwarded = forwarded.clone();
-                requests.spawn(async move { forwarded.serve(stream).await });
+                requests.spawn(serve_stream(stream, forwarded.clone(), self.node.clone(), peer));
             }
         };
         tokio::select! {
@@ -163,10 +177,33 @@ impl Acceptor {
 
     fn check(&self, pass: &Pass) -> Result<(), (RefusalKind, String)> {
         pass.check().map_err(|kind| (kind, kind.to_string()))?;
+        if pass.node().is_some() {
+            return Ok(());
+        }
         match self.node.is_gateway_token_revoked(pass.id()) {
             Ok(false) => Ok(()),
             Ok(true) => Err((RefusalKind::TokenUnknown, "the token is revoked".to_owned())),
             Err(error) => Err((RefusalKind::Busy, error.to_string())),
         }
+    }
+}
+
+/// Serves a call, or passes the stream on to the request pipeline. Only a node, `peer`, reaches what groups exchange.
+async fn serve_stream(stream: Stream, forwarded: ForwardedRequests, node: Node, peer: Option<ReplicaId>) {
+    // Reads after the first byte bypass this buffer.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let Ok(Ok(&[mark])) = tokio::time::timeout(MARK_TIMEOUT, stream.fill_buf()).await else { return };
+    if mark != call::MARK {
+        return forwarded.serve(stream).await;
+    }
+    let respond = move |request: bytes::Bytes| async move {
+        match peer {
+            // In a task of its own, so that a change runs to its end when the connection breaks.
+            Some(peer) => tokio::spawn(async move { node.serve_group(peer, &request).await }).await.unwrap_or_default(),
+            None => groups::serve_addresses(&node, &request).await,
+        }
+    };
+    if let Err(error) = Box::pin(call::serve(stream, respond)).await {
+        tracing::debug!(%error, "a call from another group or a gateway broke");
     }
 }

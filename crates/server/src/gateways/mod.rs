@@ -1,13 +1,18 @@
-//! Connects stateless gateways to members (`docs/formats/gateway.md`). The crate `gateway` handles the requests themselves.
+//! Connects stateless gateways to members (`docs/formats/gateway.md`), and nodes to the members of other groups
+//! (`docs/formats/groups-exchange.md`). The crates `gateway` and `frontend` handle the requests themselves.
 
 mod accept;
+mod call;
+mod caller;
 mod connection;
+mod groups;
 mod pool;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 pub(crate) use accept::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
+pub use groups::GroupPools;
 pub use pool::{MemberPool, Rejected};
 
 /// Bytes of a heartbeat.

@@ -1,22 +1,25 @@
-//! The gateway's side: keeps a connection to every member, and picks one for each request.
+//! The dialling side: keeps a connection to every member of one group, and picks one for each request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use gateway::{MemberLink, MemberStatus, Members};
-use mesh::links::gateway::{GatewayLink, LinkError};
+use mesh::links::gateway::LinkError;
+use mesh::links::group::Dialled;
 use mesh::links::identity::Token;
-use mesh::links::{Clock, Refusal, RefusalKind};
+use mesh::links::{Refusal, RefusalKind};
 use mesh::routing::Transport;
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use types::limits::MEMBERS_MAX;
+use types::{GroupId, ReplicaId};
 
+use super::caller::Caller;
 use super::connection::Connection;
 use super::{DRAINED_ACK, Heartbeat};
 
@@ -31,9 +34,18 @@ const NEAR_MARGIN: Duration = Duration::from_millis(5);
 #[error("the cluster refused the gateway token: {0}")]
 pub struct Rejected(pub Refusal);
 
-/// The connections of a gateway.
+/// The connections of a gateway, or of a node of another group, to the members of one group.
 pub struct MemberPool {
-    token: Token,
+    caller: Caller,
+    /// For the pool of a gateway's token, the group of the first member that responds.
+    group: OnceLock<GroupId>,
+    /// The addresses that are dialled while no member is ready.
+    seeds: Mutex<Vec<String>>,
+    /// Whether this is the pool of a gateway's token. The gateway is useless without it, so its failures are warnings.
+    is_home: bool,
+    is_retired: AtomicBool,
+    /// Why the last connection failed or ended.
+    trouble: Mutex<Option<String>>,
     links: Mutex<BTreeMap<SocketAddr, (Arc<Connection>, Heartbeat)>>,
     /// The members' addresses, from the last heartbeat of a ready member.
     directory: Mutex<Vec<String>>,
@@ -46,13 +58,75 @@ impl MemberPool {
     /// A pool without connections. [`MemberPool::run`] makes them.
     #[must_use]
     pub fn new(token: Token) -> Arc<Self> {
-        Arc::new(Self {
-            token,
+        let seeds = Mutex::new(token.addresses().to_vec());
+        Arc::new(Self { seeds, is_home: true, ..Self::empty(Caller::Gateway(token), OnceLock::new()) })
+    }
+
+    /// A pool that dials once it has [seeds](MemberPool::set_seeds).
+    pub(super) fn of_group(caller: Caller, group: GroupId) -> Arc<Self> {
+        Arc::new(Self::empty(caller, OnceLock::from(group)))
+    }
+
+    fn empty(caller: Caller, group: OnceLock<GroupId>) -> Self {
+        Self {
+            caller,
+            group,
+            seeds: Mutex::default(),
+            is_home: false,
+            is_retired: AtomicBool::new(false),
+            trouble: Mutex::default(),
             links: Mutex::default(),
             directory: Mutex::default(),
             directory_changed: Notify::new(),
             is_ready: watch::Sender::new(false),
             turn: AtomicUsize::new(0),
+        }
+    }
+
+    pub(super) fn group(&self) -> Option<GroupId> {
+        self.group.get().copied()
+    }
+
+    pub(super) fn token(&self) -> Option<&Token> {
+        match &self.caller {
+            Caller::Gateway(token) => Some(token),
+            Caller::Node { .. } => None,
+        }
+    }
+
+    pub(super) fn set_seeds(&self, addresses: &[String]) {
+        let mut seeds = self.seeds.lock();
+        if *seeds != addresses {
+            *seeds = addresses.to_vec();
+            self.directory_changed.notify_one();
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        *self.is_ready.borrow()
+    }
+
+    /// Why there is no connection.
+    pub(super) fn trouble(&self) -> String {
+        self.trouble.lock().clone().unwrap_or_else(|| "no member responds".to_owned())
+    }
+
+    /// Takes the connections out of use. Each closes with its last stream.
+    pub(super) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
+        std::mem::take(&mut *self.links.lock()).values().for_each(|(connection, _)| connection.set_replaced());
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
+    }
+
+    /// A member outside `tried`. One that refuses clients is the last choice, since it may only be waiting for the caller.
+    pub(super) fn choose_for_call(&self, tried: &[u32]) -> Option<Arc<Connection>> {
+        self.pick(tried).or_else(|| {
+            let links = self.links.lock();
+            let untried = links.values().find(|(_, heartbeat)| !tried.contains(&heartbeat.replica));
+            untried.map(|(connection, _)| Arc::clone(connection))
         })
     }
 
@@ -70,7 +144,7 @@ impl MemberPool {
             running.retain(|_, task| !task.is_finished());
             let mut names = self.directory.lock().clone();
             if !*self.is_ready.borrow() {
-                names.extend_from_slice(self.token.addresses());
+                names.extend_from_slice(&self.seeds.lock());
             }
             for name in names {
                 running.entry(name.clone()).or_insert_with(|| tasks.spawn(Arc::clone(self).connect(name)));
@@ -90,10 +164,11 @@ impl MemberPool {
         }
     }
 
-    /// Tells the members that this gateway is gone.
+    /// Tells the members that this gateway or node is gone.
     pub fn close(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
         for (connection, _) in std::mem::take(&mut *self.links.lock()).values() {
-            connection.link.close(RefusalKind::Closing, "the gateway is stopping");
+            connection.link.close(RefusalKind::Closing, "the caller is stopping");
         }
     }
 
@@ -125,19 +200,23 @@ impl MemberPool {
         if self.links.lock().contains_key(&address) {
             return None;
         }
-        let clock = Clock::system();
-        let (mut link, mut control) = match GatewayLink::dial(&self.token, address, &clock).await {
+        let Dialled { mut link, mut control, mut trust } = match self.caller.dial(address).await {
             Ok(connected) => connected,
             Err(error) => return Some(error),
         };
         let mut is_first = true;
         loop {
             if link.transport() == Transport::Tcp {
-                tracing::warn!(member = %address, "UDP to a member does not pass; the gateway uses TCP");
+                tracing::warn!(member = %address, "UDP to a member does not pass; the connection uses TCP");
             }
             let mut current = None;
             let listen = async {
                 while let Ok(heartbeat) = Heartbeat::read(&mut control).await {
+                    // Another group's node may have taken over the address.
+                    let group = GroupId::of(ReplicaId(heartbeat.replica));
+                    if *self.group.get_or_init(|| group) != group {
+                        break;
+                    }
                     let connection = current.get_or_insert_with(|| Arc::new(Connection::new(link.clone(), &heartbeat)));
                     if heartbeat.drained && !connection.is_drained() {
                         connection.set_drained();
@@ -145,7 +224,7 @@ impl MemberPool {
                         let _ = control.write_all(&[DRAINED_ACK]).await;
                     }
                     let mut links = self.links.lock();
-                    if std::mem::take(&mut is_first) && links.contains_key(&address) {
+                    if self.is_retired() || (std::mem::take(&mut is_first) && links.contains_key(&address)) {
                         return None;
                     }
                     if heartbeat.ready && *self.directory.lock() != heartbeat.members {
@@ -158,14 +237,14 @@ impl MemberPool {
                 Some(())
             };
             // The old link closes by itself when its last request has ended.
-            (link, control) = tokio::select! {
-                replacement = link.replacement(&self.token, &clock) => replacement,
+            Dialled { link, control, trust } = tokio::select! {
+                replacement = self.caller.replacement(&link, trust) => replacement,
                 ended = listen => break ended?,
             };
             if let Some(replaced) = current {
                 replaced.set_replaced();
             }
-            tracing::info!(member = %address, transport = link.transport().name(), "changed the transport to a member");
+            tracing::info!(member = %address, transport = link.transport().name(), "replaced the connection to a member");
         }
         if !is_first {
             let mut links = self.links.lock();
@@ -179,11 +258,24 @@ impl MemberPool {
     }
 
     fn log(&self, member: &str, error: &dyn std::fmt::Display) {
-        if *self.is_ready.borrow() {
+        *self.trouble.lock() = Some(format!("{member}: {error}"));
+        if self.is_ready() || !self.is_home {
             tracing::debug!(member, %error, "no connection to a member");
         } else {
             tracing::warn!(member, %error, "no connection to any member; check that UDP or TCP reaches the mesh port");
         }
+    }
+
+    /// One of [`MemberPool::nearest`]. A gateway takes them in turn. A node keeps to one, which makes its batches larger;
+    /// its number spreads the nodes of a group over the members.
+    fn pick(&self, tried: &[u32]) -> Option<Arc<Connection>> {
+        let mut nearest = self.nearest(tried);
+        let turn = match &self.caller {
+            Caller::Gateway(_) => self.turn.fetch_add(1, Ordering::Relaxed),
+            Caller::Node { own, .. } => own.0 as usize,
+        };
+        let index = turn.checked_rem(nearest.len())?;
+        Some(nearest.swap_remove(index))
     }
 
     /// The ready members outside `tried` that are about as near as the nearest of them.
@@ -203,9 +295,7 @@ fn is_permanent(kind: RefusalKind) -> bool {
 
 impl Members for MemberPool {
     fn choose(&self, tried: &[u32]) -> Option<Arc<dyn MemberLink>> {
-        let mut nearest = self.nearest(tried);
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(nearest.len())?;
-        Some(nearest.swap_remove(turn))
+        Some(self.pick(tried)?)
     }
 
     fn status(&self) -> Vec<MemberStatus> {

@@ -48,9 +48,15 @@ pub(super) struct Told {
 }
 
 impl Told {
-    /// What still holds after a restore from the backup with this copy. The requests that were waiting have failed.
-    pub(super) fn after_restore(&self) -> Self {
-        Self { acknowledged: self.acknowledged.clone(), ..Self::default() }
+    /// What still holds after a restore from a backup. The requests that were waiting have failed. A revocation that an earlier
+    /// restore took back is not in force again until the groups have copied it, even if this backup has it.
+    pub(super) fn after_restore(&self, backup: &Self) -> Self {
+        let in_both = self.acknowledged.iter().filter_map(|now| {
+            let then =
+                backup.acknowledged.iter().filter(|then| then.right == now.right).map(|then| then.serial).max()?;
+            Some(Revocation { serial: then.min(now.serial), ..*now })
+        });
+        Self { acknowledged: in_both.collect(), ..Self::default() }
     }
 
     pub(super) fn is_waiting(&self) -> bool {

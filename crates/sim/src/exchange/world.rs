@@ -161,7 +161,7 @@ impl World {
         self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
         if group == GroupId::ROOT {
             self.log.count("root restored");
-            self.clients.told = told.after_restore();
+            self.clients.told = self.clients.told.after_restore(told);
             // The manual asks to stop two kinds of nodes. The backup may predate the restore of a group, so the new root cannot
             // dismiss that group's old members. And an old root that may still raise its term cannot be told from the new one.
             let is_harmless = GROUPS[1..].iter().all(|group| !self.sites.root().group_row(*group).outbox.may_outbid);

@@ -10,7 +10,7 @@ use super::{Finding, Tree};
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 28] = [
+const LAYERS: [&str; 29] = [
     "api",
     "repository",
     "offline",
@@ -22,6 +22,7 @@ const LAYERS: [&str; 28] = [
     "group::handle",
     "group::watch",
     "group::write",
+    "group::cluster",
     "group::read",
     "group::autopilot",
     "group::inbox",

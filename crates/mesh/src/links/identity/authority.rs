@@ -6,14 +6,14 @@ use std::path::Path;
 use aws_lc_rs::hmac;
 use rustls_pki_types::CertificateDer;
 use types::limits::MESH_ADDRESSES_MAX;
-use types::{ClusterId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId};
 use zeroize::Zeroizing;
 
 use super::certificate::{self, Member};
 use super::keypair::{Key, PublicKey};
 use super::names::Subject;
 use super::node::Identity;
-use super::token::{Role, Ticket, Token, check_address, gateway_proof_key, proof_key};
+use super::token::{Role, Ticket, Token, check_address, gateway_proof_key, group_proof_key, proof_key};
 use super::{Grant, IdentityError, files};
 use crate::links::clock::Clock;
 use crate::links::refusal::RefusalKind;
@@ -137,18 +137,37 @@ impl Authority {
         self.issue_token_for(Role::Node, grant, clock)
     }
 
-    /// Makes a token with the given role.
+    /// Makes a token of the root group with the given role.
     ///
     /// # Errors
     /// When an address is unusable.
     pub fn issue_token_for(&self, role: Role, grant: &Grant, clock: &Clock) -> Result<Token, IdentityError> {
+        self.issue_group_token(GroupId::ROOT, role, grant, clock)
+    }
+
+    /// Makes a token that admits a node to `group`, and to no other. A gateway token is good in all groups.
+    ///
+    /// # Errors
+    /// When an address is unusable.
+    pub fn issue_group_token(
+        &self,
+        group: GroupId,
+        role: Role,
+        grant: &Grant,
+        clock: &Clock,
+    ) -> Result<Token, IdentityError> {
         if !(1..=MESH_ADDRESSES_MAX).contains(&grant.addresses.len()) {
             return Err(IdentityError::Unusable(format!("a join token has 1 to {MESH_ADDRESSES_MAX} addresses")));
         }
         grant.addresses.iter().try_for_each(|address| check_address(address))?;
-        let key = if role == Role::Gateway { gateway_proof_key(self.key.seed()) } else { self.proofs.clone() };
-        let ticket = Ticket::issue(&key, self.cluster, clock.now_s().saturating_add(grant.valid_s));
-        Ok(Token { cluster: self.cluster, pin: self.pin(), ticket, role, addresses: grant.addresses.clone() })
+        let (cluster, expires_s) = (self.cluster, clock.now_s().saturating_add(grant.valid_s));
+        let group = if role == Role::Gateway { GroupId::ROOT } else { group };
+        let ticket = match role {
+            Role::Gateway => Ticket::issue(&gateway_proof_key(self.key.seed()), cluster, expires_s),
+            Role::Node | Role::Member if group == GroupId::ROOT => Ticket::issue(&self.proofs, cluster, expires_s),
+            _ => Ticket::issue_for_group(&group_proof_key(self.key.seed()), cluster, (group, role), expires_s),
+        };
+        Ok(Token { cluster, pin: self.pin(), ticket, role, group, addresses: grant.addresses.clone() })
     }
 
     /// Gives an identity without a token: for the first node of a cluster, which made the authority.
@@ -180,24 +199,28 @@ impl Authority {
         self.sign(member.key, member.replica, &member.name, now_s)
     }
 
-    /// Whether who shows this ticket may ask to be let in: gives its name, and when it expires.
+    /// Whether who shows this ticket may ask to be let in: gives the group that it was issued for.
     pub(in crate::links) fn know(
         &self,
         ticket: &Ticket,
         name: &str,
         now_s: u64,
-    ) -> Result<([u8; 32], u64), (RefusalKind, String)> {
+    ) -> Result<GroupId, (RefusalKind, String)> {
         let refuse = |kind: RefusalKind| Err((kind, kind.to_string()));
         if !super::names::is_name(name) {
             return Err((RefusalKind::Other, format!("`{name}` cannot be a node's name")));
         }
-        if !ticket.is_of(&self.proofs, self.cluster) {
-            return refuse(RefusalKind::TokenUnknown);
-        }
+        let granted = if ticket.is_of(&self.proofs, self.cluster) {
+            Some(GroupId::ROOT)
+        } else {
+            let is_proved = ticket.is_of(&group_proof_key(self.key.seed()), self.cluster);
+            ticket.group_and_role().filter(|_| is_proved).map(|(group, _)| group)
+        };
+        let Some(granted) = granted else { return refuse(RefusalKind::TokenUnknown) };
         if now_s > ticket.expires_s() {
             return refuse(RefusalKind::TokenExpired);
         }
-        Ok((ticket.name(), ticket.expires_s()))
+        Ok(granted)
     }
 
     /// Checks the ticket of a gateway.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use rustls_pki_types::CertificateDer;
-use types::limits::{MESH_CERTIFICATE_LEN_MAX, MESH_WELCOME_LEN_MAX};
+use types::limits::{MESH_ADDRESSES_MAX, MESH_CERTIFICATE_LEN_MAX, MESH_WELCOME_LEN_MAX};
 use zeroize::Zeroizing;
 
 use super::keypair::{Key, PublicKey};
@@ -31,6 +31,8 @@ const CLOSE_WAIT: Duration = Duration::from_secs(1);
 const BUSY_WAIT: Duration = Duration::from_secs(20);
 /// Between two such questions.
 const BUSY_PAUSE: Duration = Duration::from_millis(250);
+/// A node of another group may send a newcomer to the root, and the root to the token's group.
+const REDIRECTS_MAX: usize = 2;
 
 /// What a newcomer asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +136,7 @@ pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock)
     let newcomer = Newcomer { token, name, introduction, clock, key: Key::generate() };
     let begun = tokio::time::Instant::now();
     loop {
-        match newcomer.try_addresses().await {
+        match newcomer.try_group().await {
             Ok((answer, address)) => return newcomer.accept(answer, address),
             Err(JoinError::Refused(refused)) if refused.kind == RefusalKind::Busy && begun.elapsed() < BUSY_WAIT => {
                 tracing::info!(reason = refused.reason, "the cluster cannot admit this node yet; trying again");
@@ -155,10 +157,31 @@ struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    async fn try_addresses(&self) -> Result<(JoinAnswer, SocketAddr), JoinError> {
+    /// Tries the token's addresses, and then those of the token's group if a node of another group names them.
+    async fn try_group(&self) -> Result<(JoinAnswer, SocketAddr), JoinError> {
+        let (mut addresses, mut redirects) = (self.token.addresses.clone(), 0);
+        let tried = loop {
+            match self.try_addresses(&addresses).await {
+                Err(JoinError::Refused(Refusal { kind: RefusalKind::Elsewhere, reason, .. })) => {
+                    addresses = reason.split_whitespace().take(MESH_ADDRESSES_MAX).map(str::to_owned).collect();
+                    redirects += 1;
+                    if redirects > REDIRECTS_MAX {
+                        break reason;
+                    }
+                }
+                Err(JoinError::Unreachable(tried)) if redirects > 0 => break tried,
+                answered => return answered,
+            }
+        };
+        // The group's first node may have been admitted a moment ago, and still be starting.
+        let reason = format!("no member of group {} responds ({tried})", self.token.group);
+        Err(JoinError::Refused(Refusal::ours(RefusalKind::Busy, reason)))
+    }
+
+    async fn try_addresses(&self, addresses: &[String]) -> Result<(JoinAnswer, SocketAddr), JoinError> {
         let mut troubles = Vec::new();
         let mut refusal = None;
-        for address in &self.token.addresses {
+        for address in addresses {
             let resolved = match tokio::net::lookup_host(address).await {
                 Ok(resolved) => resolved.collect(),
                 Err(error) => {
@@ -169,7 +192,7 @@ impl Newcomer<'_> {
             for resolved in resolved {
                 match Box::pin(self.ask(resolved)).await {
                     Ok(admitted) => return Ok(admitted),
-                    Err(Trouble::Refused(refused)) if refused.is_final() => {
+                    Err(Trouble::Refused(refused)) if refused.is_final() || refused.kind == RefusalKind::Elsewhere => {
                         return Err(JoinError::Refused(refused));
                     }
                     // Who cannot let anybody in says nothing about why another did not.

@@ -1,7 +1,7 @@
 //! What a certificate says of a node: its cluster, its replica id and its name, as DNS names of the private domain
 //! `entangle.internal`. `docs/formats/mesh.md`, certificates.
 
-use types::{ClusterId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId};
 
 /// The domain of all names; `.internal` is reserved for private use (ICANN, 2024).
 const DOMAIN: &str = ".entangle.internal";
@@ -11,6 +11,11 @@ const NAME_LEN_MAX: usize = 63;
 /// The DNS name of a replica: what it is dialled as.
 pub(in crate::links) fn replica_name(cluster: ClusterId, replica: ReplicaId) -> String {
     format!("r{replica}.{cluster}{DOMAIN}")
+}
+
+/// What any node of a group is dialled as by the nodes of other groups. No certificate has this name.
+pub(super) fn group_name(cluster: ClusterId, group: GroupId) -> String {
+    format!("g{group}.{cluster}{DOMAIN}")
 }
 
 /// The inverse of [`replica_name`].

@@ -12,7 +12,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, PeerIncompatible, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
-use types::ClusterId;
+use types::{ClusterId, GroupId};
 use webpki::KeyUsage;
 
 use super::certificate::{self, CertificateFault, Member};
@@ -27,6 +27,8 @@ pub(in crate::links) const MESH_PROTOCOL: &[u8] = b"entangle-mesh";
 pub(in crate::links) const JOIN_PROTOCOL: &[u8] = b"entangle-join";
 /// The protocol between a gateway and a member.
 pub(in crate::links) const GATEWAY_PROTOCOL: &[u8] = b"entangle-gateway/1";
+/// The protocol between nodes of different groups.
+pub(in crate::links) const GROUP_PROTOCOL: &[u8] = b"entangle-group/1";
 
 /// The only key exchange: X25519 and ML-KEM-768 together (draft-ietf-tls-ecdhe-mlkem). What is recorded today cannot be
 /// opened by a quantum computer of tomorrow.
@@ -58,7 +60,7 @@ pub(in crate::links) fn server(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
         .with_single_cert(identity.chain(), identity.key())?;
-    config.alpn_protocols = vec![MESH_PROTOCOL.to_vec(), JOIN_PROTOCOL.to_vec(), GATEWAY_PROTOCOL.to_vec()];
+    config.alpn_protocols = [MESH_PROTOCOL, JOIN_PROTOCOL, GATEWAY_PROTOCOL, GROUP_PROTOCOL].map(<[u8]>::to_vec).into();
     // a resumed session would skip the look at the certificate
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -82,6 +84,17 @@ pub(in crate::links) fn listener(
 pub(in crate::links) fn client(identity: &Identity, clock: &Clock) -> Result<QuicClientConfig, TlsError> {
     let verifier = Arc::new(MemberVerifier::new(identity, clock, false)?);
     client_with(verifier, (identity.chain(), identity.key()), MESH_PROTOCOL)
+}
+
+/// For nodes: dials any node of another group. Returns the server name too.
+pub(in crate::links) fn group_client(
+    identity: &Identity,
+    group: GroupId,
+    clock: &Clock,
+) -> Result<(QuicClientConfig, String), TlsError> {
+    let verifier = Arc::new(MemberVerifier::new(identity, clock, false)?);
+    let config = client_with(verifier, (identity.chain(), identity.key()), GROUP_PROTOCOL)?;
+    Ok((config, names::group_name(identity.cluster(), group)))
 }
 
 /// For newcomers: dials a member of the token's cluster, known by the pin.
@@ -209,7 +222,9 @@ impl ServerCertVerifier for MemberVerifier {
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let member = self.judge(end_entity, KeyUsage::server_auth())?;
-        let is_dialled = server_name.to_str() == names::replica_name(member.cluster, member.replica);
+        let dialled = server_name.to_str();
+        let is_dialled = dialled == names::replica_name(member.cluster, member.replica)
+            || dialled == names::group_name(member.cluster, GroupId::of(member.replica));
         if is_dialled {
             Ok(ServerCertVerified::assertion())
         } else {

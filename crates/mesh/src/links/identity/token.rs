@@ -7,8 +7,8 @@ use core::str::FromStr;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use sha2::{Digest as _, Sha256};
-use types::ClusterId;
 use types::limits::{MESH_ADDRESSES_MAX, TEXT_LEN_MAX};
+use types::{ClusterId, GroupId};
 use zeroize::Zeroizing;
 
 use super::IdentityError;
@@ -22,6 +22,13 @@ const VERSION: u8 = 2;
 const VERSION_MEMBER: u8 = 3;
 /// The version of a token with the role [`Role::Gateway`]. Its fields are the same.
 const VERSION_GATEWAY: u8 = 4;
+/// The version of a token whose ticket names a group and a role. Its fields are the same.
+const VERSION_GROUP: u8 = 5;
+/// The roles that such a ticket can name, by their numbers.
+const GROUP_ROLES: [Role; 2] = [Role::Node, Role::Member];
+/// Put before the authority's seed to make the key that proves such tickets. With a key of their own, they admit no node
+/// to the root group, not even at a build that knows no groups.
+const GROUP_KEY_DOMAIN: &[u8] = b"entangle/group-token-key/v1\n";
 /// Put before the authority's seed to make the key that proves gateway tokens. With a key of their own, they admit no node.
 const GATEWAY_KEY_DOMAIN: &[u8] = b"entangle/gateway-token-key/v1\n";
 /// Put before the bytes to make the checksum.
@@ -63,6 +70,25 @@ impl Ticket {
         Self::with_nonce(authority, cluster, random(), expires_s)
     }
 
+    /// A ticket whose nonce begins with a group and a role, so that the proof covers them.
+    pub(super) fn issue_for_group(
+        authority: &hmac::Key,
+        cluster: ClusterId,
+        (group, role): (GroupId, Role),
+        expires_s: u64,
+    ) -> Self {
+        let mut nonce: [u8; 16] = random();
+        nonce[..4].copy_from_slice(&group.0.to_be_bytes());
+        nonce[4] = GROUP_ROLES.iter().position(|known| *known == role).map_or(u8::MAX, |number| number as u8);
+        Self::with_nonce(authority, cluster, nonce, expires_s)
+    }
+
+    /// What a ticket from [`Ticket::issue_for_group`] names.
+    pub(super) fn group_and_role(&self) -> Option<(GroupId, Role)> {
+        let group = GroupId(u32::from_be_bytes(*self.0.first_chunk()?));
+        Some((group, *GROUP_ROLES.get(usize::from(self.0[4]))?))
+    }
+
     fn with_nonce(authority: &hmac::Key, cluster: ClusterId, nonce: [u8; 16], expires_s: u64) -> Self {
         let mut bytes = Zeroizing::new([0; Self::LEN]);
         bytes[..16].copy_from_slice(&nonce);
@@ -80,7 +106,7 @@ impl Ticket {
         &self.0
     }
 
-    pub(super) fn expires_s(&self) -> u64 {
+    pub(in crate::links) fn expires_s(&self) -> u64 {
         let mut bytes = [0; 8];
         bytes.copy_from_slice(&self.0[16..Self::PROOF_AT]);
         u64::from_be_bytes(bytes)
@@ -98,7 +124,7 @@ impl Ticket {
     }
 
     /// By which its use is remembered: who reads that cannot use it.
-    pub(super) fn name(&self) -> [u8; 32] {
+    pub(in crate::links) fn name(&self) -> [u8; 32] {
         Sha256::new().chain_update(NAME_DOMAIN).chain_update(self.0.as_slice()).finalize().into()
     }
 }
@@ -121,6 +147,12 @@ pub(super) fn gateway_proof_key(seed: &[u8; 32]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &key)
 }
 
+/// The key that proves tickets which name a group.
+pub(super) fn group_proof_key(seed: &[u8; 32]) -> hmac::Key {
+    let key = Sha256::new().chain_update(GROUP_KEY_DOMAIN).chain_update(seed).finalize();
+    hmac::Key::new(hmac::HMAC_SHA256, &key)
+}
+
 fn proof(key: &hmac::Key, cluster: ClusterId, content: &[u8]) -> Zeroizing<[u8; 16]> {
     let mut context = hmac::Context::with_key(key);
     [PROOF_DOMAIN, &cluster.0, content].into_iter().for_each(|part| context.update(part));
@@ -137,6 +169,7 @@ pub struct Token {
     pub(super) pin: [u8; 32],
     pub(in crate::links) ticket: Ticket,
     pub(super) role: Role,
+    pub(super) group: GroupId,
     pub(super) addresses: Vec<String>,
 }
 
@@ -167,6 +200,12 @@ impl Token {
         self.role
     }
 
+    /// The group that the token admits a node to. A gateway token is good in all groups, and names the root.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
     /// The ID by which a gateway token is revoked. It is no secret.
     #[must_use]
     pub fn id(&self) -> u64 {
@@ -194,9 +233,10 @@ impl Token {
 
     fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let version = match self.role {
-            Role::Node => VERSION,
-            Role::Member => VERSION_MEMBER,
+            Role::Node if self.group == GroupId::ROOT => VERSION,
+            Role::Member if self.group == GroupId::ROOT => VERSION_MEMBER,
             Role::Gateway => VERSION_GATEWAY,
+            Role::Node | Role::Member => VERSION_GROUP,
         };
         let mut bytes = Zeroizing::new(vec![version]);
         bytes.extend_from_slice(&self.cluster.0);
@@ -219,16 +259,18 @@ impl Token {
             return Err(TokenError::Damaged);
         }
         let role = match version {
-            VERSION => Role::Node,
-            VERSION_MEMBER => Role::Member,
-            VERSION_GATEWAY => Role::Gateway,
+            VERSION => Some(Role::Node),
+            VERSION_MEMBER => Some(Role::Member),
+            VERSION_GATEWAY => Some(Role::Gateway),
+            VERSION_GROUP => None,
             _ => return Err(TokenError::Version(version)),
         };
         fields(content, role).ok_or(TokenError::Damaged)
     }
 }
 
-fn fields(content: &[u8], role: Role) -> Option<Token> {
+/// Without a `role`, the ticket names the role and the group.
+fn fields(content: &[u8], role: Option<Role>) -> Option<Token> {
     let (_, rest) = content.split_first()?;
     let (cluster, rest) = rest.split_first_chunk::<16>()?;
     let (pin, rest) = rest.split_first_chunk::<32>()?;
@@ -241,11 +283,14 @@ fn fields(content: &[u8], role: Role) -> Option<Token> {
         addresses.push(String::from_utf8(address.to_vec()).ok()?);
         rest = after;
     }
-    (rest.is_empty() && (1..=MESH_ADDRESSES_MAX).contains(&addresses.len())).then(|| Token {
+    let ticket = Ticket(Zeroizing::new(*ticket));
+    let (group, role) = role.map(|role| (GroupId::ROOT, role)).or_else(|| ticket.group_and_role())?;
+    (rest.is_empty() && (1..=MESH_ADDRESSES_MAX).contains(&addresses.len())).then_some(Token {
         cluster: ClusterId(*cluster),
         pin: *pin,
-        ticket: Ticket(Zeroizing::new(*ticket)),
+        ticket,
         role,
+        group,
         addresses,
     })
 }
@@ -326,6 +371,7 @@ pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u
         pin,
         ticket: ticket.clone(),
         role: Role::Node,
+        group: GroupId::ROOT,
         addresses: vec!["tokyo.example:7001".to_owned()],
     };
     let name = ticket.name();

@@ -46,6 +46,9 @@ const LONE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Opens the folder, recovers and runs.
 pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<(Arc<Group>, Arc<Engine>), StartError> {
+    if config.group.as_ref().is_some_and(|group| group.group() != types::GroupId::ROOT) {
+        return Err(StartError::Core("a group other than the root requires `--engine dace`".to_owned()));
+    }
     let (mut folder, _) = DataFolder::open_of_any(&config.data, true)?;
     let folders = EpochFolders::new(folder.root());
     let is_others = folders.has_first()? || !folders.list()?.is_empty() || folders.over()? > Epoch(0);
@@ -62,7 +65,7 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     folder.state_folder().remove_others().map_err(io)?;
     let ledger_disk = open_disk(folder.ledger())?;
     let state_options = Stagger::of_node(&config).state_options(config.state_cache_len);
-    let stored = open_stored(ledger_disk, &folder.state(), state_options, config.ledger)?;
+    let stored = open_stored(types::GroupId::ROOT, ledger_disk, &folder.state(), state_options, config.ledger)?;
     let Stored { state, log, overlay, sealer } = stored;
     if unused && sealer.cut() > types::Timestamp::ZERO {
         return Err(StartError::Journal(
@@ -134,7 +137,7 @@ fn run(
     preferred: Option<ReplicaId>,
 ) -> Result<Arc<Engine>, StartError> {
     let head = sealer.head();
-    let signed = sign_first(group, kept_head([&journal].into_iter()), &sealer, Some(&mut journal))?;
+    let signed = sign_first(group, kept_head(types::GroupId::ROOT, [&journal].into_iter()), &sealer, Some(&mut journal))?;
     let (sealing, messages) = mpsc::channel();
     let proposals = Arc::new(Proposals::new(group.identity.replica, restored.incarnation));
     let may_vote = !restored.has_voted() || restored.is_lone(group.identity.replica);

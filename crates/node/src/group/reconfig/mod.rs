@@ -165,7 +165,7 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     // A group of one may hold what older builds do not know: it executes whatever its build has.
     let logic = if present.members == [group.identity.replica] { catalog::LOGIC_VERSION } else { present.logic };
     let (newest, silent) = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
-    next.logic = newest;
+    next.logic = limit_by_groups(group, newest, logic, change == Change::Upgrade)?;
     if change == Change::Upgrade && next.logic == present.logic {
         return Err(ChangeError::Upgraded(present.logic));
     }
@@ -291,6 +291,20 @@ async fn logic_of(
         newest = newest.min(has);
     }
     Ok((newest.max(present), silent))
+}
+
+/// The root keeps its `present` cluster version until every other group has the `newest`.
+fn limit_by_groups(group: &Group, newest: u32, present: u32, is_upgrade: bool) -> Result<u32, ChangeError> {
+    if newest == present || !group.cluster.is_root() {
+        return Ok(newest);
+    }
+    let below = group.state.read_shared(|rows| catalog::groups::groups_below(rows, newest))?;
+    let names: Vec<String> = below.into_iter().map(|row| row.profile.name).collect();
+    match names[..] {
+        [] => Ok(newest),
+        _ if is_upgrade => Err(ChangeError::GroupsOutdated { groups: names.join(", "), needed: newest }),
+        _ => Ok(present),
+    }
 }
 
 /// Waits until a node is suspected.

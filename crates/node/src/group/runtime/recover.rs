@@ -13,12 +13,12 @@ use store::state::{FjallOptions, FjallState};
 use types::command::Genesis;
 use types::journal::RecordHeader;
 use types::sign::Signer as _;
-use types::{CommandId, Epoch};
+use types::{CommandId, Epoch, GroupId};
 
 use super::journals;
 use crate::config::GroupConfig;
 use crate::error::StartError;
-use crate::group::identity::{FIRST_LOGIC, GROUP, first, genesis};
+use crate::group::identity::{FIRST_LOGIC, first, genesis};
 use crate::group::state::stored_membership;
 use crate::host::clock;
 use crate::host::epochs::EpochFolders;
@@ -84,6 +84,7 @@ pub(crate) struct Stored {
 
 /// Opens the stored state and the log, and brings the log to where the state stands.
 pub(crate) fn open_stored(
+    group: GroupId,
     log: Arc<dyn Disk>,
     state: &Path,
     options: FjallOptions,
@@ -93,7 +94,7 @@ pub(crate) fn open_stored(
     let log = LogFiles::open(log)?;
     let log = Arc::new(log);
     let overlay = Arc::new(Overlay::default());
-    let sealer = Sealer::resume(GROUP, state.clone(), log.clone(), overlay.clone(), ledger)?;
+    let sealer = Sealer::resume(group, state.clone(), log.clone(), overlay.clone(), ledger)?;
     Ok(Stored { state, log, overlay, sealer })
 }
 
@@ -124,20 +125,20 @@ pub(crate) fn recover(
         journals.insert(membership.epoch, (membership, journal));
     }
     let state_options = Stagger::of(group.replica).state_options(cache_len);
-    let Stored { state, log, overlay, sealer } = open_stored(ledger_disk, &state, state_options, ledger)?;
+    let Stored { state, log, overlay, sealer } = open_stored(group.group(), ledger_disk, &state, state_options, ledger)?;
     let cut = sealer.cut();
     let stored = stored_membership(state.as_ref()).map_err(|error| StartError::State(error.to_string()))?;
     let stored = stored.or_else(|| (is_founder || cut > types::Timestamp::ZERO).then(|| first.clone()));
     let named = |(membership, journal): &(Membership, Journal)| EpochJournal {
         membership: membership.clone(),
-        base: journal.base(GROUP).map(|base| base.bytes.to_vec()),
+        base: journal.base(group.group()).map(|base| base.bytes.to_vec()),
     };
     let remains = Remains {
         stored: stored.map(|membership| dace::Stored { cut, membership }),
         journals: journals.values().map(named).collect(),
         over,
     };
-    let consensus = dace::Replica::new(GROUP, group.replica, remains, Arc::new(set_up))
+    let consensus = dace::Replica::new(group.group(), group.replica, remains, Arc::new(set_up))
         .map_err(|error| StartError::Core(error.to_string()))?;
     let membership = consensus.newest().cloned().unwrap_or(first);
     if membership.logic > catalog::LOGIC_VERSION {
@@ -247,7 +248,7 @@ impl Recovered {
         let journal = |error: &dyn core::fmt::Display| StartError::Journal(error.to_string());
         let readers: Vec<_> = self.journals.iter().map(|(epoch, (_, journal))| (*epoch, journal.reader())).collect();
         for (epoch, reader) in readers {
-            for replayed in reader.replay(GROUP) {
+            for replayed in reader.replay(self.group.group()) {
                 let restored = match replayed.map_err(|error| journal(&error))? {
                     Replayed::Said(record) => self.replica.restore_record(epoch, from_stored(record)),
                     Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
@@ -318,7 +319,7 @@ impl Recovered {
 
     /// The head that was made durable last, before it was signed.
     pub(crate) fn kept_head(&self) -> Option<Head> {
-        kept_head(self.journals.values().map(|(_, journal)| journal))
+        kept_head(self.group.group(), self.journals.values().map(|(_, journal)| journal))
     }
 
     /// Does what the replica wants done, here and now, until it wants nothing.
@@ -385,7 +386,7 @@ impl Recovered {
         let Some((epoch, said)) = said else { return Ok(false) };
         let position = said.last().expect("at least one record was said").header.position;
         let incarnation = self.replica.core_of(epoch).map(|core| core.status().incarnation).unwrap_or_default();
-        let batch = store::journal::Batch { group: GROUP, incarnation, records: &said };
+        let batch = store::journal::Batch { group: self.group.group(), incarnation, records: &said };
         let Some((_, journal)) = self.journals.get_mut(&epoch) else { return Ok(false) };
         journal.append(&[batch], &[])?;
         self.replica.handle_durable(clock::now(), epoch, position);
@@ -402,8 +403,8 @@ pub(crate) fn kept_command(bytes: &bytes::Bytes) -> Option<dace::Kept> {
 }
 
 /// The head that was made durable last, before it was signed, in whichever journal.
-pub(crate) fn kept_head<'a>(journals: impl Iterator<Item = &'a Journal>) -> Option<Head> {
-    let heads = journals.filter_map(|journal| Head::from_bytes(&journal.kept(GROUP, KeptKind::TREE_HEAD)?));
+pub(crate) fn kept_head<'a>(group: GroupId, journals: impl Iterator<Item = &'a Journal>) -> Option<Head> {
+    let heads = journals.filter_map(|journal| Head::from_bytes(&journal.kept(group, KeptKind::TREE_HEAD)?));
     heads.max_by_key(|head| head.size)
 }
 

@@ -10,7 +10,7 @@ use store::journal::{Journal, JournalOptions, Kept, KeptKind};
 use store::state::FjallState;
 use store::vault::Vault;
 use types::sign::Signer as _;
-use types::{Epoch, Incarnation};
+use types::{Epoch, GroupId, Incarnation};
 
 use super::batch::Batcher;
 use super::following::Followers;
@@ -21,10 +21,10 @@ use super::sealing::Sealing;
 use super::threads::spawn_thread;
 use super::transport::Transport;
 use super::waiting::Waiting;
-use crate::config::NodeConfig;
+use crate::config::{GroupConfig, NodeConfig};
 use crate::error::StartError;
 use crate::group::handle::{Group, Opened};
-use crate::group::identity::{FIRST_LOGIC, GROUP, alone, cluster_id, first};
+use crate::group::identity::{FIRST_LOGIC, alone, cluster_id, first};
 use crate::host::epochs::{EpochFolders, FIRST};
 use crate::host::folder::DataFolder;
 use crate::host::keys::{Keys, random};
@@ -35,7 +35,8 @@ use crate::replica::seal::{Head, Sealer};
 
 /// Opens the data directory, recovers, and starts the loop and the sealer.
 pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
-    let (mut folder, _) = DataFolder::open(&config.data, true)?;
+    let own = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
+    let mut folder = DataFolder::open_for(&config.data, own)?;
     let folders = EpochFolders::new(folder.root());
     folders.tidy()?;
     let (later, over) = (folders.list()?, folders.over()?);
@@ -153,7 +154,7 @@ pub(crate) fn sign_first(
     }
     if let Some(newest) = newest.filter(|_| signed != Some(head)) {
         let bytes = bytes::Bytes::copy_from_slice(&head.to_bytes());
-        let kept = Kept { group: GROUP, kind: KeptKind::TREE_HEAD, bytes };
+        let kept = Kept { group: group.identity.group, kind: KeptKind::TREE_HEAD, bytes };
         newest.append(&[], &[kept])?;
     }
     group.sign(&[head]).map_err(|error| StartError::Ledger(error.to_string()))?;
@@ -183,7 +184,7 @@ fn spawn(
         signed
     };
     let has_it = |journal: &Journal| {
-        let kept = journal.kept(GROUP, KeptKind::TREE_HEAD).and_then(|bytes| Head::from_bytes(&bytes));
+        let kept = journal.kept(group.identity.group, KeptKind::TREE_HEAD).and_then(|bytes| Head::from_bytes(&bytes));
         kept.is_some() && kept == newest
     };
     let has_head = recovered.iter().rfind(|(_, (_, journal))| has_it(journal)).map(|(epoch, _)| *epoch);

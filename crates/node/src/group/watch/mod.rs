@@ -163,6 +163,14 @@ impl Watchers {
         self.open(&self.target_permits, ("", ""), from).await
     }
 
+    /// The end of the ledger, where a watch from now would begin.
+    pub(crate) async fn end(&self) -> Result<Cursor, WriteError> {
+        if !self.host.config.ledger {
+            return Ok(Cursor::default());
+        }
+        self.sealed().await.map(|Position { index, timestamp }| Cursor { index, timestamp })
+    }
+
     async fn open(
         self: &Arc<Self>,
         permits: &Arc<Semaphore>,

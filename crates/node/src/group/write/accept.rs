@@ -2,6 +2,7 @@
 
 use tokio::sync::oneshot;
 use types::command::{AccessVersion, RequestToken};
+use types::groups::GroupOp;
 use types::history::Change;
 use types::transaction::Operation;
 use types::{Command, Op};
@@ -55,6 +56,8 @@ fn frees_space(op: &Op) -> bool {
         Op::ChangeIdentity(_) => true,
         // So that a node with a larger disk can become a member, and the full one can leave.
         Op::PutNode(_) | Op::AdmitNode(_) | Op::Operate(_) => true,
+        // A group with a full disk must still learn of revocations and deletions.
+        Op::Group(op) => !matches!(**op, GroupOp::Add { .. } | GroupOp::PutLocation { .. }),
         Op::ConfigureBucket(configure) => configure.change.is_about_access(),
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
         Op::History(history) => matches!(

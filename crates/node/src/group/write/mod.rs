@@ -1,6 +1,7 @@
 //! The write path, one file per step:
 //!
 //! ```text
+//! groups    with several groups: refuse keys that belong elsewhere; send settings and identities to the root
 //! accept    check readiness, free space and limits; encode the command, unless it may join a batch
 //! propose   pass the command to the loop (forward: to the key range's preferred coordinator)
 //! commit    wait until it is decided, durable at its quorum and executed
@@ -15,6 +16,7 @@ pub(crate) mod accept;
 pub(crate) mod ack;
 mod commit;
 mod forward;
+mod groups;
 mod propose;
 mod settle;
 
@@ -28,6 +30,7 @@ use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
 use crate::error::WriteError;
 use crate::group::autopilot::{count_write, is_timed};
+use crate::group::cluster::Cluster;
 use crate::group::identity::Identity;
 use crate::group::inbox::Inbox;
 use crate::group::ledger::Ledger;
@@ -56,6 +59,7 @@ pub(crate) struct Writes {
     pub(super) inbox: Arc<Inbox>,
     pub(super) leased: Arc<Leases>,
     pub(super) observer: Arc<Observer>,
+    pub(super) cluster: Arc<Cluster>,
 }
 
 impl Writes {
@@ -67,6 +71,17 @@ impl Writes {
 
     /// A request is large, and each future in the call chain would hold a copy of it.
     async fn write_boxed(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+        if catalog::groups::is_root_only(&request.op) {
+            return Box::pin(self.write_at_root(request)).await;
+        }
+        if self.cluster.has_groups() && self.holds_keys(&request.op).is_err() {
+            Box::pin(self.holds_keys_now(&request.op)).await?;
+        }
+        self.write_here(request).await
+    }
+
+    /// Writes to this group.
+    async fn write_here(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         let (wait, began) = (request.wait, Instant::now());
         self.readiness.check_soon().await?;
         let accepted = self.accept(*request)?;

@@ -106,6 +106,13 @@ impl RotatedKeys {
         self
     }
 
+    /// Whether these include every secret that `other` has used.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        let mut used = other.0.iter().filter(|(_, stage)| *stage != RotationStage::Prepared);
+        used.all(|(secret, _)| self.0.iter().any(|(known, _)| known == secret))
+    }
+
     /// The CA keys that follow from them.
     #[must_use]
     pub fn authority(&self) -> AuthorityKeys {

@@ -8,15 +8,16 @@ use std::time::Duration;
 use aws_lc_rs::agreement::{self, PrivateKey, UnparsedPublicKey, X25519};
 use aws_lc_rs::signature::{self, ED25519};
 use minicbor::{Decode, Encode};
-use types::ReplicaId;
 use types::sign::Signer;
 use types::state::ReadError;
+use types::{GroupId, ReplicaId};
 use zeroize::Zeroizing;
 
 use super::REQUEST_TIMEOUT;
 use crate::group::handle::Group;
 use crate::host::keys::RotatedKeys;
 use crate::host::keys::rotation::{Seed, commitment};
+use crate::net::groups::Call;
 use crate::net::requests::{Request, SecretRequest, ask_peer};
 
 /// How often the members are asked. The proposer stores the secret at about the time at which the others learn of it.
@@ -34,18 +35,25 @@ pub(crate) struct WrappedSecret {
     masked: [u8; 32],
 }
 
-/// Asks the members for the secret that has this commitment.
+/// Asks the members, and outside the root also the root, for the secret that has this commitment.
 pub(super) async fn fetch(group: &Group, wanted: [u8; 32]) -> Option<Seed> {
     let (private, request) = request(group.host.keys.node.as_ref(), wanted)?;
-    let request = Request::RotationSecret(request);
+    let (call, request) = (Call::RotationSecret(request.clone()), Request::RotationSecret(request));
+    let unwrap = |wrapped: WrappedSecret| {
+        mask(&private, &wrapped.public, &wrapped.masked).filter(|secret| commitment(secret) == wanted)
+    };
     for _ in 0..ROUNDS {
         let members = group.members.current();
         for link in members.members.iter().filter_map(|member| group.links.link_to(*member)).collect::<Vec<_>>() {
             let response = ask_peer::<Option<WrappedSecret>>(link.as_ref(), &request, 256, REQUEST_TIMEOUT).await;
-            let secret = response.ok().flatten().and_then(|wrapped| mask(&private, &wrapped.public, &wrapped.masked));
-            if let Some(secret) = secret.filter(|secret| commitment(secret) == wanted) {
+            if let Some(secret) = response.ok().flatten().and_then(unwrap) {
                 return Some(secret);
             }
+        }
+        if !group.cluster.is_root()
+            && let Some(secret) = group.cluster.call(GroupId::ROOT, &call, REQUEST_TIMEOUT).await.ok().and_then(unwrap)
+        {
+            return Some(secret);
         }
         tokio::time::sleep(ROUND_PAUSE).await;
     }
@@ -64,8 +72,17 @@ pub(crate) fn serve(
     let nodes = group.members.nodes()?;
     let mut known = nodes.iter().map(|row| &row.node.member).chain(&group.identity.genesis.members);
     let Some(member) = known.find(|member| member.replica == peer) else { return Ok(None) };
+    wrap_stored(group, &member.key, request)
+}
+
+/// The secret for the holder of `signing_key`, if that key has signed the request and the secret is stored here.
+pub(super) fn wrap_stored(
+    group: &Group,
+    signing_key: &[u8; 32],
+    request: &SecretRequest,
+) -> Result<Option<WrappedSecret>, ReadError> {
     let keys = RotatedKeys::read(&group.host.config.keys).map_err(|error| ReadError(error.to_string()))?;
-    Ok(keys.secret(&request.commitment).and_then(|secret| wrap(&secret, &member.key, request)))
+    Ok(keys.secret(&request.commitment).and_then(|secret| wrap(&secret, signing_key, request)))
 }
 
 fn request(signer: &dyn Signer, commitment: [u8; 32]) -> Option<(PrivateKey, SecretRequest)> {

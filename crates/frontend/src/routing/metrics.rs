@@ -1,0 +1,45 @@
+//! Counts the requests that this node has sent to other groups.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use gateway::Delivery;
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use types::GroupId;
+
+/// The counts by group and result. A cluster of one group has none, and does not export the metric.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ForwardedCounts(Arc<Mutex<BTreeMap<(GroupId, &'static str), u64>>>);
+
+impl ForwardedCounts {
+    pub(super) fn add(&self, group: GroupId, delivery: &Delivery) {
+        let result = match delivery {
+            Delivery::Served(_) => "served",
+            Delivery::Misrouted(_) => "rerouted",
+            Delivery::Unreachable => "unreachable",
+            Delivery::Failed(_) => "unknown",
+        };
+        *self.0.lock().entry((group, result)).or_default() += 1;
+    }
+}
+
+impl Collector for ForwardedCounts {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let counts = self.0.lock().clone();
+        if counts.is_empty() {
+            return Ok(());
+        }
+        let help = "Requests sent to other groups";
+        let mut family = encoder.encode_descriptor("group_forwarded_requests", help, None, MetricType::Counter)?;
+        for ((group, result), count) in counts {
+            let labels = [("group", group.to_string()), ("result", result.to_owned())];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}

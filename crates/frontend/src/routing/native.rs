@@ -1,0 +1,122 @@
+//! Which group serves a native route. A route that is not named here is served by the group that gets the request.
+
+use http::Method;
+use http::request::Parts;
+use node::Node;
+use percent_encoding::percent_decode_str;
+use s3s::{S3Result, s3_error};
+use s3wire::groups::{GROUP_HEADER, INTERNAL_PREFIX, MEMBER_HEADER, no_such_group};
+use s3wire::names::is_bucket_name;
+use s3wire::request::Query;
+use types::{GroupId, OrderKey};
+
+use super::need::{Need, Peek, Plan};
+
+pub(super) const PREFIX: &str = "/_entangle/v1/";
+
+pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> S3Result<Plan> {
+    let path = head.uri.path();
+    let route = path.strip_prefix(PREFIX).unwrap_or_default();
+    let plan = match path.strip_prefix(INTERNAL_PREFIX) {
+        Some("source") if is_trusted => object(query.get("bucket"), query.get("key")).into(),
+        _ => by_route(&head.method, route, query),
+    };
+    // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
+    if !head.headers.contains_key(GROUP_HEADER) || route == "txn" {
+        return Ok(plan);
+    }
+    named(node, head, plan.need.bucket().filter(|_| route != "log").map(str::to_owned))
+}
+
+/// The plan for a request with the header `x-entangle-group`.
+pub(super) fn named(node: &Node, head: &Parts, bucket: Option<String>) -> S3Result<Plan> {
+    let name = head.headers.get(GROUP_HEADER).and_then(|name| name.to_str().ok()).unwrap_or_default();
+    // A number needs no map, which a new group may not have yet.
+    let group = match name.parse() {
+        Ok(number) => GroupId(number),
+        Err(_) => node.map().find_group(name).ok_or_else(no_such_group)?.id,
+    };
+    let member = head.headers.get(MEMBER_HEADER).map(|member| {
+        let number = member.to_str().ok().and_then(|number| number.parse().ok());
+        number.ok_or_else(|| s3_error!(InvalidArgument, "x-entangle-member must be a replica number."))
+    });
+    let member = member.transpose()?;
+    if group == node.group_id() && member.is_some_and(|member| member != node.replica().0) {
+        return Err(s3_error!(
+            ServiceUnavailable,
+            "The named member is another node of this group; send the request to it."
+        ));
+    }
+    Ok(Plan { member, ..Need::Named { group, bucket }.into() })
+}
+
+fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
+    let (name, rest) = route.split_once('/').unwrap_or((route, ""));
+    let (first, second) = rest.split_once('/').unwrap_or((rest, ""));
+    let decode = |text| percent_decode_str(text).decode_utf8_lossy();
+    let in_path = decode(first);
+    let need = match (name, method.is_safe()) {
+        ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "founding", _)
+        | ("groups" | "locations" | "targets", false) => Need::Root,
+        ("tokens", _) if method == Method::DELETE => Need::Root,
+        ("txn", false) => return Need::Here.peeking(Peek::Transaction),
+        ("access-check", false) => return Need::Root.peeking(Peek::AccessCheck),
+        ("erasures", false) => return Need::Here.peeking(Peek::Erasure),
+        ("proof" | "place" | "erasures", true) => {
+            let group = OrderKey::from_hex(rest).and_then(OrderKey::group);
+            group.map_or(Need::Here, |group| Need::Named { group, bucket: None })
+        }
+        ("receipt", _) => object(Some(&in_path), Some(query.get("key").unwrap_or(&decode(second)))),
+        // Without a key, the request asks about a change of the bucket.
+        ("outcome", _) if query.get("key").is_none_or(str::is_empty) => Need::Root,
+        ("outcome", _) => object(query.get("bucket"), query.get("key")),
+        ("watch" | "log", _) => bucket(query.get("bucket")),
+        ("imports", false) if second.is_empty() => return bucket(Some(&in_path)).peeking(Peek::Import),
+        ("imports" | "snapshots", _) => bucket(Some(&in_path)),
+        _ => Need::Here,
+    };
+    need.into()
+}
+
+fn bucket(name: Option<&str>) -> Need {
+    name.filter(|name| is_bucket_name(name)).map_or(Need::Here, |name| Need::Bucket(name.to_owned()))
+}
+
+pub(super) fn object(name: Option<&str>, key: Option<&str>) -> Need {
+    match bucket(name) {
+        Need::Bucket(bucket) => Need::Object(bucket, key.unwrap_or_default().to_owned()),
+        need => need,
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use types::CommandId;
+
+    use super::*;
+
+    #[test]
+    fn routes_go_to_the_root_to_an_owner_or_nowhere() {
+        let id = CommandId { replica: GroupId(3).first_replica(), ..CommandId::default() };
+        let proof = format!("proof/{}", OrderKey { id, ..OrderKey::default() }.to_hex());
+        let object = || Need::Object("bkt".to_owned(), "a b".to_owned());
+        for (method, target, expected) in [
+            (Method::GET, "status", Need::Here),
+            (Method::GET, "groups", Need::Here),
+            (Method::POST, "groups/eu/resync", Need::Root),
+            (Method::DELETE, "keys/app", Need::Root),
+            (Method::POST, "tokens", Need::Here),
+            (Method::DELETE, "tokens/1", Need::Root),
+            (Method::GET, proof.as_str(), Need::Named { group: GroupId(3), bucket: None }),
+            (Method::GET, "receipt/bkt/a%20b", object()),
+            (Method::GET, "receipt/bkt?key=a+b", object()),
+            (Method::GET, "outcome?bucket=bkt&key=a+b&id=1", object()),
+            (Method::POST, "snapshots/bkt/diff", Need::Bucket("bkt".to_owned())),
+            (Method::GET, "log", Need::Here),
+        ] {
+            let uri: http::Uri = format!("/{target}").parse().unwrap();
+            assert_eq!(by_route(&method, &uri.path()[1..], &Query::of(&uri)).need, expected, "{method} {target}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! In the root: waits until other groups have confirmed a change, or have finished a task.
+
+use std::time::Duration;
+
+use catalog::groups::{self, TaskStatus};
+use tokio::time::{Instant, timeout};
+use types::groups::Profile;
+use types::state::ReadError;
+use types::{GroupId, Op, OrderKey};
+
+use super::Cluster;
+use crate::error::WriteError;
+
+/// How long a change waits for the other groups. It covers the failure of a member at either end.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// A change that only grants something does not wait for a group whose outbox has an entry of this age.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+/// Time between two checks while nothing changes.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// Waits for the groups that copy what `op` is about. The local state must have the operation.
+    pub(crate) async fn await_groups(&self, op: &Op) -> Result<(), WriteError> {
+        let Some(wait) = self.state.read_shared(|rows| groups::awaited(rows, op)).map_err(unknown)? else {
+            return Ok(());
+        };
+        let missing = || -> Result<Vec<Profile>, ReadError> {
+            let mut missing = self.state.read_shared(|rows| groups::unconfirmed(rows, &wait))?;
+            if !wait.is_required {
+                missing.retain(|profile| self.lag(profile.group).ok().flatten().is_none_or(|lag| lag < UNREACHABLE_AFTER));
+            }
+            Ok(missing)
+        };
+        let missing = self.wait_until(missing, Vec::is_empty).await?;
+        if missing.is_empty() || !wait.is_required { Ok(()) } else { Err(unconfirmed(missing)) }
+    }
+
+    /// The status of a task once it has ended, or the time is over.
+    pub(crate) async fn await_task(&self, task: OrderKey) -> Result<TaskStatus, WriteError> {
+        let status = || self.state.read_shared(|rows| groups::task(rows, task));
+        self.wait_until(status, |status| !matches!(status, TaskStatus::Waiting(_))).await
+    }
+
+    /// The age of the oldest change that a group has not confirmed.
+    pub(crate) fn lag(&self, group: GroupId) -> Result<Option<Duration>, ReadError> {
+        let oldest = self.state.read_shared(|rows| groups::oldest_pending(rows, group))?;
+        Ok(oldest.map(|oldest| Duration::from_nanos(self.host.cluster_clock.now().0.saturating_sub(oldest.0))))
+    }
+
+    /// Reads until `is_done` accepts the result or the time is over, and returns the last result.
+    async fn wait_until<T>(
+        &self,
+        read: impl Fn() -> Result<T, ReadError>,
+        is_done: impl Fn(&T) -> bool,
+    ) -> Result<T, WriteError> {
+        let deadline = Instant::now() + CONFIRM_TIMEOUT.min(self.host.config.write_timeout);
+        loop {
+            let seen = self.state.overlay.shared_generation();
+            let found = read().map_err(unknown)?;
+            if is_done(&found) || Instant::now() >= deadline || self.host.running().is_err() {
+                return Ok(found);
+            }
+            let _ = timeout(CHECK_INTERVAL, self.state.overlay.shared_changed(seen)).await;
+        }
+    }
+}
+
+/// The error that names the groups whose confirmation is missing.
+pub(crate) fn unconfirmed(groups: Vec<Profile>) -> WriteError {
+    WriteError::Unconfirmed { groups: groups.into_iter().map(|profile| (profile.group, profile.name)).collect() }
+}
+
+/// The command is committed by now, so the error must not promise that nothing was done.
+fn unknown(error: ReadError) -> WriteError {
+    WriteError::Failed(error.0)
+}

@@ -1,0 +1,99 @@
+//! Whether the cluster has other groups, and whether this group's copy of the root's rows may be used. Every request asks, so
+//! neither takes a lock or reads a row.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use catalog::groups;
+
+use crate::error::WriteError;
+use crate::group::state::StateStore;
+use crate::host::clock;
+
+/// In [`Standing::cached`] until the rows were read.
+const UNKNOWN: u64 = u64::MAX;
+
+pub(crate) struct Standing {
+    state: Arc<StateStore>,
+    pub(super) is_root: bool,
+    age_max: Option<Duration>,
+    /// The generation of the shared rows, and in the lowest bit what [`Standing::flag`] found under it.
+    cached: AtomicU64,
+    /// When this node is last known to have had all of the root's changes, by the monotonic clock; 0 for never.
+    current_ns: AtomicU64,
+    is_dismissed: AtomicBool,
+}
+
+impl Standing {
+    pub(super) fn new(state: Arc<StateStore>, is_root: bool, age_max: Option<Duration>) -> Self {
+        let (cached, current_ns) = (AtomicU64::new(UNKNOWN), AtomicU64::new(0));
+        Self { state, is_root, age_max, cached, current_ns, is_dismissed: AtomicBool::new(false) }
+    }
+
+    pub(super) fn has_groups(&self) -> bool {
+        !self.is_root || self.flag()
+    }
+
+    /// Fails if clients must be refused, because keys and rules here may be out of date.
+    pub(crate) fn check(&self) -> Result<(), WriteError> {
+        if self.is_root {
+            return Ok(());
+        }
+        if self.is_dismissed.load(Ordering::Relaxed) {
+            let reason = "its group was removed from the cluster, replaced by a restore, or is unknown to a restored root";
+            return Err(WriteError::NotReady(reason.to_owned()));
+        }
+        if self.flag() {
+            return Err(stale());
+        }
+        match self.age_max.filter(|max| self.age().is_none_or(|age| age > *max)) {
+            Some(max) => Err(WriteError::NotReady(format!(
+                "it has had no contact with the root group within {} s (--root-max-age)",
+                max.as_secs()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// How long ago this node is last known to have had all of the root's changes.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let current_ns = self.current_ns.load(Ordering::Relaxed);
+        (current_ns > 0).then(|| Duration::from_nanos(clock::now().mono_ns.saturating_sub(current_ns)))
+    }
+
+    /// Records that the local state had everything that the root had acknowledged at `mono_ns`.
+    pub(crate) fn set_current(&self, mono_ns: u64) {
+        self.current_ns.fetch_max(mono_ns.max(1), Ordering::Relaxed);
+    }
+
+    /// Returns whether that is news.
+    pub(crate) fn set_dismissed(&self, is_dismissed: bool) -> bool {
+        self.is_dismissed.swap(is_dismissed, Ordering::Relaxed) != is_dismissed
+    }
+
+    /// In the root, whether groups are in use. Elsewhere, whether the copy is stale. A row that cannot be read counts as
+    /// yes, which causes more checks in the root and refusals elsewhere.
+    fn flag(&self) -> bool {
+        let generation = self.state.overlay.shared_generation();
+        let cached = self.cached.load(Ordering::Acquire);
+        if cached >> 1 == generation.number() {
+            return cached & 1 == 1;
+        }
+        let found = self.state.read(|rows| {
+            if self.is_root {
+                return groups::is_enabled(rows);
+            }
+            Ok(groups::standing(rows)?.is_none_or(|row| row.is_stale))
+        });
+        let Ok(flag) = found else { return true };
+        if generation.is_settled() && self.state.overlay.shared_generation() == generation {
+            self.cached.store((generation.number() << 1) | u64::from(flag), Ordering::Release);
+        }
+        flag
+    }
+}
+
+pub(super) fn stale() -> WriteError {
+    WriteError::NotReady("its group has not yet copied keys and bucket settings from the root group".to_owned())
+}

@@ -1,0 +1,41 @@
+//! In the root: tells each group who the root's members are. A group learns that from its polls too, unless all the members
+//! that it knows are gone, as after a restore of the root.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use catalog::groups;
+use futures::future::join_all;
+use types::GroupId;
+use types::groups::{GroupInfo, GroupState, Term};
+
+use crate::group::cluster::CALL_TIMEOUT;
+use crate::group::handle::Group;
+use crate::net::groups::Call;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(group: &Group) {
+    let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !group.members.is_first_alive() || group.readiness.check().is_err() {
+            continue;
+        }
+        let Some(root) = group.cluster.map().group(GroupId::ROOT).cloned() else { continue };
+        let rows = group.state.read_shared(|rows| groups::groups(rows)).unwrap_or_default();
+        let mut calls = Vec::new();
+        for row in rows.iter().filter(|row| matches!(row.state, GroupState::Forming | GroupState::Complete)) {
+            let (to, news) = (row.profile.group, (root.clone(), row.outbox.term));
+            if to != GroupId::ROOT && told.get(&to) != Some(&news) {
+                calls.push(announce(group, to, news));
+            }
+        }
+        told.extend(join_all(calls).await.into_iter().flatten());
+    }
+}
+
+async fn announce(group: &Group, to: GroupId, news: (GroupInfo, Term)) -> Option<(GroupId, (GroupInfo, Term))> {
+    let call = Call::Announce(Box::new(news.0.clone()), news.1);
+    group.cluster.call::<()>(to, &call, CALL_TIMEOUT).await.ok().map(|()| (to, news))
+}

@@ -1,0 +1,262 @@
+//! Outside the root: every node polls the root, for the map and to learn whether its copy of the root's rows is current.
+//!
+//! One member *drives*: the root records its reports and sends it deliveries, which it proposes. That is the first live member, and
+//! also any member that finds its group behind for a while, since the first may be cut off from the root. Two drivers do no
+//! harm: a delivery applies only to the position that it was made for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::groups::{self, exchange};
+use tokio::time::{Instant, sleep, timeout};
+use types::groups::{Founding, GroupInfo, GroupRefusal, Item, Reply, Report, Subject};
+use types::notify::Cursor;
+use types::state::ReadError;
+use types::{GroupId, Outcome, Refusal};
+
+use crate::error::WriteError;
+use crate::group::cluster::CALL_TIMEOUT;
+use crate::group::handle::Group;
+use crate::host::clock;
+use crate::host::lifetime::blocking;
+use crate::net::groups::{Call, Failure, Poll};
+use crate::net::requests::{Request, ask_peer};
+
+/// How long the root holds a poll while it has nothing to tell.
+const HOLD: Duration = Duration::from_secs(5);
+/// A member drives when its group has been behind for this long.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(2);
+/// The pause after a failure, and while another member is expected to catch up.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The pause while only an operator can help.
+const BLOCKED_DELAY: Duration = Duration::from_secs(2);
+/// The pause after a new map, for each bucket in it. It limits what a run of new buckets costs the root.
+const DELAY_PER_BUCKET: Duration = Duration::from_micros(100);
+/// Time between two checks of whether a held poll is out of date.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Failures are logged, and peers are asked where the root is, once they have lasted this long.
+const TROUBLE_AFTER: Duration = Duration::from_secs(3);
+const SAVE_INTERVAL: Duration = Duration::from_millis(250);
+/// Bytes of the root's entry in the map.
+const ROOT_LEN_MAX: usize = 64 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("the root group cannot be reached: {0}")]
+    Call(#[from] Failure),
+    #[error("this group is ahead of the root that responds, which a restored root has probably replaced")]
+    Superseded,
+    #[error("the root group has cluster version {0}; run `entangle cluster upgrade` for this group")]
+    Outdated(u32),
+    #[error("the root group does not accept this node as the restored group: {0:?}")]
+    NotFounder(Refusal),
+    #[error("a delivery from the root group was refused: {0:?}")]
+    Refused(Refusal),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+struct Follower<'a> {
+    group: &'a Group,
+    /// Whether the last poll found nothing to do. The next may then be held.
+    is_settled: bool,
+    behind_since: Option<Instant>,
+    has_sent_founding: bool,
+}
+
+pub(super) async fn run(group: &Group) {
+    let mut follower = Follower { group, is_settled: false, behind_since: None, has_sent_founding: false };
+    let (mut failing_since, mut has_warned) = (None, false);
+    loop {
+        match Box::pin(follower.round()).await {
+            Ok(pause) => {
+                if std::mem::take(&mut has_warned) {
+                    tracing::info!("this node follows the root group again");
+                }
+                failing_since = None;
+                sleep(pause).await;
+            }
+            Err(error) => {
+                follower.is_settled = false;
+                let is_lasting = failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER;
+                if is_lasting && !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(%error, "changes of keys and bucket settings do not reach this node; trying again");
+                }
+                if is_lasting && matches!(error, FollowError::Call(_) | FollowError::Superseded) {
+                    ask_peers_for_root(group).await;
+                }
+                sleep(if is_lasting && !matches!(error, FollowError::Call(_)) { BLOCKED_DELAY } else { RETRY_DELAY }).await;
+            }
+        }
+    }
+}
+
+impl Follower<'_> {
+    /// Polls once, applies the response, and returns the pause before the next round.
+    async fn round(&mut self) -> Result<Duration, FollowError> {
+        let group = self.group;
+        let is_first = self.is_first();
+        let takes_over = self.behind_since.is_some_and(|since| since.elapsed() >= TAKE_OVER_AFTER);
+        // A member without a quorum may have been removed, and must not tell the root who the members are.
+        let drives = (is_first || takes_over) && group.readiness.check().is_ok() && group.cluster.catch_up().await.is_ok();
+        if drives {
+            self.send_founding().await?;
+        }
+        let report = report_of(group)?;
+        let hold = match group.host.config.root_age_max {
+            _ if !self.is_settled => Duration::ZERO,
+            Some(age_max) => HOLD.min(age_max / 4),
+            None => HOLD,
+        };
+        let (began_ns, version) = (clock::now().mono_ns, group.cluster.map().version);
+        let hold_ms = u32::try_from(hold.as_millis()).unwrap_or(0);
+        let poll = Poll { version: None, report: report.clone(), drives, hold_ms };
+        let polled = tokio::select! {
+            polled = group.cluster.poll(poll) => polled?,
+            () = self.outdated(is_first, report.as_ref(), drives), if self.is_settled => {
+                self.is_settled = false;
+                return Ok(Duration::ZERO);
+            }
+        };
+        self.is_settled = !polled.is_behind;
+        self.behind_since = polled.is_behind.then(|| self.behind_since.unwrap_or_else(Instant::now));
+        if polled.reply == Some(Reply::Current) {
+            let held_ns = u64::from(polled.held_ms.min(hold_ms)) * 1_000_000;
+            group.cluster.standing.set_current(began_ns + held_ns);
+        }
+        if let Some(pause) = self.apply(polled.reply, drives).await? {
+            return Ok(pause);
+        }
+        let map = group.cluster.map();
+        let buckets = if map.version == version { 0 } else { u32::try_from(map.buckets.len()).unwrap_or(0) };
+        let pause = if drives { Duration::ZERO } else { DELAY_PER_BUCKET * buckets };
+        Ok(if polled.is_behind { pause.max(RETRY_DELAY) } else { pause })
+    }
+
+    /// Acts on the root's reply. Returns the pause before the next round, if the reply determines it.
+    async fn apply(&mut self, reply: Option<Reply>, drives: bool) -> Result<Option<Duration>, FollowError> {
+        let (group, is_dismissed) = (self.group, reply == Some(Reply::Dismissed));
+        let reply = match reply {
+            Some(Reply::Superseded) => return Err(FollowError::Superseded),
+            Some(Reply::Outdated(needed)) => return Err(FollowError::Outdated(needed)),
+            Some(reply) => reply,
+            None => return Ok(None),
+        };
+        // A restored group is dismissed until its driver has introduced it, and refuses clients anyway.
+        if (drives || !is_dismissed || !is_stale(group)?) && group.cluster.standing.set_dismissed(is_dismissed) {
+            if is_dismissed {
+                tracing::error!("the root has dismissed this group: it was removed or replaced, and serves no clients");
+            } else {
+                tracing::info!("the root accepts this group again");
+            }
+        }
+        if drives && reply != Reply::Current {
+            // Only a new notification target needs it, and a revocation should not wait for the sealer.
+            let is_target = |item: &Item| matches!(item.subject, Subject::Target(_));
+            let has_target = matches!(&reply, Reply::Deliver(delivery) if delivery.items.iter().any(is_target));
+            let ledger_end = if has_target { group.watchers.end().await? } else { Cursor::default() };
+            let op = group.state.read_shared(|rows| exchange::proposal(rows, reply.clone(), ledger_end))?;
+            if let Some(op) = op {
+                match group.writes.execute("", op).await? {
+                    Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => {}
+                    Outcome::Refused(refusal) => return Err(FollowError::Refused(refusal)),
+                    _ => {}
+                }
+            }
+            self.is_settled = false;
+        }
+        Ok(match reply {
+            Reply::Dismissed => Some(BLOCKED_DELAY),
+            Reply::Deliver(_) => Some(Duration::ZERO),
+            _ => None,
+        })
+    }
+
+    fn is_first(&self) -> bool {
+        self.group.readiness.check().is_ok() && self.group.members.is_first_alive()
+    }
+
+    /// Returns when a held poll should be replaced: this node has become the first member, or has something else to report.
+    async fn outdated(&self, was_first: bool, sent: Option<&Report>, drives: bool) {
+        let (overlay, mut checked) = (&self.group.state.overlay, None);
+        while self.is_first() == was_first {
+            let now = (overlay.shared_generation(), self.group.members.current().epoch);
+            let is_watched = drives || sent.is_none();
+            if is_watched
+                && checked.replace(now) != Some(now)
+                && report_of(self.group).is_ok_and(|report| report.as_ref() != sent)
+            {
+                return;
+            }
+            let _ = timeout(CHECK_INTERVAL, overlay.shared_changed(now.0)).await;
+        }
+    }
+
+    /// The only member of a restored or rescued group tells the root that it replaces the former members.
+    async fn send_founding(&mut self) -> Result<(), FollowError> {
+        let (group, own) = (self.group, self.group.identity.replica);
+        let standing = group.state.read(|rows| groups::standing(rows))?;
+        let is_restored = standing.is_some_and(|row| row.is_stale && row.founder == own) && !group.identity.is_founder(own);
+        if self.has_sent_founding || !is_restored {
+            return Ok(());
+        }
+        let Some(founder) = group.members.nodes()?.into_iter().find(|row| row.node.member.replica == own) else {
+            return Ok(());
+        };
+        let founding = Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
+        let call = Call::Found(Box::new(founding));
+        if let Outcome::Refused(refusal) = group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
+            return Err(FollowError::NotFounder(refusal));
+        }
+        self.has_sent_founding = true;
+        Ok(())
+    }
+}
+
+/// `None` at a node that is no member.
+fn report_of(group: &Group) -> Result<Option<Report>, ReadError> {
+    let membership = group.members.current();
+    if !membership.has(group.identity.replica) {
+        return Ok(None);
+    }
+    let (epoch, logic) = (membership.epoch, group.cluster.logic());
+    // The root asks about a rotation when it needs to know (`jobs::rotation`).
+    let local = exchange::Local { epoch, members: &membership.members, logic, rotation: None };
+    group.state.read_shared(|rows| exchange::report(rows, &local))
+}
+
+fn is_stale(group: &Group) -> Result<bool, ReadError> {
+    Ok(group.state.read(|rows| groups::standing(rows))?.is_none_or(|row| row.is_stale))
+}
+
+/// The root may have moved while this node was down, and have told only one member.
+async fn ask_peers_for_root(group: &Group) {
+    for link in group.links.nearest_first() {
+        let asked = ask_peer::<Option<GroupInfo>>(link.as_ref(), &Request::Root, ROOT_LEN_MAX, BLOCKED_DELAY).await;
+        if let Ok(Some(root)) = asked {
+            return group.cluster.maps.set_root(root);
+        }
+    }
+}
+
+/// Writes the map to its file whenever it has changed.
+pub(super) async fn save_maps(group: &Arc<Group>) {
+    let mut has_warned = false;
+    loop {
+        sleep(SAVE_INTERVAL).await;
+        if !group.cluster.maps.is_unsaved() {
+            continue;
+        }
+        let cluster = group.cluster.clone();
+        let Ok(saved) = blocking(move || cluster.maps.save()).await else { return };
+        if let Err(error) = &saved {
+            if !has_warned {
+                tracing::warn!(%error, "the map of the cluster could not be saved; trying again");
+            }
+            sleep(BLOCKED_DELAY).await;
+        }
+        has_warned = saved.is_err();
+    }
+}

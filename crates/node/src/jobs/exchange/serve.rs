@@ -1,0 +1,81 @@
+//! Decodes a call from another group, checks that its sender may make it, and passes it on.
+
+use bytes::Bytes;
+use catalog::groups;
+use minicbor::Encode;
+use types::groups::{Founding, GroupInfo, GroupOp, Term};
+use types::{GroupId, Outcome, ReplicaId};
+
+use super::{outbox, usage};
+use crate::group::cluster::failure_of;
+use crate::group::handle::Group;
+use crate::jobs::rotation;
+use crate::net::groups::{Call, Failure};
+use crate::net::requests::{decode, encode};
+
+/// The response to a call from `peer`, whose certificate the transport has verified.
+pub(crate) async fn serve(group: &Group, peer: ReplicaId, request: &[u8]) -> Bytes {
+    let served = group.host.lifetime.unless_stopped(Box::pin(dispatch(group, peer, request))).await;
+    // A command may have been proposed by now.
+    let served = served.unwrap_or_else(|stopping| Err(Failure::Unknown(stopping.to_string())));
+    served.unwrap_or_else(|failure| encode(&Err::<(), _>(failure)))
+}
+
+async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Bytes, Failure> {
+    let (from, at_root) = (GroupId::of(peer), group.cluster.is_root());
+    match decode(request).map_err(Failure::declined)? {
+        Call::Usage(buckets) => ok(usage::serve(group, &buckets)?),
+        Call::Poll(poll) if at_root && poll.report.as_ref().is_none_or(|report| report.group == from) => {
+            ok(outbox::serve(group, &poll).await?)
+        }
+        Call::Submit(submit) if at_root => {
+            check_present(group, from).await?;
+            ok(Box::pin(group.writes.write_submitted(*submit)).await.map_err(failure_of)?)
+        }
+        Call::Found(founding) if at_root && founding.group == from && founding.founder.member.replica == peer => {
+            ok(Box::pin(found(group, *founding)).await?)
+        }
+        Call::ErasureGroups(bucket) if at_root => {
+            group.cluster.catch_up().await.map_err(Failure::declined)?;
+            ok(group.state.read_shared(|rows| groups::erasure_groups(rows, &bucket)).map_err(Failure::declined)?)
+        }
+        Call::RotationSecret(request) if at_root => ok(rotation::groups::serve_secret(group, peer, &request)?),
+        Call::Announce(root, term) if from == GroupId::ROOT => hear(group, *root, term).and_then(ok),
+        Call::CheckMembers if from == GroupId::ROOT => ok(rotation::groups::serve_members(group).await?),
+        Call::CheckRotation(stage) if from == GroupId::ROOT => ok(rotation::groups::serve_stage(group, stage).await?),
+        _ => Err(Failure::declined(format!("replica {peer} may not make this call to group {}", group.identity.group))),
+    }
+}
+
+fn ok<T: Encode<()>>(response: T) -> Result<Bytes, Failure> {
+    Ok(encode(&Ok::<T, Failure>(response)))
+}
+
+/// A removed group gets no revocations any more, so its view of who may change something counts for nothing.
+async fn check_present(group: &Group, sender: GroupId) -> Result<(), Failure> {
+    if group.cluster.map().group(sender).is_none() {
+        let map = group.cluster.refresh_map().await.map_err(Failure::declined)?;
+        map.group(sender).ok_or_else(|| Failure::declined(format!("group {sender} is not part of this cluster")))?;
+    }
+    Ok(())
+}
+
+async fn found(group: &Group, founding: Founding) -> Result<Outcome, Failure> {
+    // A new group begins with a join token, not with a certificate.
+    if founding.founder.member.replica == founding.group.first_replica() {
+        return Err(Failure::declined("only a restored group introduces itself"));
+    }
+    group.writes.execute("", GroupOp::Found(founding).into()).await.map_err(Failure::declined)
+}
+
+/// A root that a restore has replaced still names the term before.
+fn hear(group: &Group, root: GroupInfo, term: Term) -> Result<(), Failure> {
+    let standing = group.state.read(|rows| groups::standing(rows)).map_err(Failure::declined)?;
+    let is_current = standing.is_none_or(|row| term >= row.position.term);
+    // A restored root whose clock is behind has an earlier term too, until this group polls it.
+    if is_current || group.cluster.reachable_root().is_none() {
+        group.cluster.maps.set_root(root);
+        return Ok(());
+    }
+    Err(Failure::declined("this group follows a later term"))
+}

@@ -1,0 +1,197 @@
+//! Calls between nodes of different groups (`docs/formats/groups-exchange.md`), independent of the transport.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use types::command::{AccessVersion, RequestToken};
+use types::groups::{Founding, GroupInfo, Map, Reply, Report, Term};
+use types::identity::Rotation;
+use types::limits::COMMAND_LEN_MAX;
+use types::{GroupId, Op, OrderKey, Outcome};
+
+use super::requests::SecretRequest;
+
+/// Bytes of a request. The longest carries a command.
+pub const REQUEST_LEN_MAX: usize = COMMAND_LEN_MAX + 64 * 1024;
+/// Bytes of a response. The longest carries a delivery, and a map in which every bucket is sharded over every group.
+pub(crate) const RESPONSE_LEN_MAX: usize = 16 << 20;
+
+/// Connections to the members of other groups.
+pub trait GroupLinks: Send + Sync {
+    /// Sends a request to one member of `group` whose replica number is not in `tried`, and adds that number. If `tried` is
+    /// empty, waits a few seconds for a connection.
+    fn call<'a>(
+        &'a self,
+        group: GroupId,
+        tried: &'a mut Vec<u32>,
+        request: Bytes,
+        response: Response,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>>;
+}
+
+/// The limits of a response.
+#[derive(Clone, Copy, Debug)]
+pub struct Response {
+    /// Its length.
+    pub len_max: usize,
+    /// The time from sending the request.
+    pub timeout: Duration,
+}
+
+/// Why a call got no response.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CallError {
+    /// No member has received the request.
+    #[error("{0}")]
+    NotSent(String),
+    /// A member may have received it.
+    #[error("{0}")]
+    Lost(String),
+}
+
+/// A request from another group. Its response is a `Result` of the type that the variant names, or of [`Failure`].
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) enum Call {
+    /// To the root: [`Polled`].
+    #[n(0)]
+    Poll(#[n(0)] Box<Poll>),
+    /// To the root, a command that only the root executes: [`Executed`].
+    #[n(1)]
+    Submit(#[n(0)] Box<Submit>),
+    /// To the root, from the only member of a restored group: [`Outcome`].
+    #[n(2)]
+    Found(#[n(0)] Box<Founding>),
+    /// To the root: the groups that hold or have held a bucket of this name.
+    #[n(3)]
+    ErasureGroups(#[n(0)] String),
+    /// To the root: the secret of a key rotation, for a member that has signed the request.
+    #[n(4)]
+    RotationSecret(#[n(0)] SecretRequest),
+    /// From the root: its members, and the recipient's current term. The response is `()`.
+    #[n(10)]
+    Announce(#[n(0)] Box<GroupInfo>, #[n(1)] Term),
+    /// From the root: a member that does not respond, if there is one.
+    #[n(11)]
+    CheckMembers,
+    /// From the root: a member that has not applied this stage of a key rotation, if there is one.
+    #[n(12)]
+    CheckRotation(#[n(0)] Rotation),
+    /// The objects and bytes of each of these buckets in the recipient's group; `None` while it counts.
+    #[n(20)]
+    Usage(#[n(0)] Vec<String>),
+}
+
+impl Call {
+    /// Whether another member may be asked after a response was lost.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Submit(_))
+    }
+}
+
+/// Why a member has not served a call.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, thiserror::Error)]
+pub(crate) enum Failure {
+    /// It has done nothing, and another member may be asked.
+    #[error("{0}")]
+    #[n(0)]
+    Declined(#[n(0)] String),
+    /// It may have executed the command.
+    #[error("{0}")]
+    #[n(1)]
+    Unknown(#[n(0)] String),
+    /// The command is committed, and these groups have not confirmed it.
+    #[error("not all groups have confirmed the change")]
+    #[n(2)]
+    Unconfirmed(#[n(0)] Vec<(GroupId, String)>),
+    /// The command is committed, and its proof is late.
+    #[error("the proof is late")]
+    #[n(3)]
+    Unproved,
+}
+
+impl Failure {
+    pub(crate) fn declined(reason: impl std::fmt::Display) -> Self {
+        Self::Declined(reason.to_string())
+    }
+}
+
+/// What every node outside the root asks, again and again.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub(crate) struct Poll {
+    /// The version of the sender's map.
+    #[n(0)]
+    pub(crate) version: Option<OrderKey>,
+    /// The state of the sender's group; `None` if the sender is no member, or only wants the map.
+    #[n(1)]
+    pub(crate) report: Option<Report>,
+    /// Whether the root is to record the report and send a delivery.
+    #[n(2)]
+    pub(crate) drives: bool,
+    /// How long the root may wait for something to tell.
+    #[n(3)]
+    pub(crate) hold_ms: u32,
+}
+
+/// The root's state, after a barrier that began [`Polled::held_ms`] after the poll arrived.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Polled {
+    /// The map, unless the sender has this version.
+    #[n(0)]
+    pub(crate) map: Option<Map>,
+    /// The root's entry of the map, which can change within a version.
+    #[n(1)]
+    pub(crate) root: Option<GroupInfo>,
+    /// The reply to the report. A sender that does not drive gets no delivery.
+    #[n(2)]
+    pub(crate) reply: Option<Reply>,
+    /// Whether there is something to deliver or to record.
+    #[n(3)]
+    pub(crate) is_behind: bool,
+    #[n(4)]
+    pub(crate) held_ms: u32,
+}
+
+/// The fields of a write request.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Submit {
+    #[n(0)]
+    pub(crate) principal: String,
+    #[n(1)]
+    pub(crate) request: Option<RequestToken>,
+    #[n(2)]
+    pub(crate) op: Op,
+    #[n(3)]
+    pub(crate) judged: Vec<AccessVersion>,
+    /// 0 for the commit, 1 for the inclusion in the ledger, and 2 for witnesses.
+    #[n(4)]
+    pub(crate) wait: u8,
+}
+
+/// The result of a [`Submit`].
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Executed {
+    #[n(0)]
+    pub(crate) outcome: Outcome,
+    #[n(1)]
+    pub(crate) order: OrderKey,
+    #[n(2)]
+    pub(crate) receipt: Option<ByteVec>,
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::super::requests::{decode, encode};
+    use super::*;
+
+    #[test]
+    fn calls_and_responses_have_the_documented_bytes() {
+        assert_eq!(hex::encode(&encode(&Call::Usage(vec!["a".to_owned()]))[1..]), "821481816161");
+        let declined: Result<(), Failure> = Err(Failure::declined("x"));
+        assert_eq!(hex::encode(&encode(&declined)[1..]), "82018200816178");
+        assert_eq!(decode::<Result<(), Failure>>(&encode(&declined)).unwrap(), declined);
+    }
+}
