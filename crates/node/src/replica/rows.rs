@@ -16,7 +16,7 @@ const PACKED: u8 = 1;
 #[derive(Clone, Copy)]
 pub(crate) struct Key {
     /// The index of its first entry.
-    first: u64,
+    pub(crate) first: u64,
     is_packed: bool,
 }
 
@@ -29,6 +29,11 @@ impl Key {
     pub(crate) fn to_bytes(self) -> Bytes {
         let kind: &[u8] = if self.is_packed { &[PACKED] } else { &[] };
         [&self.first.to_be_bytes(), kind].concat().into()
+    }
+
+    /// The write that removes the row.
+    pub(crate) fn removal(self) -> Write {
+        Write { table: Table::Ledger, key: self.to_bytes(), value: None }
     }
 }
 

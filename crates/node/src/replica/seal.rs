@@ -6,15 +6,16 @@ mod error;
 #[allow(clippy::unwrap_used)]
 mod fixture;
 mod history;
+mod refill;
 
-use core::ops::ControlFlow;
+use core::ops::{ControlFlow, Range};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::digest::StateDigest;
 use ledger::block::{self, Cut};
-use ledger::tree::{Frontier, Hash, root_at};
+use ledger::tree::{Frontier, Hash};
 use minicbor::{Decode, Encode};
 use store::log::{LogFiles, LogRow};
 use store::state::{Snapshot, State, StateBatch};
@@ -41,7 +42,7 @@ pub struct SealMarker {
     /// The lanes of the state digest.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub digest: Vec<u8>,
-    /// Entries below this index are durable in the log's files; those from here on are rows too.
+    /// Entries below this index are durable in the log's files; later ones are rows until they are durable too.
     #[n(3)]
     pub rows_from: u64,
     /// Commands sealed since the genesis.
@@ -137,6 +138,8 @@ pub struct Sealer<S: ?Sized> {
     rows: Vec<rows::Key>,
     /// Rows whose entries are durable in the files; removed with the next batch.
     stale_rows: Vec<rows::Key>,
+    /// The entries whose rows were too many to note at the start, and are not removed yet (`refill.rs`).
+    old_rows: Range<u64>,
     /// Retry rows that no retry can ask for any more; removed with the next batch, unless that writes them.
     stale_retries: Vec<Bytes>,
     /// Where the search for such rows goes on.
@@ -186,6 +189,7 @@ impl<S: State + ?Sized> Sealer<S> {
             stores_usage: false,
             rows: Vec::new(),
             stale_rows: Vec::new(),
+            old_rows: 0..0,
             stale_retries: Vec::new(),
             retry_cursor: Bytes::new(),
             changed: None,
@@ -279,11 +283,7 @@ impl<S: State + ?Sized> Sealer<S> {
         };
         self.rows.extend(rows.iter().filter_map(|row| rows::Key::from_bytes(&row.key)));
         let mut writes: Vec<Write> = newest.iter().copied().cloned().chain(rows).collect();
-        writes.extend(self.stale_rows.drain(..).map(|key| Write {
-            table: Table::Ledger,
-            key: key.to_bytes(),
-            value: None,
-        }));
+        writes.extend(self.stale_rows.drain(..).map(rows::Key::removal));
         writes.extend(self.stale_retries.drain(..).map(|key| Write { table: Table::Retry, key, value: None }));
         writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
         self.note_changes(&writes);
@@ -316,7 +316,9 @@ impl<S: State + ?Sized> Sealer<S> {
     /// A view of the stored state, to be copied. What changes from now on is noted for the next one, and for [`Sealer::complete_copy`].
     pub fn look_to_copy(&mut self) -> CopyView {
         let changed = self.changed.replace(BTreeSet::new());
-        CopyView { view: self.state.snapshot(), marker: self.marker(), changed }
+        // The copy must leave out the old rows too, because they may name erased objects.
+        let marker = SealMarker { rows_from: self.rows_from, ..self.marker() };
+        CopyView { view: self.state.snapshot(), marker, changed }
     }
 
     fn note_changes(&mut self, writes: &[Write]) {
@@ -370,7 +372,8 @@ impl<S: State + ?Sized> Sealer<S> {
             cut: self.cut,
             frontier: self.frontier.to_bytes(),
             digest: self.digest.to_bytes().to_vec(),
-            rows_from: self.rows_from,
+            // The next start resumes the removal of old rows from here.
+            rows_from: if self.old_rows.is_empty() { self.rows_from } else { self.old_rows.start },
             commands: self.commands,
             has_usage: self.overlay.usage().is_stored().then_some(true),
         }
@@ -414,46 +417,6 @@ impl<S: State + ?Sized> Sealer<S> {
         self.frontier = formed.frontier;
         let parts = formed.entries.into_iter().zip(formed.leaf_hashes).zip(formed.sides);
         items.extend(parts.map(|((entry, leaf), side)| LogRow { entry, leaf, side: side.into() }));
-        Ok(())
-    }
-
-    /// Brings the log's files to the size of the tree, and notes the rows that the next checkpoint makes stale.
-    fn refill(&mut self) -> Result<(), SealError> {
-        let size = self.frontier.size();
-        let mut files = self.log.len();
-        if files > size {
-            self.log.truncate(size)?;
-            files = size;
-        }
-        if files < self.rows_from {
-            // The state was lost and fetched from another member: what the files had before is still in them.
-            files = self.log.recall(self.rows_from)?;
-        }
-        if files < self.rows_from {
-            return Err(SealError::Missing { files, rows_from: self.rows_from });
-        }
-        let mut appended = Ok(());
-        let (start, end) = (rows::lowest_key(self.rows_from), rows::lowest_key(size));
-        self.state.scan(Table::Ledger, &start, &end, &mut |key, value| {
-            self.rows.extend(rows::Key::from_bytes(key));
-            let Some((first, items)) = rows::decode(key, value) else { return ControlFlow::Continue(()) };
-            // The files may end inside a row.
-            for (index, item) in (first..size).zip(items) {
-                if index == files && appended.is_ok() {
-                    appended = self.log.append(index, &[item]);
-                    files += 1;
-                }
-            }
-            ControlFlow::Continue(())
-        })?;
-        appended?;
-        if files < size {
-            return Err(SealError::Missing { files, rows_from: size });
-        }
-        let root = root_at(&crate::replica::log::Files(&self.log), size).map_err(|_| SealError::Root { size })?;
-        if size > 0 && root != self.frontier.root() {
-            return Err(SealError::Root { size });
-        }
         Ok(())
     }
 }

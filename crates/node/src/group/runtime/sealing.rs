@@ -28,6 +28,8 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(60);
 /// stored what these did, and take no more once they keep [`KNOWN_MAX`]. Then nothing more would be sealed either, and no other
 /// checkpoint came. The rest is room for what is written until enough of them have made theirs.
 const CHECKPOINT_COMMANDS: usize = KNOWN_MAX / 4;
+/// The pause between two batches that remove the ledger rows of an installed snapshot, so that sealing keeps up.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// What was sealed since the last checkpoint, or the start.
 struct Since {
@@ -107,13 +109,14 @@ impl Sealing {
         let stagger = Stagger::of(self.group.identity.replica);
         let host = &self.group.host;
         let mut since = Since::start(host.journal_statistics().len, stagger, host.config.first_checkpoint_after);
-        let mut grouping = Grouping::default();
+        let (mut grouping, mut removal_at) = (Grouping::default(), Instant::now());
         loop {
             let (mut is_wanted, mut looked) = (false, None);
             let held_for = grouping.due_ns().map(|due| Duration::from_nanos(due.saturating_sub(clock::now().mono_ns)));
             // An idle node must reach its checkpoint too, or its journal keeps the space of deleted objects.
             let checkpoint_in = (since.commands > 0).then(|| since.until.saturating_duration_since(Instant::now()));
-            let message = match held_for.or(checkpoint_in) {
+            let removal_in = self.sealer.has_old_rows().then(|| removal_at.saturating_duration_since(Instant::now()));
+            let message = match held_for.or(removal_in).or(checkpoint_in) {
                 None => self.messages.recv().map_err(RecvTimeoutError::from),
                 Some(timeout) => self.messages.recv_timeout(timeout),
             };
@@ -156,6 +159,10 @@ impl Sealing {
             if let Some(view) = looked {
                 // Who has asked may be gone.
                 let _ = view.send(self.sealer.look_to_copy());
+            }
+            if self.sealer.has_old_rows() && Instant::now() >= removal_at {
+                self.sealer.remove_old_rows().map_err(StopReason::ledger)?;
+                removal_at = Instant::now() + REMOVAL_PAUSE;
             }
         }
     }
