@@ -13,7 +13,7 @@ use store::vault::{Swept, VaultError};
 use types::limits::COLLECT_AFTER_NS;
 use types::{Op, Timestamp};
 
-use super::collect_vaults;
+use super::collect_vaults::{self, Left, SweepError};
 use super::erase::Progress;
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
@@ -48,9 +48,9 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
     advance_time(group, erasure).await;
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
-    let known = erasure.lock().inherited.clone().unwrap_or_default();
-    let (external, inherited) = match while_running(&group.host, Box::pin(collect_vaults::sweep(group, &known))).await {
-        Ok(Ok(left)) => (left.oldest, left.inherited),
+    let vaults = sweep_vaults(&group.blobs.health.sweeping, erasure, |known| collect_vaults::sweep(group, known));
+    let external = match while_running(&group.host, Box::pin(vaults)).await {
+        Ok(Ok(oldest)) => oldest,
         Ok(Err(error)) => {
             tracing::warn!(%error, "an external vault was not swept; it will be tried again");
             return false;
@@ -63,16 +63,29 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
             if swept.removed > 0 {
                 tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
             }
-            let mut progress = erasure.lock();
-            progress.inherited = (!inherited.is_empty()).then_some(inherited);
             // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
             let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
-            note_oldest(&mut progress, began, oldest.into_iter().chain(external).min());
+            note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min());
         }
         Err(_) if group.host.running().is_err() => {}
         Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),
     }
     swept.is_ok()
+}
+
+/// Sweeps the external vaults, and returns their oldest unreferenced body. Only the first sweep after an erasure lists all
+/// inherited vaults, so `turn` also covers the record of what it found. A concurrent sweep would otherwise clear that record,
+/// and make the erasure final while such a vault still holds the object.
+async fn sweep_vaults<F: Future<Output = Result<Left, SweepError>>>(
+    turn: &tokio::sync::Mutex<()>,
+    erasure: &Mutex<Progress>,
+    sweep: impl FnOnce(Vec<String>) -> F,
+) -> Result<Option<Timestamp>, SweepError> {
+    let _turn = turn.lock().await;
+    let known = erasure.lock().inherited.clone().unwrap_or_default();
+    let Left { oldest, inherited } = sweep(known).await?;
+    erasure.lock().inherited = (!inherited.is_empty()).then_some(inherited);
+    Ok(oldest)
 }
 
 async fn sweep_disks(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
@@ -143,6 +156,20 @@ mod tests {
         assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(3)), seconds(7));
         assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(11)), Duration::ZERO);
         assert_eq!(Pace::Urgent.pause(10 * BODIES_PER_SECOND, seconds(3)), Duration::ZERO);
+    }
+
+    #[tokio::test]
+    async fn a_concurrent_sweep_does_not_forget_an_inherited_vault_with_garbage() {
+        let (turn, erasure) = (tokio::sync::Mutex::new(()), Mutex::new(Progress::default()));
+        let lists_all = sweep_vaults(&turn, &erasure, |_| async {
+            tokio::task::yield_now().await;
+            Ok(Left { oldest: None, inherited: vec!["source".to_owned()] })
+        });
+        let lists_known =
+            sweep_vaults(&turn, &erasure, |inherited| async move { Ok(Left { oldest: None, inherited }) });
+        let (first, second) = futures::future::join(lists_all, lists_known).await;
+        assert!(first.is_ok() && second.is_ok());
+        assert_eq!(erasure.into_inner().inherited, Some(vec!["source".to_owned()]));
     }
 
     #[test]

@@ -67,9 +67,10 @@ pub(super) async fn note_erasure(group: &Group) {
     group.blobs.health.garbage.lock().is_listed = false;
 }
 
-/// Sweeps, and reports what erasures still wait for. `inherited` is the list of the last report.
-pub(super) async fn sweep(group: &Group, inherited: &[String]) -> Result<Left, SweepError> {
-    let (health, _turn) = (&group.blobs.health, group.blobs.health.sweeping.lock().await);
+/// Sweeps, and reports what erasures still wait for. `inherited` is the list of the last report. The caller holds
+/// `health.sweeping`.
+pub(super) async fn sweep(group: &Group, inherited: Vec<String>) -> Result<Left, SweepError> {
+    let health = &group.blobs.health;
     let vaults = group.blobs.vaults()?;
     let is_listed = health.garbage.lock().is_listed;
     let lists_all = !is_listed && group.members.is_first_alive() && group.state.read(|rows| has_erasures(rows))?;
