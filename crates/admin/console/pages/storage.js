@@ -70,7 +70,7 @@ export function storagePage({ session, signal }) {
   };
   const scrubNote = "Reads every copy and repairs the damaged ones. A slow scrub always runs in the background";
   return [
-    heading("Storage", "Objects over 128 KiB. Smaller objects and all metadata are on every member."),
+    heading("Storage", "Objects over the inline limit. Smaller objects and all metadata are on every member."),
     live(signal, 1000, draw),
     card(
       { title: "Placement", note: "Give a bucket its own placement in its settings" },

@@ -52,7 +52,7 @@ pub(crate) enum BucketCommand {
     Quota(BucketQuotaArgs),
     /// Set the size up to which a bucket's new objects are stored on every member
     InlineLimit(BucketInlineLimitArgs),
-    /// Show or set where a bucket's bodies over 128 KiB are stored
+    /// Show or set where a bucket's bodies over its inline limit are stored
     Placement(super::PlacementArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
     Restore(Box<super::BucketRestoreArgs>),

@@ -144,7 +144,7 @@ pub(super) async fn run_placement(
     let mut rows = vec![(args.bucket.clone(), placement)];
     rows.extend(warning_rows(&storage, console.style));
     rows.extend(health_rows(&storage.health, console.style));
-    let note = "  Metadata, and objects of up to 128 KiB, are on every member whatever the placement.";
+    let note = "  Metadata, and objects up to the inline limit, are on every member whatever the placement.";
     Ok(Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note))))
 }
 

@@ -1,5 +1,7 @@
 //! A bucket with a lower inline limit stores small bodies as chunks.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use catalog::rows::BodyAt;
 use serde_json::json;
 
@@ -31,6 +33,25 @@ async fn bodies_over_the_limit_become_chunks_and_read_back() {
         assert_eq!(admin.get("/bkt/key").send().await.expect_status(200).text(), text(len));
         assert_eq!(is_chunked(&server, "key"), expected, "{len} bytes under the limit {limit:?}");
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_follows_the_limit() {
+    let (server, admin) = Server::with_bucket().await;
+    native(&admin, "PUT", "inline-limits/bkt", &json!({ "bytes": 2 })).send().await.expect_status(200);
+    // The MD5 of "abc".
+    let version = json!({ "modified_ms": 1_000, "etag": "900150983cd24fb0d6963f7d28e17f72", "verify_etag": true });
+    let header = BASE64.encode(version.to_string());
+    admin
+        .put("/bkt/key")
+        .header("x-amz-entangle-import", header.as_str())
+        .body("abc".to_owned())
+        .send()
+        .await
+        .expect_status(200);
+    assert!(is_chunked(&server, "key"));
+    assert_eq!(admin.get("/bkt/key").send().await.expect_status(200).text(), "abc");
     server.stop().await;
 }
 
