@@ -143,7 +143,8 @@ def seaweedfs(work):
         summarize("SeaweedFS", report)
         assert report["exit"] == 0, json.dumps(report["findings"], indent=1)
         expect_equal(source, target)
-        assert summarize("a second run", Import(work, source, target).finish()) == 0
+        report = Import(work, source, target).finish()
+        assert (summarize("a second run", report), report["exit"]) == (0, 0), json.dumps(report["findings"], indent=1)
 
 
 def memory(work):
@@ -232,6 +233,30 @@ def settings(work):
             assert (found := run(*flags)) == ({"setting_changed": 1, "setting_differs": 1}, "EDE", [1 << 30]), found
         assert b"new" in new.ok("GET", "logs", query={"tagging": ""}).body
         say("lifecycle rules and the quota wait for the switch-over, and a changed setting is kept")
+        weaker_key(work, source, target)
+
+
+def weaker_key(work, source, target):
+    """A key that may not read a bucket's versioning sees only current objects. The other versions must not count as deleted."""
+    old, new = Client(source), Client(target)
+    old.ok("PUT", "held", headers={"x-amz-bucket-object-lock-enabled": "true"})
+    for body in (b"first", b"second"):
+        old.ok("PUT", "held", "key", body=body)
+    assert Import(work, source, target, "--bucket=held").finish()["exit"] == 0
+    imported = list(new.versions("held"))
+    reading = {"Effect": "Allow", "Action": ["s3:ListBucket", "s3:GetObject"], "Resource": ["arn:aws:s3:::held", "arn:aws:s3:::held/*"]}
+    (work / "reading.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [reading]}))
+    reader = source._replace(access_key="reader", secret_key="secret-of-reader")
+    for command in (
+        ["user", "add", "old", reader.access_key, reader.secret_key],
+        ["policy", "create", "old", "reading", work / "reading.json"],
+        ["policy", "attach", "old", "reading", "--user", reader.access_key],
+    ):
+        subprocess.run(["mc", "admin", *command], env=servers.mc_environment(work, old=source), check=True, capture_output=True)
+    report = Import(work, reader, target, "--bucket=held", "--delete").finish()
+    assert list(new.versions("held")) == imported, report
+    assert (report["exit"], report["counts"].get("bucket_failed")) == (1, 1), report
+    say("a run with a key that cannot see versions removes none")
 
 
 if __name__ == "__main__":

@@ -47,6 +47,8 @@ def compare(source, target, buckets=None):
             left, right = pool.starmap(histories, [(0, bucket), (1, bucket)])
             pairs = []
             for key in left.keys() | right.keys():
+                if key in left and listed(left[key]) != listed(right.get(key, [])):
+                    left[key] = as_served(old, bucket, left[key])
                 found = unequal(f"{bucket}/{key!r}", listed(left.get(key, [])), listed(right.get(key, [])))
                 differences += found
                 if not found:
@@ -72,6 +74,24 @@ def histories(side, bucket):
         found.setdefault(version.key, []).append(version)
     # A store may list a page's delete markers apart from its versions. Each kind keeps its order.
     return {key: sorted(history, key=lambda version: version.is_marker) for key, history in found.items()}
+
+
+def as_served(client, bucket, history):
+    """Corrects the source's listing of the version `null` where the source's own responses to HEAD contradict it.
+
+    SeaweedFS lists that version last, always as the latest, and at times with another ETag than it serves.
+    """
+    null = next((version for version in history if version.id == "null" and not version.is_marker), None)
+    if null is None:
+        return history
+    served = null._replace(etag=client.ok("HEAD", bucket, null.key, {"versionId": "null"}).headers["etag"].strip('"'))
+    if null.is_latest:
+        current = client.send("HEAD", bucket, null.key)
+        assert current.status in (200, 404), current
+        if current.status == 200 and current.headers.get("x-amz-version-id", "null") == "null":
+            return [served, *(version for version in history if version is not null)]
+        served = served._replace(is_latest=False)
+    return [served if version is null else version for version in history]
 
 
 def listed(history):

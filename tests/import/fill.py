@@ -61,8 +61,11 @@ def fill(account, keys, is_minio=True):
     # Objects that predate versioning have the version ID "null".
     in_parallel(account, write_once, "versioned", range(0, counts["versioned"], 20))
     in_parallel(account, write_once, "suspended", range(0, counts["suspended"], 2))
+    client.ok("PUT", "versioned", "special/null-large", body=random.randbytes(9 * MIB + 1))
+    write_multipart(client, "versioned", "special/null-multipart", [1000])
     for bucket in ("versioned", "suspended", "odd-keys"):
         set_versioning(client, bucket, "Enabled")
+    client.ok("PUT", "versioned", "special/null-large", body=b"newer")
     in_parallel(account, write_once, "plain", range(counts["plain"]))
     in_parallel(account, write_history, "versioned", range(counts["versioned"]))
     in_parallel(account, write_history, "suspended", range(counts["suspended"]))

@@ -19,7 +19,7 @@ pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
         return Ok(());
     }
     // No version counts as gone before the source has confirmed that in a listing of this key alone.
-    if has_stale(&pair) {
+    if has_stale(&pair) || pair.has_doubtful_etag() {
         let was_listed = !pair.source.versions.is_empty();
         job.import.pace_version().await;
         pair.refresh(&job).await?;

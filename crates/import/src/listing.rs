@@ -4,10 +4,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use api::import::KEY_VERSIONS_MAX;
+use client::Request;
+use http::Method;
 
 use crate::Source;
 use crate::details::{self, Locks, Tags};
-use crate::store::Fault;
+use crate::store::{Fault, retry};
 use crate::xml::Element;
 
 /// The ID of a version that was written without versioning.
@@ -72,7 +74,8 @@ impl<'a> Listing<'a> {
         while let Some(keys) = self.page().await? {
             // A key sorts before all that it is a prefix of.
             let is_past = !keys.is_empty() || self.open.as_ref().is_some_and(|open| open.key != key);
-            if let Some(found) = keys.into_iter().find(|found| found.key == key) {
+            if let Some(mut found) = keys.into_iter().find(|found| found.key == key) {
+                self.correct_null_etag(&mut found).await;
                 return Ok(SourceKey { is_split: false, ..found });
             }
             if is_past {
@@ -80,6 +83,19 @@ impl<'a> Listing<'a> {
             }
         }
         Ok(SourceKey { key: key.to_owned(), ..SourceKey::default() })
+    }
+
+    /// In a listing of versions, SeaweedFS gives a large or multipart version `null` another ETag than it serves it with.
+    async fn correct_null_etag(&self, SourceKey { key, versions, .. }: &mut SourceKey) {
+        // Only MinIO lists locks, and its ETags are right.
+        let is_doubtful = |listed: &Listed| listed.id == NULL && !listed.marker && listed.locks.is_none();
+        let Some(null) = versions.iter_mut().find(|listed| self.versioned && is_doubtful(listed)) else { return };
+        let request = Request::new(Method::HEAD, format!("/{}/{key}", self.bucket)).query("versionId", NULL);
+        // If the version cannot be read, its copy reports why.
+        let Ok(headers) = retry(|| self.source.head(request.clone())).await else { return };
+        if let Some(etag) = details::text(&headers, "etag") {
+            etag.trim_matches('"').clone_into(&mut null.etag);
+        }
     }
 
     /// The complete keys of the next page, in byte order. `None` only once the source has said that the listing is complete.
@@ -142,7 +158,7 @@ fn read_entry(entry: &Element) -> Result<Listed, Fault> {
     let mut listed = Listed {
         id: entry.value("VersionId").unwrap_or(NULL).to_owned(),
         marker,
-        is_latest: entry.value("IsLatest") != Some("false"),
+        is_latest: entry.value("IsLatest") == Some("true"),
         modified_ms: details::date_ms(entry.required("LastModified")?)?,
         ..Listed::default()
     };
@@ -162,8 +178,22 @@ fn read_entry(entry: &Element) -> Result<Listed, Fault> {
     Ok(listed)
 }
 
+/// SeaweedFS lists the version `null` last and as the latest, whenever it was written. It is current only if no other version
+/// claims that too. Otherwise its date gives its place below the current version.
+fn newest_first(mut listed: Vec<Listed>) -> Vec<Listed> {
+    let null = listed.iter().position(|entry| entry.id == NULL && entry.is_latest).map(|at| listed.remove(at));
+    let mut ordered = merge_markers(listed);
+    if let Some(null) = null {
+        let is_newer = |entry: &&Listed| entry.is_latest || entry.modified_ms >= null.modified_ms;
+        let is_current = !ordered.iter().any(|entry| entry.is_latest);
+        let at = if is_current { 0 } else { ordered.iter().take_while(is_newer).count() };
+        ordered.insert(at, Listed { is_latest: is_current, ..null });
+    }
+    ordered
+}
+
 /// Some stores list a page's versions and its delete markers apart. Each kind is in order, so the two are merged.
-fn newest_first(listed: Vec<Listed>) -> Vec<Listed> {
+fn merge_markers(listed: Vec<Listed>) -> Vec<Listed> {
     let mut merged = Vec::with_capacity(listed.len());
     let (markers, objects): (Vec<_>, Vec<_>) = listed.into_iter().enumerate().partition(|(_, entry)| entry.marker);
     let (mut markers, mut objects) = (markers.into_iter().peekable(), objects.into_iter().peekable());
@@ -237,6 +267,23 @@ mod tests {
         let (keys, ..) =
             page(complete, &[entry("Version", "k", "v", 1), entry("DeleteMarker", "k", "m", 1)], None).unwrap();
         assert_eq!(ids(&keys[0]), ["v", "m"]);
+    }
+
+    #[test]
+    fn a_null_version_that_is_listed_last_and_as_the_latest_gets_its_place() {
+        let version = |id, second| entry("Version", "k", id, second);
+        let marker = |id, second| entry("DeleteMarker", "k", id, second);
+        let latest = |entry: String| entry.replace("false", "true");
+        for (entries, expected) in [
+            ([version("b", 1), version("a", 1), latest(version(NULL, 1))], [NULL, "b", "a"]),
+            ([marker("b", 1), version("a", 1), latest(version(NULL, 1))], [NULL, "b", "a"]),
+            ([latest(version("b", 1)), version("a", 1), latest(version(NULL, 1))], ["b", "a", NULL]),
+            ([latest(version("b", 3)), version("a", 1), latest(version(NULL, 2))], ["b", NULL, "a"]),
+            ([version("a", 1), latest(version(NULL, 1)), latest(marker("b", 1))], ["b", "a", NULL]),
+        ] {
+            let (keys, ..) = page("<IsTruncated>false</IsTruncated>", &entries, None).unwrap();
+            assert_eq!(ids(&keys[0]), expected, "{entries:?}");
+        }
     }
 
     #[test]

@@ -238,11 +238,14 @@ impl Bucket<'_> {
     }
 
     /// Reports a setting that the source's key may not read, so that the objects of a public bucket can still be imported.
+    /// It is an error if the cluster's bucket has versioning or object lock, because the import would then take the versions
+    /// and locks that it cannot see for removed.
     async fn if_readable(&self, setting: Setting) -> Result<Option<Element>, Error> {
         match self.of_source(setting).await {
             Err(error) if matches!(&error, Error::Refused(refused) if refused.code == "AccessDenied") => {
                 self.report(setting.0, &error);
-                Ok(None)
+                let is_needed = setting != ENCRYPTION && self.of_target(setting).await?.is_some();
+                if is_needed { Err(error) } else { Ok(None) }
             }
             found => found,
         }

@@ -18,7 +18,8 @@ const ROUNDS_MAX: usize = 4;
 
 /// Brings a key up to date.
 pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
-    if pair.source.is_split && Plan::of(&pair.source.versions, &pair.state).missing().next().is_some() {
+    let may_be_cut = pair.source.is_split && Plan::of(&pair.source.versions, &pair.state).missing().next().is_some();
+    if may_be_cut || pair.has_doubtful_etag() {
         pair.refresh(&job).await?;
     }
     let (key, listed) = (pair.source.key.clone(), pair.source.versions.len());

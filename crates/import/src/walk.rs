@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::job::Job;
-use crate::listing::{Listing, SourceKey};
+use crate::listing::{Listing, NULL, SourceKey};
 use crate::store::{Fault, Transient as _};
-use crate::{Severity, cluster};
+use crate::{Severity, cluster, plan};
 
 /// Keys that wait for a task. The next page is listed while they last.
 const QUEUED_MAX: usize = 1000;
@@ -28,6 +28,15 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
+    /// Whether the version `null` differs from its copy in the listed ETag alone. [`Self::refresh`] checks that ETag.
+    pub(crate) fn has_doubtful_etag(&self) -> bool {
+        let listed = self.source.versions.iter().find(|listed| listed.id == NULL);
+        let copy = self.state.versions.iter().find(|version| version.source_version_id.as_deref() == Some(NULL));
+        listed.zip(copy).is_some_and(|(listed, copy)| {
+            listed.modified_ms == copy.modified_ms && plan::difference(listed, copy) == Some("ETag")
+        })
+    }
+
     /// Reads both sides again.
     pub(crate) async fn refresh(&mut self, job: &Job) -> Result<(), Fault> {
         self.state = cluster::state(job, &self.source.key).await?;

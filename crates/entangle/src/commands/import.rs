@@ -182,7 +182,7 @@ fn describe(report: &import::Report, seconds: f64, console: Console) -> String {
     let header = ["bucket", "versions", "copied", "bytes", "updated", "deleted", "compared", "differences"];
     let mut text = table(console.style, Align::Right, header, report.buckets.iter().map(row).collect());
     if let Some(users) = &report.users {
-        text += &format!("\n{users}\n");
+        text += &format!("\nUsers: {users}\n");
     }
     let mut findings: Vec<&Finding> = report.findings.findings.iter().collect();
     findings.sort_by_key(|finding| (finding.severity, finding.code));
