@@ -156,6 +156,7 @@ async function details(bucket, { key, version }, signal) {
   const metadata = [...head.headers.keys()].filter((name) => name.startsWith("x-amz-meta-"));
   const tags = [...(tagging?.getElementsByTagName("Tag") ?? [])];
   const [size, retained] = [Number(header("content-length")), header("x-amz-object-lock-retain-until-date")];
+  const source = header("x-entangle-source-version-id");
   return facts([
     ["Key", name(key)],
     ["Size", size < 1024 ? bytes(size) : `${bytes(size)} (${counted(size, "byte")})`],
@@ -163,6 +164,7 @@ async function details(bucket, { key, version }, signal) {
     ["Content type", name(header("x-console-content-type"))],
     ["ETag", h("code", "", header("etag").replaceAll('"', ""))],
     !!header("x-amz-version-id") && ["Version", h("code", "", header("x-amz-version-id"))],
+    !!source && ["Imported", source === "null" ? "Yes" : h("span", "", "From version ", h("code", "", source))],
     ["Encryption", header("x-amz-server-side-encryption") || h("span", "muted", "None")],
     !!retained && ["Locked until", `${date(Date.parse(retained))} (${header("x-amz-object-lock-mode").toLowerCase()})`],
     header("x-amz-object-lock-legal-hold") === "ON" && ["Legal hold", "On"],
