@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use types::attributes::{Attributes, ChangeObject, ObjectChange};
 use types::command::Versioning;
 use types::fact::{Effect, Fact, FactKind};
-use types::import::{ImportChange, Imported, SOURCE_VERSION_LEN_MAX};
+use types::import::{ImportChange, Imported, Origin, SOURCE_VERSION_LEN_MAX};
 use types::limits::{COMMAND_ROWS_MAX, ETAG_LEN_MAX, RETAIN_UNTIL_MS_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
@@ -86,7 +86,7 @@ pub(crate) fn check_imported(imported: &Imported) -> Result<(), Refusal> {
     ensure(version.is_none_or(|id| is_plain(id, SOURCE_VERSION_LEN_MAX)), "the source's version ID is malformed")?;
     ensure(imported.etag.as_deref().is_none_or(|tag| is_plain(tag, ETAG_LEN_MAX)), "the source's ETag is malformed")?;
     ensure(imported.origin.modified_ms <= RETAIN_UNTIL_MS_MAX, "the source's date is after the year 9999")?;
-    ensure(!imported.changed, "a new version cannot be marked as changed")
+    ensure(!imported.changed && !imported.restored, "a new version cannot be marked as changed")
 }
 
 /// Checks a change without the state.
@@ -199,17 +199,25 @@ pub(crate) fn change(
 /// nothing of the source but an ETag that its bytes do not give.
 pub(crate) fn restored(mut imported: Box<Imported>, now: Timestamp) -> Option<Box<Imported>> {
     imported.etag.as_ref()?;
-    (imported.origin.version, imported.origin.modified_ms, imported.changed) = (None, now.unix_ms(), true);
+    imported.origin = Origin { version: None, modified_ms: now.unix_ms() };
+    (imported.changed, imported.restored) = (true, true);
     Some(imported)
+}
+
+impl ObjectRow {
+    /// Where the version came from, if an import wrote it.
+    pub(crate) fn origin(&self) -> Option<&Origin> {
+        self.attributes.imported.as_ref().filter(|imported| !imported.restored).map(|imported| &imported.origin)
+    }
 }
 
 /// Notes that a version is removed, so that no later import brings it back.
 pub(crate) fn note_removal(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Result<(), ReadError> {
-    let Some(imported) = &row.attributes.imported else { return Ok(()) };
+    let Some(origin) = row.origin() else { return Ok(()) };
     let Some(bucket) = draft.row::<BucketRow>(&key::bucket(name.bucket))? else { return Ok(()) };
     let place = tombstone_key(&bucket, name.key);
     let before = draft.row::<TombstoneRow>(&place)?.map_or(0, |row| row.modified_ms);
-    draft.put_row(place, &TombstoneRow { modified_ms: before.max(imported.origin.modified_ms) });
+    draft.put_row(place, &TombstoneRow { modified_ms: before.max(origin.modified_ms) });
     Ok(())
 }
 
@@ -273,7 +281,7 @@ fn expect_untouched(
     (name, bucket): (Name<'_>, &BucketRow),
     current: Option<&ObjectRow>,
 ) -> Result<(), Stop> {
-    expect(current.is_none_or(|current| current.attributes.imported.is_some()))?;
+    expect(current.is_none_or(|current| current.origin().is_some()))?;
     expect(draft.row::<TombstoneRow>(&tombstone_key(bucket, name.key))?.is_none())
 }
 

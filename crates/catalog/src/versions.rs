@@ -99,7 +99,7 @@ pub(crate) fn write(
             demote(draft, name, current);
         }
     }
-    if let Some(replaced) = replaced.filter(|_| new.attributes.imported.is_none()) {
+    if let Some(replaced) = replaced.filter(|_| new.origin().is_none()) {
         import::note_removal(draft, name, &replaced)?;
     }
     draft.put_row(key::object(name.bucket, name.key), &new);

@@ -36,7 +36,8 @@ pub fn refuse_through_gateway(headers: &HeaderMap, forwarded: Option<&Forwarded>
 pub fn imported(version: NewVersion) -> S3Result<Imported> {
     let NewVersion { source_version_id, modified_ms, etag, verify_etag, follows, attributes: _ } = version;
     let origin = Origin { version: source_version_id.filter(|id| id != "null"), modified_ms };
-    Ok(Imported { origin, etag, changed: false, verify_etag, follows: follows.as_deref().map(order).transpose()? })
+    let follows = follows.as_deref().map(order).transpose()?;
+    Ok(Imported { origin, etag, verify_etag, follows, ..Imported::default() })
 }
 
 /// Tags and locks.

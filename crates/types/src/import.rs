@@ -37,6 +37,9 @@ pub struct Imported {
     /// Only before it is stored: the version that must be current. `None`: the key must have no version.
     #[n(4)]
     pub follows: Option<OrderKey>,
+    /// Only in a stored version: a rollback, a restore or a fork wrote it. It is a local write, and has the attribute for its ETag.
+    #[cbor(n(5), skip_if = "is_default")]
+    pub restored: bool,
 }
 
 /// What an import does besides writing objects. See [`crate::attributes::ObjectChange::Import`].

@@ -88,4 +88,10 @@ pub(crate) fn is_same(a: Option<&ObjectRow>, b: Option<&ObjectRow>) -> bool {
     (a.len, a.digest, a.md5, a.parts, a.encrypted) == (b.len, b.digest, b.md5, b.parts, b.encrypted)
         && (&a.checksum, &a.metadata, &a.sealed_key) == (&b.checksum, &b.metadata, &b.sealed_key)
         && (&x.tags, x.acl, x.storage_class, &x.customer_key) == (&y.tags, y.acl, y.storage_class, &y.customer_key)
+        && kept_etag(a) == kept_etag(b)
+}
+
+/// The ETag of an imported version, if its bytes give another.
+fn kept_etag(row: &ObjectRow) -> Option<&str> {
+    row.attributes.imported.as_ref()?.etag.as_deref()
 }

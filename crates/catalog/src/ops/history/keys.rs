@@ -177,8 +177,11 @@ impl<'a> Copier<'a> {
             self.copied_len += old.len.min(INLINE_BODY_LEN_MAX as u64);
         }
         let body = copy::share(&mut run.draft, &old, told.order)?;
-        let mut attributes = lock::of_new(self.row.lock, old.attributes.clone(), run.timestamp)?;
-        attributes.imported = attributes.imported.and_then(|imported| import::restored(imported, run.timestamp));
+        // Unlike an import, the copy of an imported version gets the default retention.
+        let mut attributes = old.attributes.clone();
+        let imported = attributes.imported.take().and_then(|imported| import::restored(imported, run.timestamp));
+        let mut attributes = lock::of_new(self.row.lock, attributes, run.timestamp)?;
+        attributes.imported = imported;
         let new = ObjectRow { order: told.order, body, attributes, ..old };
         self.progress.written += 1;
         versions::write(&mut run.draft, name, self.row.versioning, current, new)
