@@ -200,6 +200,7 @@ interface BucketHistory {
 interface HistoryChanged {
   snapshot: string | null;
   disabled_rules: string[];
+  restored_settings: string[];
   newer_settings: string[];
 }
 

@@ -169,6 +169,9 @@ pub enum HistoryChange {
         /// Whether lifecycle rules that were set after the point stay enabled.
         #[serde(default)]
         keep_lifecycle: bool,
+        /// Whether the bucket's settings, including its lifecycle rules, are restored too. The point must be a snapshot.
+        #[serde(default)]
+        settings: bool,
     },
     /// Creates the bucket as a fork.
     Fork {
@@ -204,6 +207,8 @@ pub struct Changed {
     pub alias: Option<String>,
     /// The lifecycle rules that a rollback disabled, because they were set after the point.
     pub disabled_rules: Vec<String>,
+    /// The bucket's settings that a rollback restored.
+    pub restored_settings: Vec<String>,
     /// The bucket's settings that changed after the point, and that a rollback left as they are.
     pub newer_settings: Vec<String>,
 }

@@ -7,6 +7,7 @@
 mod diff;
 mod pending;
 pub(crate) mod record;
+mod settings;
 pub(crate) mod view;
 
 pub(crate) use diff::is_same;
@@ -15,6 +16,7 @@ pub(crate) use pending::Needs;
 pub use pending::{
     KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settles_for,
 };
+pub use settings::{current_settings, snapshot_settings};
 
 use core::ops::ControlFlow;
 

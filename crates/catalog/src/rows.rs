@@ -19,7 +19,7 @@ use types::state::ReadError;
 use types::storage::{Rule, VaultSpec, VaultState};
 use types::{OrderKey, ReplicaId, Timestamp};
 
-pub use history::{Base, History, Proof, Seal, SnapshotRow, Window};
+pub use history::{Base, History, Proof, Seal, SettingsRow, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
@@ -455,7 +455,7 @@ impl ObjectRow {
     /// The ID of an imported version in its source, which may be `null`.
     #[must_use]
     pub fn source_version(&self) -> Option<&str> {
-        Some(self.attributes.imported.as_ref()?.origin.version.as_deref().unwrap_or("null"))
+        Some(self.origin()?.version.as_deref().unwrap_or("null"))
     }
 
     /// Its `Last-Modified`, in unix milliseconds: when it was written, here or in the source of an import.

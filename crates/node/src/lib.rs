@@ -67,7 +67,7 @@ pub mod grant {
 pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
-pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RolledBack};
+pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RollbackSettings, RolledBack};
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{AutopilotError, RecordedDecision};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use node::{Author, Change as MemberChange, ChangeError, HistoryError, Node, StorageConfig, Usage};
-use node::{RestoreScope, RestoredPage, Restoring};
+use node::{RestoreScope, RestoredPage, Restoring, RollbackSettings};
 use types::history::{Change, Point, Schedule};
 use types::{Op, Outcome, Refusal, ReplicaId, Timestamp};
 
@@ -124,7 +124,7 @@ async fn bodies_that_only_a_snapshot_holds_outlive_every_member_and_are_in_backu
     assert_eq!(node::verify::verify(&data, &keys, &mut |_| {}).unwrap().findings, []);
     let node = repository::serve(&data, &restored);
     expect_snapshots(&node).await;
-    node.roll_back(&Author::default(), "coded", v1(), false).await.unwrap();
+    node.roll_back(&Author::default(), "coded", v1(), RollbackSettings::Restore).await.unwrap();
     assert!(read(&node, "coded", "large").await == Some(objects("coded")[1].1.clone()));
     node.shutdown().await;
 }

@@ -143,6 +143,18 @@ pub enum Change {
         #[n(0)]
         name: String,
     },
+    /// A [`Change::Rollback`] that also undoes settings. It is one command, so that no lifecycle rule can delete a restored object
+    /// and a refused rollback changes nothing.
+    #[n(17)]
+    Recover {
+        /// The point.
+        #[n(0)]
+        at: Point,
+        /// Whether the bucket gets the settings of the snapshot. Otherwise only the expiration rules that were put after the point
+        /// are disabled.
+        #[n(1)]
+        restores_settings: bool,
+    },
 }
 
 /// A point in the history of a bucket.

@@ -1,7 +1,7 @@
 // The snapshots of a bucket, its window and its schedule, with rollbacks and forks.
 
 import { get, native } from "../api.js";
-import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
+import { ask, checkbox, confirm, field, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, date, moment, words } from "../format.js";
 import { go, href, reload } from "../router.js";
@@ -131,12 +131,18 @@ function row(session, bucket, { name: about, alias, time_ms, origin, retain_unti
  */
 function pointActions(session, bucket, at, style = "") {
   const about = "snapshot" in at ? at.snapshot : moment(at.time_ms);
-  const rollBack = () =>
+  const rollBack = () => {
+    let settings = false;
+    const onchange = () => (settings = !settings);
     confirm(
       { title: `Roll back to ${about}?`, action: "Roll back", typed: bucket },
-      `Every object of ${bucket} becomes what it was then. A snapshot of the present is taken first, so this can be undone.`,
-      async () => report(await change(bucket, { rollback: { at } })),
+      [
+        `Every object of ${bucket} becomes what it was then. A snapshot of the present is taken first, so this can be undone.`,
+        "snapshot" in at && checkbox("Also restore the policy and other settings", { onchange }),
+      ],
+      async () => report(await change(bucket, { rollback: { at, settings } })),
     );
+  };
   const fork = () =>
     ask(
       { title: `Fork ${bucket} at ${about}`, action: "Fork" },
@@ -157,8 +163,9 @@ function pointActions(session, bucket, at, style = "") {
 }
 
 /** @param {HistoryChanged} changed */
-function report({ snapshot, disabled_rules, newer_settings }) {
-  const text = `Rolled back. To undo this, roll back to ${snapshot}.`;
+function report({ snapshot, disabled_rules, restored_settings, newer_settings }) {
+  const restored = restored_settings.length ? ` Restored: ${restored_settings.join(", ")}.` : "";
+  const text = `Rolled back.${restored} To undo this, roll back to ${snapshot}.`;
   reload();
   if (!disabled_rules.length && !newer_settings.length) return toast("good", text);
   show(

@@ -10,7 +10,7 @@ use api::snapshots::{
     Changed, DiffPage, DiffRequest, Difference, HistoryChange, Point as ApiPoint, RestoreRequest, Restored, Scope,
 };
 use http::{Method, StatusCode};
-use node::{Author, Comparing, HistoryError, RestoreScope, Restoring};
+use node::{Author, Comparing, HistoryError, RestoreScope, Restoring, RollbackSettings};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use s3wire::forwarded::Forwarded;
 use s3wire::names::is_bucket_name;
@@ -148,11 +148,19 @@ impl Call<'_> {
     async fn apply(&self, author: &Author, request: HistoryChange) -> Result<Changed, HistoryError> {
         let (node, mut source) = (&self.routes.node, self.bucket.to_owned());
         let change = match request {
-            HistoryChange::Rollback { at, keep_lifecycle } => {
-                let done = node.roll_back(author, self.bucket, point(at), keep_lifecycle).await?;
-                let newer_settings = done.newer_settings.into_iter().map(str::to_owned).collect();
-                let changed = self.changed(&source, Some(done.undo.name));
-                return Ok(Changed { disabled_rules: done.disabled_rules, newer_settings, ..changed });
+            HistoryChange::Rollback { at, keep_lifecycle, settings } => {
+                let settings = match (settings, keep_lifecycle) {
+                    (true, _) => RollbackSettings::Restore,
+                    (false, true) => RollbackSettings::Keep,
+                    (false, false) => RollbackSettings::DisableLifecycle,
+                };
+                let done = node.roll_back(author, self.bucket, point(at), settings).await?;
+                return Ok(Changed {
+                    disabled_rules: done.disabled_rules,
+                    restored_settings: done.restored_settings.into_iter().map(str::to_owned).collect(),
+                    newer_settings: done.newer_settings.into_iter().map(str::to_owned).collect(),
+                    ..self.changed(&source, Some(done.undo.name))
+                });
             }
             HistoryChange::Create { name, retain_until_ms } => Change::Create { name, retain_until_ms },
             HistoryChange::Delete { name } => Change::Delete { name },
@@ -184,6 +192,7 @@ impl Call<'_> {
             alias: snapshot.as_deref().map(|name| describe::alias(source, name)),
             snapshot,
             disabled_rules: Vec::new(),
+            restored_settings: Vec::new(),
             newer_settings: Vec::new(),
         }
     }

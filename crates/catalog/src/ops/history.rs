@@ -3,6 +3,7 @@
 mod base;
 mod keys;
 mod seal;
+mod settings;
 mod snapshot;
 
 pub(super) use base::{before_bucket_deletion, ensure_no_base};
@@ -69,6 +70,9 @@ pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
         }
         Change::Tick => return tick(run, bucket),
         Change::Rollback(to) => return base::roll_back(run, bucket, to).map(Outcome::Snapshot),
+        Change::Recover { at, restores_settings } => {
+            return settings::recover(run, bucket, at, *restores_settings).map(Outcome::Snapshot);
+        }
         Change::Fork { source, at } => return base::fork(run, bucket, source, at).map(Outcome::Snapshot),
         Change::Settle { source, keys } => return keys::settle(run, bucket, source, keys, fact).map(Outcome::Progress),
         Change::Restore { at, keys } => return keys::restore(run, bucket, at, keys, fact).map(Outcome::Progress),

@@ -53,6 +53,8 @@ fn explore(seeds: Range<u64>) {
     }
     for wanted in [
         "multipart",
+        "encrypted",
+        "versioning changed",
         "locked",
         "expired",
         "erasure refused",
@@ -136,7 +138,7 @@ impl Scenario {
             compare::bucket(&self.state, name, &self.model[name], &mut self.draw);
         }
         invariants::check(&self.state);
-        assert_eq!(self.state.rows[&Table::Catalog].keys().find(|place| b"SEhHM".contains(&place[0])), None);
+        assert_eq!(self.state.rows[&Table::Catalog].keys().find(|place| b"SGEhHM".contains(&place[0])), None);
     }
 
     fn any_bucket(&mut self) -> &'static str {

@@ -72,6 +72,9 @@ impl Scenario {
             return assert_eq!(outcome, Outcome::Refused(Refusal::PreconditionFailed));
         }
         assert!(matches!(outcome, Outcome::Written(_)), "{outcome:?}");
+        if object.is_encrypted() {
+            self.count("encrypted");
+        }
         self.bucket(bucket).set(key, Some(object));
     }
 
@@ -235,6 +238,7 @@ impl Scenario {
                 assert_eq!(outcome, self.base_refusal(bucket).unwrap_or(Outcome::Done));
                 if outcome == Outcome::Done {
                     self.bucket(bucket).versioning = versioning;
+                    self.count("versioning changed");
                 }
             }
             1 => {

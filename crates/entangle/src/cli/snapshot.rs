@@ -152,6 +152,9 @@ pub(crate) struct RollbackArgs {
     /// Leave lifecycle rules enabled that were set after the point; they may delete the objects again
     #[arg(long)]
     pub(crate) keep_lifecycle: bool,
+    /// Also restore the snapshot's policy, ACL, lifecycle rules and other bucket settings
+    #[arg(long, conflicts_with = "keep_lifecycle")]
+    pub(crate) settings: bool,
     /// Also wait for the background work, after which the bucket accepts snapshots and rollbacks again
     #[arg(long)]
     pub(crate) wait: bool,

@@ -205,7 +205,8 @@ async fn one_rollback_undoes_what_a_stolen_writer_or_owner_can_do() {
     set_policy(&owner, &statement("Deny", "*", &["s3:PutObject", "s3:DeleteObject"], &["bkt/*"])).await;
 
     let done = roll_back(&admin).await;
-    assert_eq!((&done["disabled_rules"], &done["newer_settings"]), (&json!(["wipe"]), &json!(["policy"])));
+    let newer = json!(["policy", "lifecycle rules", "default encryption", "versioning"]);
+    assert_eq!((&done["disabled_rules"], &done["newer_settings"]), (&json!(["wipe"]), &newer));
     wait_until_settled().await;
     assert_eq!(admin.get("/bkt?lifecycle").send().await.element("Status"), "Disabled");
     expect_original(&admin).await;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use catalog::history::{self, DiffPage};
 use catalog::query;
 use tokio::time::{Instant, sleep};
-use types::attributes::{BucketChange, ConfigureBucket, DocumentKind};
 use types::command::AccessVersion;
 use types::history::{Change, HISTORY_KEYS_MAX, HistoryRefusal, Point, Taken};
 use types::state::{ReadError, StateRead};
@@ -26,14 +25,6 @@ const ROLLBACK_POLL: Duration = Duration::from_millis(20);
 /// A time that is at most this far ahead is waited for, because a client's "now" is rarely the cluster's.
 const CLOCK_TOLERANCE_NS: u64 = 1_000_000_000;
 
-/// The settings that a rollback reports if they are newer than its target.
-const SETTINGS: [(DocumentKind, &str); 4] = [
-    (DocumentKind::Policy, "policy"),
-    (DocumentKind::PublicAccessBlock, "public access block"),
-    (DocumentKind::Cors, "CORS rules"),
-    (DocumentKind::Website, "website configuration"),
-];
-
 /// Who asks for a change.
 #[derive(Clone, Debug, Default)]
 pub struct Author {
@@ -41,6 +32,17 @@ pub struct Author {
     pub principal: String,
     /// The versions of the rules that allowed it. If they have changed, the change is refused with [`Refusal::AccessChanged`].
     pub judged: Vec<AccessVersion>,
+}
+
+/// What a rollback does to the settings of the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RollbackSettings {
+    /// Nothing.
+    Keep,
+    /// It disables the expiration rules that were put after its target: a rule from a stolen key would delete the objects again.
+    DisableLifecycle,
+    /// It restores those of its target, which must be a snapshot.
+    Restore,
 }
 
 /// The result of a rollback.
@@ -52,7 +54,9 @@ pub struct RolledBack {
     pub order: OrderKey,
     /// The IDs of the lifecycle rules that were disabled, because they were put after the target.
     pub disabled_rules: Vec<String>,
-    /// The settings that were put after the target, and still apply.
+    /// The settings that got the values of the target back.
+    pub restored_settings: Vec<&'static str>,
+    /// The settings that have changed since the target, and still differ.
     pub newer_settings: Vec<&'static str>,
 }
 
@@ -168,45 +172,58 @@ impl Node {
     /// Commits a change, and returns when the local state has it. It waits a few seconds for a rollback that is in its way.
     pub async fn change_history(&self, author: &Author, bucket: &str, change: Change) -> Result<Written, HistoryError> {
         if let Change::Rollback(Point::Time(time))
+        | Change::Recover { at: Point::Time(time), .. }
         | Change::Fork { at: Point::Time(time), .. }
         | Change::Restore { at: Point::Time(time), .. } = change
         {
             self.reach_point(&Point::Time(time)).await?;
         }
-        let rolled_back = if let Change::Fork { source, .. } = &change { source.as_str() } else { bucket };
         let deadline = Instant::now() + ROLLBACK_TIMEOUT;
         loop {
             match self.propose(author, change.clone().of(bucket)).await {
                 Err(HistoryError::Refused(Refusal::History(HistoryRefusal::RollingBack)))
                     if Instant::now() < deadline =>
                 {
-                    self.wait_for_rollback(rolled_back, deadline).await?;
+                    self.wait_for_rollback(bucket, deadline).await?;
                 }
                 result => return result,
             }
         }
     }
 
-    /// Makes a bucket what it was at a point. Lifecycle rules that were put later are disabled, unless `keeps_lifecycle`: a rule from
-    /// a stolen key would delete the objects again.
+    /// Makes a bucket what it was at a point.
     pub async fn roll_back(
         &self,
         author: &Author,
         bucket: &str,
-        point: Point,
-        keeps_lifecycle: bool,
+        at: Point,
+        settings: RollbackSettings,
     ) -> Result<RolledBack, HistoryError> {
-        let (_, target) = self.view_at(bucket, &point).await?;
-        // First, so that no rule runs between the two commands. A fork has no points, so it has been refused by now.
-        let disabled_rules =
-            if keeps_lifecycle { Vec::new() } else { self.disable_lifecycle(author, bucket, target).await? };
-        let written = self.change_history(author, bucket, Change::Rollback(point)).await?;
+        let (_, target) = self.view_at(bucket, &at).await?;
+        let wanted = match &at {
+            Point::Snapshot(name) => history::snapshot_settings(&self.read(), bucket, name)?,
+            Point::Time(_) => None,
+        };
+        let change = match settings {
+            RollbackSettings::Keep => Change::Rollback(at),
+            RollbackSettings::DisableLifecycle => Change::Recover { at, restores_settings: false },
+            RollbackSettings::Restore => Change::Recover { at, restores_settings: true },
+        };
+        let written = self.change_history(author, bucket, change).await?;
         let Outcome::Snapshot(undo) = written.outcome else {
             return Err(WriteError::Failed("a rollback returned no snapshot".to_owned()).into());
         };
-        let is_newer = |kind| self.document(bucket, kind).is_ok_and(|row| row.is_some_and(|row| row.order > target));
-        let newer_settings = SETTINGS.into_iter().filter_map(|(kind, name)| is_newer(kind).then_some(name)).collect();
-        Ok(RolledBack { undo, order: written.order, disabled_rules, newer_settings })
+        let view = self.read();
+        let before = history::snapshot_settings(&view, bucket, &undo.name)?.unwrap_or_default();
+        let now = history::current_settings(&view, bucket)?;
+        let (mut restored_settings, newer_settings) = match &wanted {
+            Some(wanted) => (wanted.differences(&before), wanted.differences(&now)),
+            None => (Vec::new(), now.put_after(target)),
+        };
+        restored_settings.retain(|name| settings == RollbackSettings::Restore && !newer_settings.contains(name));
+        let lifecycle = before.lifecycle.filter(|_| settings == RollbackSettings::DisableLifecycle);
+        let disabled_rules = lifecycle.map(|mut row| row.disable_if_after(target)).unwrap_or_default();
+        Ok(RolledBack { undo, order: written.order, disabled_rules, restored_settings, newer_settings })
     }
 
     /// Restores one page of keys. Unlike a rollback, a restore is not atomic.
@@ -251,29 +268,6 @@ impl Node {
                 Ok((wanted.map(|entry| entry.key).collect(), page.next))
             }
         }
-    }
-
-    /// Disables the lifecycle rules of a bucket if they were put after `target`. Returns the IDs of those that were enabled.
-    async fn disable_lifecycle(
-        &self,
-        author: &Author,
-        bucket: &str,
-        target: OrderKey,
-    ) -> Result<Vec<String>, HistoryError> {
-        let row = self.group().state.read(|rows| query::lifecycle(rows, bucket))?;
-        let Some(mut lifecycle) = row.filter(|row| row.order > target).map(|row| row.lifecycle) else {
-            return Ok(Vec::new());
-        };
-        let mut disabled = Vec::new();
-        for rule in lifecycle.rules.iter_mut().filter(|rule| rule.enabled && rule.expiration.is_some()) {
-            rule.enabled = false;
-            disabled.push(rule.id.clone());
-        }
-        if !disabled.is_empty() {
-            let change = BucketChange::Lifecycle(Some(lifecycle));
-            self.propose(author, Op::ConfigureBucket(ConfigureBucket { bucket: bucket.to_owned(), change })).await?;
-        }
-        Ok(disabled)
     }
 
     async fn wait_for_rollback(&self, bucket: &str, deadline: Instant) -> Result<(), ReadError> {

@@ -8,7 +8,7 @@ use crate::check::ensure;
 use crate::execute::{Run, Stop};
 use crate::history;
 use crate::ops::bucket_row;
-use crate::rows::{SnapshotRow, key};
+use crate::rows::{SettingsRow, SnapshotRow, key};
 
 pub(super) fn create(run: &mut Run<'_>, bucket: &str, name: &str, retain_until_ms: Option<u64>) -> Result<Taken, Stop> {
     super::ensure_no_base(bucket, &bucket_row(&run.draft, bucket)?)?;
@@ -41,8 +41,7 @@ pub(super) fn delete(run: &mut Run<'_>, bucket: &str, name: &str) -> Result<(), 
     if row.users > 0 {
         return Err(HistoryRefusal::InUse.into());
     }
-    run.draft.delete(Table::Catalog, key::history::snapshot(bucket, name));
-    run.draft.delete(Table::Catalog, key::history::sealing(bucket, name));
+    remove_rows(run, bucket, name);
     let newest = history::snapshots(&run.draft, bucket)?.last().map(|(_, row)| row.position);
     super::update(run, bucket, |history| history.newest = newest)
 }
@@ -55,7 +54,7 @@ pub(super) fn take_scheduled(run: &mut Run<'_>, bucket: &str, keep: u32) -> Resu
     let scheduled = all.iter().rev().filter(|(_, row)| row.origin == Origin::Scheduled);
     for (name, row) in scheduled.skip(usize::try_from(keep).unwrap_or(usize::MAX)) {
         if row.users == 0 && !row.is_preserved(run.timestamp) {
-            run.draft.delete(Table::Catalog, key::history::snapshot(bucket, name));
+            remove_rows(run, bucket, name);
         }
     }
     Ok(taken)
@@ -91,10 +90,20 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, name: &str, row: &SnapshotR
     run.draft.put_row(key::history::snapshot(bucket, name), row);
 }
 
+fn remove_rows(run: &mut Run<'_>, bucket: &str, name: &str) {
+    run.draft.delete(Table::Catalog, key::history::snapshot(bucket, name));
+    run.draft.delete(Table::Catalog, key::history::settings(bucket, name));
+    run.draft.delete(Table::Catalog, key::history::sealing(bucket, name));
+}
+
 fn insert(run: &mut Run<'_>, bucket: &str, name: String, origin: Origin, position: OrderKey) -> Result<Taken, Stop> {
     let (created, principal) = (run.order(0), run.command.principal.clone());
     let row = SnapshotRow { position, created, principal, origin, retain_until_ms: None, users: 0, seal: None };
     store(run, bucket, &name, &row);
+    let settings = history::current_settings(&run.draft, bucket)?;
+    if origin != Origin::Pinned && settings != SettingsRow::default() {
+        run.draft.put_row(key::history::settings(bucket, &name), &settings);
+    }
     super::update(run, bucket, |history| history.newest = history.newest.max(Some(position)))?;
     Ok(Taken { name, position })
 }

@@ -6,6 +6,7 @@ use types::state::ReadError;
 use super::{escaped, in_bucket};
 
 const ALL_SNAPSHOTS: &[u8] = b"S";
+const ALL_SETTINGS: &[u8] = b"G";
 pub(crate) const ALL_SEALING: &[u8] = b"E";
 pub(crate) const ALL_PAST: &[u8] = b"h";
 pub(crate) const ALL_HOLDS: &[u8] = b"H";
@@ -14,6 +15,11 @@ pub(crate) const ALL_MARKS: &[u8] = b"M";
 /// A snapshot. With an empty name, the prefix of all snapshots of the bucket.
 pub(crate) fn snapshot(bucket: &str, name: &str) -> Vec<u8> {
     unescaped(ALL_SNAPSHOTS, bucket, name)
+}
+
+/// The settings of the bucket when a snapshot was taken.
+pub(crate) fn settings(bucket: &str, name: &str) -> Vec<u8> {
+    unescaped(ALL_SETTINGS, bucket, name)
 }
 
 /// Exists while the seal of a snapshot has no proof, so that members find it without scanning all snapshots.

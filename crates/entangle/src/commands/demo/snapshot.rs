@@ -41,7 +41,8 @@ async fn undo(story: &mut Story, world: &World) -> anyhow::Result<()> {
         "snapshot",
         format!("{NAME} of s3://{BUCKET} is taken, and then all its {} objects are deleted", FILES.len()),
     );
-    let rollback = HistoryChange::Rollback { at: Point::Snapshot(NAME.to_owned()), keep_lifecycle: false };
+    let rollback =
+        HistoryChange::Rollback { at: Point::Snapshot(NAME.to_owned()), keep_lifecycle: false, settings: false };
     let began = Instant::now();
     patiently(|| home.client.api().change_history(BUCKET, &rollback)).await?;
     let took = ms(began.elapsed());

@@ -18,17 +18,23 @@ pub(super) async fn rollback(
 ) -> anyhow::Result<Report> {
     let (bucket, at) = (Bucket::open(&args.target, environment)?, parse_point(&args.point)?);
     let (name, point) = (bucket.name, describe_point(&at));
-    if !args.yes && !console.confirm(&format!("Make every object of s3://{name} what it was at {point}?")) {
+    let (what, flag) = if args.settings { ("object and setting", " --settings") } else { ("object", "") };
+    if !args.yes && !console.confirm(&format!("Make every {what} of s3://{name} what it was at {point}?")) {
         return Err(Failure::usage(format!(
             "nothing was changed; `entangle snapshot diff` shows what a rollback of s3://{name} would undo, and --yes \
              confirms it"
         ))
         .into());
     }
-    let changed = bucket.change(&HistoryChange::Rollback { at, keep_lifecycle: args.keep_lifecycle }).await?;
+    let change = HistoryChange::Rollback { at, keep_lifecycle: args.keep_lifecycle, settings: args.settings };
+    let changed = bucket.change(&change).await?;
     let undo = escaped(changed.snapshot.as_deref().unwrap_or_default());
-    let mut text =
-        format!("Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}\n");
+    let mut text = format!(
+        "Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}{flag}\n"
+    );
+    if !changed.restored_settings.is_empty() {
+        text.push_str(&format!("Restored these settings: {}\n", escaped(&changed.restored_settings.join(", "))));
+    }
     if !changed.disabled_rules.is_empty() {
         let rules = escaped(&changed.disabled_rules.join(", "));
         text.push_str(&format!("Disabled the lifecycle rules that were set since: {rules}\n"));

@@ -77,6 +77,10 @@ async fn one_command_undoes_all_that_a_stolen_key_can_destroy() {
             let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
             configure(&admin, "/versioned?versioning", enabled).await;
         }
+        let frozen = format!("arn:aws:s3:::{bucket}/frozen/*");
+        let denial = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": frozen });
+        let original = json!({ "Statement": denial });
+        configure(&admin, &format!("/{bucket}?policy"), &original.to_string()).await;
         admin.json(0, &format!("snapshot window s3://{bucket} --keep 7d"));
         admin.json(0, &format!("snapshot create s3://{bucket} v1"));
         let rollback = format!("snapshot rollback s3://{bucket} v1 --yes");
@@ -100,11 +104,14 @@ async fn one_command_undoes_all_that_a_stolen_key_can_destroy() {
             json!({ "Statement": { "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources } });
         configure(&owner, &format!("/{bucket}?policy"), &policy.to_string()).await;
         assert!(names(&admin.json(0, &format!("snapshot list s3://{bucket}"))).contains(&"v1"));
-        let done = admin.json(0, &rollback);
-        assert_eq!((&done["disabled_rules"], &done["newer_settings"]), (&json!(["wipe"]), &json!(["policy"])));
-        // The rollback names the policy, and leaves it to the administrator.
-        admin.delete(&format!("/{bucket}?policy")).await;
+        let done = admin.json(0, &format!("{rollback} --settings"));
+        let restored = json!(["policy", "lifecycle rules"]);
+        assert_eq!((&done["restored_settings"], &done["newer_settings"]), (&restored, &json!([])));
         assert_eq!(admin.contents(bucket).await, ORIGINAL, "{bucket}");
+        let policy = admin.text(Method::GET, &format!("/{bucket}?policy"), &[]).await;
+        assert_eq!(serde_json::from_str::<Value>(&policy).unwrap(), original);
+        let missing = admin.try_send(Method::GET, &format!("/{bucket}?lifecycle"), &[], b"").await.unwrap_err();
+        assert!(missing.to_string().contains("NoSuchLifecycleConfiguration"), "{missing}");
     }
 }
 

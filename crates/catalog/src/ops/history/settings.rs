@@ -1,0 +1,66 @@
+//! `*` The rollback that also undoes the settings of a bucket.
+
+use types::attributes::DocumentKind;
+use types::command::Versioning;
+use types::history::{Point, Taken};
+use types::state::Table;
+use types::{OrderKey, Refusal};
+
+use super::base;
+use crate::execute::{Run, Stop};
+use crate::ops::bucket_row;
+use crate::rows::{SettingsRow, key};
+use crate::{history, query};
+
+/// Returns the snapshot that undoes the rollback. It has the settings from before this command.
+pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_settings: bool) -> Result<Taken, Stop> {
+    let position = super::position(run, bucket, at)?;
+    let undo = base::roll_back(run, bucket, at)?;
+    if restores_settings {
+        let saved = match at {
+            Point::Snapshot(name) => history::snapshot_settings(&run.draft, bucket, name)?,
+            Point::Time(_) => None,
+        };
+        let reason = "settings can be restored only from a snapshot, not from a time";
+        restore(run, bucket, &saved.ok_or_else(|| Refusal::Invalid(reason.to_owned()))?)?;
+    } else {
+        disable_lifecycle(run, bucket, position)?;
+    }
+    Ok(undo)
+}
+
+fn disable_lifecycle(run: &mut Run<'_>, bucket: &str, position: OrderKey) -> Result<(), Stop> {
+    if let Some(mut row) = query::lifecycle(&run.draft, bucket)?
+        && !row.disable_if_after(position).is_empty()
+    {
+        row.order = run.order(0);
+        run.draft.put_row(key::lifecycle(bucket), &row);
+    }
+    Ok(())
+}
+
+/// Documents keep their order keys, so that an old policy gives nothing to a key that has taken a listed name since.
+fn restore(run: &mut Run<'_>, bucket: &str, saved: &SettingsRow) -> Result<(), Stop> {
+    for kind in DocumentKind::ALL {
+        match saved.document(kind) {
+            Some(document) => run.draft.put_row(key::document(bucket, kind), document),
+            None => run.draft.delete(Table::Catalog, key::document(bucket, kind)),
+        }
+    }
+    match &saved.lifecycle {
+        Some(lifecycle) => run.draft.put_row(key::lifecycle(bucket), lifecycle),
+        None => run.draft.delete(Table::Catalog, key::lifecycle(bucket)),
+    }
+    let mut row = bucket_row(&run.draft, bucket)?;
+    (row.acl, row.ownership, row.encrypted, row.inert) = (saved.acl, saved.ownership, saved.encrypted, saved.inert);
+    // Versions and locks may exist by now, so neither versioning nor Object Lock is turned off.
+    if saved.versioning == Versioning::Enabled {
+        row.versioning = Versioning::Enabled;
+    }
+    if row.lock.is_some() {
+        row.lock = Some(saved.lock.unwrap_or_default());
+    }
+    row.access_changed = Some(run.order(0));
+    run.draft.put_row(key::bucket(bucket), &row);
+    Ok(())
+}
