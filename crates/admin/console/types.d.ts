@@ -243,6 +243,7 @@ interface BucketHistory {
 interface HistoryChanged {
   snapshot: string | null;
   disabled_rules: string[];
+  restored_settings: string[];
   newer_settings: string[];
 }
 
