@@ -222,12 +222,15 @@ groups:
           summary: "{{ $labels.instance }} does not scrub every copy within its period"
           runbook_url: docs/troubleshooting.md#entanglescrubbehind
 
+      # Adds up one member of each group. Nodes of earlier releases lack entangle_group_info, and count as the root group.
       - alert: EntangleQuotaNearlyFull
         expr: |-
-          sum by (job, bucket) (max by (job, bucket, group) (entangle_bucket_bytes * on (job, instance) group_left (group) entangle_group_info))
-            / max by (job, bucket) (entangle_bucket_quota_bytes) > 0.9
-            or sum by (job, bucket) (max by (job, bucket, group) (entangle_bucket_objects * on (job, instance) group_left (group) entangle_group_info))
-            / max by (job, bucket) (entangle_bucket_quota_objects) > 0.9
+          sum by (job, bucket) (max by (job, bucket, number) (
+            entangle_bucket_bytes * on (job, instance) group_left (number) entangle_group_info{number!="1"} or on (job, instance) entangle_bucket_bytes
+          )) / max by (job, bucket) (entangle_bucket_quota_bytes) > 0.9
+          or sum by (job, bucket) (max by (job, bucket, number) (
+            entangle_bucket_objects * on (job, instance) group_left (number) entangle_group_info{number!="1"} or on (job, instance) entangle_bucket_objects
+          )) / max by (job, bucket) (entangle_bucket_quota_objects) > 0.9
         for: 15m
         labels:
           severity: warning

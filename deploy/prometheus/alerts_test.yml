@@ -382,9 +382,9 @@ tests:
   - name: EntangleQuotaNearlyFull
     interval: 1m
     input_series:
-      - { series: 'entangle_group_info{instance="a1",group="a"}', values: 1+0x90 }
-      - { series: 'entangle_group_info{instance="a2",group="a"}', values: 1+0x90 }
-      - { series: 'entangle_group_info{instance="b1",group="b"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{instance="a1",number="1"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{instance="a2",number="1"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{instance="b1",number="2"}', values: 1+0x90 }
       # The shards of a bucket add up, and the members of a group do not.
       - { series: 'entangle_bucket_bytes{instance="a1",bucket="logs"}', values: 50+0x90 }
       - { series: 'entangle_bucket_bytes{instance="b1",bucket="logs"}', values: 45+0x90 }
@@ -392,6 +392,10 @@ tests:
       - { series: 'entangle_bucket_bytes{instance="a1",bucket="photos"}', values: 85+0x90 }
       - { series: 'entangle_bucket_bytes{instance="a2",bucket="photos"}', values: 85+0x90 }
       - { series: 'entangle_bucket_quota_bytes{instance="a1",bucket="photos"}', values: 100+0x90 }
+      # A node of an earlier release has no entangle_group_info. It counts, but not in addition to the root's other members.
+      - { series: 'entangle_bucket_bytes{instance="earlier",bucket="photos"}', values: 85+0x90 }
+      - { series: 'entangle_bucket_objects{instance="earlier",bucket="old"}', values: 95+0x90 }
+      - { series: 'entangle_bucket_quota_objects{instance="earlier",bucket="old"}', values: 100+0x90 }
     alert_rule_test:
       - alertname: EntangleQuotaNearlyFull
         eval_time: 90m
@@ -399,6 +403,10 @@ tests:
           - exp_labels: { severity: warning, bucket: logs }
             exp_annotations:
               summary: The bucket logs has used over 90 % of its quota
+              runbook_url: docs/troubleshooting.md#entanglequotanearlyfull
+          - exp_labels: { severity: warning, bucket: old }
+            exp_annotations:
+              summary: The bucket old has used over 90 % of its quota
               runbook_url: docs/troubleshooting.md#entanglequotanearlyfull
 
   - name: EntangleWitnessContradiction

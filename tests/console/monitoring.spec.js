@@ -58,11 +58,17 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
     await cluster.native("POST", "disks", { add: { path: cluster.path("disk") } });
     await cluster.native("POST", "targets", { add: { name: "hook", settings: { url: `http://${gateway.admin}/` } } });
     const targets = [...cluster.nodes, gateway].map(({ admin }) => admin);
+    // The root's members again, without the metrics that earlier releases lack.
+    const earlier = {
+      job_name: "earlier",
+      static_configs: [{ targets: targets.slice(0, 3) }],
+      metric_relabel_configs: [{ source_labels: ["__name__"], regex: "entangle_group_.*", action: "drop" }],
+    };
     const global = { scrape_interval: "1s", evaluation_interval: "1s" };
     const config = {
       global,
       rule_files: [path(RULES)],
-      scrape_configs: [{ job_name: "entangle", static_configs: [{ targets }] }],
+      scrape_configs: [{ job_name: "entangle", static_configs: [{ targets }] }, earlier],
     };
     writeFileSync(cluster.path("prometheus.yml"), JSON.stringify(config));
     const probe = createServer().listen(0, "127.0.0.1");
@@ -76,7 +82,7 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
       "--log.level=error",
     ];
     cluster.adopt(spawn("prometheus", flags, { cwd: cluster.directory, stdio: "inherit" }));
-    await expect(async () => expect(await query("up == 1")).toHaveLength(5)).toPass();
+    await expect(async () => expect(await query("up == 1")).toHaveLength(8)).toPass();
   });
 
   test("every query of the dashboard returns data", async () => {
@@ -90,10 +96,12 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
       }
       const empty = [];
       for (const text of queries) {
-        const series = await query(
-          text.replaceAll("$job", "entangle").replaceAll("$instance", ".*").replaceAll("$__rate_interval", "1m"),
-        );
-        if (!series.some(({ value }) => Number.isFinite(Number(value[1])))) empty.push(text);
+        for (const job of text.includes("entangle_group_info") ? ["entangle", "earlier"] : ["entangle"]) {
+          const series = await query(
+            text.replaceAll("$job", job).replaceAll("$instance", ".*").replaceAll("$__rate_interval", "1m"),
+          );
+          if (!series.some(({ value }) => Number.isFinite(Number(value[1])))) empty.push(`${job}: ${text}`);
+        }
       }
       expect(empty).toEqual([]);
     }).toPass({ timeout: 90_000 });
