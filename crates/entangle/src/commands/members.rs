@@ -59,17 +59,31 @@ pub(super) async fn run_upgrade(
 ) -> anyhow::Result<Report> {
     // The root is raised last, because it sends the other groups rows that they must understand.
     let groups = Remote::open(&args.remote, environment)?.groups().await?;
-    let (request, mut reports) = (MemberChange::Upgrade(true).into(), Vec::new());
     if groups.len() < 2 {
-        return change(&args.remote, &request, console, environment).await;
+        return upgrade(&args.remote, console, environment).await;
     }
+    let mut reports = Vec::new();
     for group in groups.into_iter().rev() {
         let remote = RemoteArgs { group: Some(group.id.to_string()), ..args.remote.clone() };
-        let changed = change(&remote, &request, console, environment).await;
-        let report = changed.map_err(|error| Failure::of(&error));
+        let report = upgrade(&remote, console, environment).await.map_err(|error| Failure::of(&error));
         reports.insert(0, (group, report));
     }
     Ok(super::every_group::combine(reports, console))
+}
+
+/// Upgrades one group. A group that an older build holds back is not current, so the node's refusal stays an error.
+async fn upgrade(args: &RemoteArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let members = Remote::open(args, environment)?.request(|api| api.members()).await?;
+    let version = members.logic;
+    let is_current = version >= members.logic_max.unwrap_or(0).max(catalog::LOGIC_VERSION);
+    let mut upgraded = if is_current {
+        let text = format!("The cluster version is already {version}, the newest. There is nothing to upgrade.");
+        Report::done(members.into_json(), text)
+    } else {
+        change(args, &MemberChange::Upgrade(true).into(), console, environment).await?
+    };
+    upgraded.json["upgraded"] = (!is_current).into();
+    Ok(upgraded)
 }
 
 pub(super) async fn run_faults(

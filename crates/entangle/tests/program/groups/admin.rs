@@ -75,6 +75,14 @@ async fn usage_and_the_log_span_groups_and_an_absent_group_is_named() {
     assert_eq!(cluster.run("root-1", &["status", "--group", "asia"]).code, 4);
     assert_eq!(cluster.run("root-1", &["bucket", "create", "typo", "--location", "bth"]).code, 4);
     assert_ne!(cluster.run("root-1", &["group", "remove", "us"]).code, 0, "it holds a shard");
+    // The first run may raise a group of one member, which has needed no cluster version so far.
+    cluster.json("eu-1", &["cluster", "upgrade"]);
+    let current = cluster.json("eu-1", &["cluster", "upgrade"]);
+    let upgraded: Vec<&Value> = current["groups"].as_array().unwrap().iter().map(|group| &group["upgraded"]).collect();
+    assert_eq!(json!(upgraded), json!([false, false, false]), "{current}");
+    let one = cluster.run("us-1", &["cluster", "upgrade", "--group", "eu"]);
+    assert!(one.code == 0 && one.out.contains("nothing to upgrade"), "{one:?}");
+    assert_eq!(cluster.json("eu-1", &["scrub"])["groups"].as_array().map(Vec::len), Some(3));
 
     let key = cluster.json("root-1", &["keys", "add"])["access_key"].as_str().unwrap().to_owned();
     cluster.kill("us-1");
