@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The request header that sends a native request to the group with this name or number.
 pub const GROUP_HEADER: &str = "x-entangle-group";
+/// Beside [`GROUP_HEADER`], the replica number of the only member that may serve the request.
+pub const MEMBER_HEADER: &str = "x-entangle-member";
 
 /// The response of `GET groups`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

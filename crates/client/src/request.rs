@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::groups::GROUP_HEADER;
+use api::groups::{GROUP_HEADER, MEMBER_HEADER};
 use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
@@ -119,6 +119,8 @@ pub struct Client {
     inner: Arc<Inner>,
     /// See [`Client::for_group`].
     group: Option<HeaderValue>,
+    /// See [`Client::for_member`].
+    member: Option<u32>,
 }
 
 struct Inner {
@@ -138,7 +140,7 @@ impl Client {
         session_token.iter_mut().for_each(|token| token.set_sensitive(true));
         let signer = credentials.map(|credentials| Mutex::new(Signer::new(credentials, region)));
         let inner = Arc::new(Inner { pool: Pool::new(endpoint, tls), signer, session_token, timeout });
-        Ok(Self { inner, group: None })
+        Ok(Self { inner, group: None, member: None })
     }
 
     /// A client on the same connections whose native requests the node passes to the group with this name or number.
@@ -146,7 +148,14 @@ impl Client {
     pub fn for_group(&self, group: &str) -> Result<Self, Error> {
         let value = HeaderValue::from_str(group).ok().filter(|value| !value.is_empty() && value.to_str().is_ok());
         let value = value.ok_or_else(|| Error::Malformed(format!("{group:?} is not the name of a group")))?;
-        Ok(Self { inner: Arc::clone(&self.inner), group: Some(value) })
+        Ok(Self { inner: Arc::clone(&self.inner), group: Some(value), member: None })
+    }
+
+    /// Like [`Client::for_group`], but only the member with this replica number serves the requests. Otherwise successive
+    /// requests may reach different members.
+    #[must_use]
+    pub fn for_member(&self, group: u32, replica: u32) -> Self {
+        Self { inner: Arc::clone(&self.inner), group: Some(group.into()), member: Some(replica) }
     }
 
     /// The group that [`Client::for_group`] has chosen.
@@ -210,6 +219,9 @@ impl Client {
         }
         if let Some(group) = self.group.as_ref().filter(|_| path.starts_with(ROOT)) {
             headers.entry(GROUP_HEADER).or_insert_with(|| group.clone());
+            if let Some(replica) = self.member {
+                headers.entry(MEMBER_HEADER).or_insert_with(|| replica.into());
+            }
         }
         if let Some(signer) = &self.inner.signer {
             let signed = match payload {

@@ -67,6 +67,19 @@ impl Remote {
         Ok(Self { client, origin: self.origin.clone(), ca_given: self.ca_given })
     }
 
+    /// The same connection, for requests that depend on each other. A node may pass each to another member of the chosen group.
+    pub(crate) async fn at_one_member(&self) -> Self {
+        let mut client = self.client.clone();
+        // A key or a gateway that is refused the status may still be allowed the requests themselves.
+        if client.group().is_some()
+            && let Ok(status) = self.client.api().status().await
+            && status.groups.is_some()
+        {
+            client = client.for_member(status.group, status.replica);
+        }
+        Self { client, origin: self.origin.clone(), ca_given: self.ca_given }
+    }
+
     /// The groups that a command for the whole cluster visits: the chosen one, or else all that have a node, by number.
     pub(crate) async fn groups(&self) -> Result<Vec<GroupName>, Failure> {
         match self.client.group() {

@@ -68,6 +68,8 @@ struct Audit {
 
 impl Audit {
     async fn group(&self, remote: &Remote, id: Option<u32>) -> Result<Report, Failure> {
+        // Another member may not have the tiles of this member's checkpoint yet.
+        let remote = &remote.at_one_member().await;
         let (console, endpoint) = (self.console, remote.client.endpoint().to_string());
         let reason = match self.policy(remote, id).await {
             Ok((policy, trusted)) => {

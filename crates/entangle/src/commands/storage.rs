@@ -36,6 +36,8 @@ pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &
 }
 
 async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) -> Result<Report, Failure> {
+    // Only the member that runs the scrub knows its progress.
+    let remote = remote.at_one_member().await;
     let mut scrub = remote.request(|api| api.start_scrub(scope)).await?;
     let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
     while !scrub.done {
