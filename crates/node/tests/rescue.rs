@@ -37,6 +37,7 @@ pub(crate) fn of(group: &Group, replica: u32) -> Rescue {
         mesh: "new:9700".to_owned(),
         label: "new".to_owned(),
         without_bodies: false,
+        replica_above: 0,
     }
 }
 

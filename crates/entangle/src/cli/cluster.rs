@@ -98,6 +98,9 @@ pub(crate) struct ClusterRescueArgs {
     /// Continue even if the bodies of some large objects are missing; they are listed
     #[arg(long)]
     pub(crate) without_bodies: bool,
+    /// If one of several groups was rescued or restored since that member stopped: the highest replica number it has had
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) replica_above: Option<u32>,
 }
 
 /// `entangle cluster zone`

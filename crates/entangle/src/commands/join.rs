@@ -88,7 +88,7 @@ pub(super) fn read_token(given: &Sourced) -> Result<Token, Failure> {
 }
 
 /// Why the node was not let in, and what to do.
-fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
+pub(super) fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
     let again = "create a new one with `entangle cluster token` at a node of the cluster";
     let clocks = "correct the clocks of both machines";
     match error {
@@ -102,7 +102,7 @@ fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Failure {
         ),
         JoinError::Refused(Refusal { kind: RefusalKind::Busy, reason, .. }) => Failure::new(
             Exit::Unavailable,
-            format!("the cluster cannot admit a node now: {reason}; start this node again once that is resolved"),
+            format!("the cluster cannot admit a node now: {reason}; run the command again once that is resolved"),
         ),
         JoinError::Refused(Refusal { kind, reason, .. }) => Failure::failed(match kind {
             RefusalKind::TokenUsed => {

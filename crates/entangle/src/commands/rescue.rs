@@ -27,6 +27,7 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         region: region(&flag(&args.region, "region"))?,
         mesh: reached(&flag(&args.mesh, "mesh"))?,
         without_bodies: args.without_bodies,
+        replica_above: args.replica_above.unwrap_or(0),
     };
     let (from, data, keys) = (wanted.from.display().to_string(), absolute(&wanted.data), absolute(&wanted.keys));
     let mut progress = Progress::new(&console);

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use mesh::links::identity::{Role, Token};
+use mesh::links::identity::{JoinError, Role, Token};
 use node::backup::BackupError;
 use node::repository::{Repository, RepositoryError, Restore, Restored, Summary};
 use serde_json::json;
@@ -11,7 +11,7 @@ use types::GroupId;
 
 use super::backup::{NAMED_MAX, describe, open, open_group};
 use super::folder::{self, blocking, show};
-use super::join::read_token;
+use super::join::{read_token, refused};
 use super::serve::{absolute, quoted};
 use super::trust::Trust;
 use crate::cli::{GroupRepositoryArgs, RestoreArgs};
@@ -29,22 +29,23 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
     let region = region(&flag(&args.region, "region"))?;
     let mesh = reached(&flag(&args.mesh, "mesh"))?;
-    let token = args.join.as_deref().map(|text| read_token(&flag(text, "join"))).transpose()?;
+    let join = args.join.as_deref().map(|text| flag(text, "join"));
+    let token = join.as_ref().map(read_token).transpose()?;
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
     let (url, repository, backup) = locate(&args, console).await?;
     let Some(data) = &args.data else { return list(&repository).await };
     // All backups of a repository are of one group, and the restore itself reports a backup that does not open.
     let known = match repository.summary(backup.as_deref()).await {
         Ok(known) => Some(known),
-        Err(error @ RepositoryError::Store(_)) => return Err(failure(&error.into(), data).into()),
+        Err(error @ RepositoryError::Store(_)) => return Err(failure(&error.into(), data, None).into()),
         Err(_) => repository.list().await?.0.pop(),
     };
     let mut policy = None;
     if let Some(known) = &known {
         check_token(known, token.as_ref(), console)?;
         let log = format!("{}.entangle/group/{}", known.cluster, known.group);
-        let refused = |reason| Failure::new(Exit::Unverified, format!("the backup does not verify: {reason}"));
-        policy = trust.as_ref().map(|trust| trust.for_log(&log)).transpose().map_err(refused)?;
+        let unverified = |reason| Failure::new(Exit::Unverified, format!("the backup does not verify: {reason}"));
+        policy = trust.as_ref().map(|trust| trust.for_log(&log)).transpose().map_err(unverified)?;
     }
     let wanted = Restore {
         backup,
@@ -60,9 +61,11 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
     };
     let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
     let restore = move || {
-        server::cluster::restore(&repository, &asked, token.as_ref(), &runtime, &mut |step| show(&mut progress, &step))
+        let mut report = |step| show(&mut progress, &step);
+        let restored = server::cluster::restore(&repository, &asked, token.as_ref(), &runtime, &mut report);
+        restored.map_err(|error| failure(&error, &asked.data, token.as_ref().zip(join.as_ref())))
     };
-    let restored = blocking(restore).await?.map_err(|error| failure(&error, &wanted.data))?;
+    let restored = blocking(restore).await??;
     let json = json!({
         "backup": url.display().to_string(),
         "data": wanted.data.display().to_string(),
@@ -124,8 +127,13 @@ fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Res
     }
 }
 
-fn failure(error: &ClusterError, data: &Path) -> Failure {
-    let Failure { exit, mut sentence } = Failure::from(error);
+fn failure(error: &ClusterError, data: &Path, join: Option<(&Token, &Sourced)>) -> Failure {
+    let Failure { exit, mut sentence } = match (error, join) {
+        (ClusterError::Join(JoinError::Unusable(reason)), _) => Failure::failed(reason.clone()),
+        (ClusterError::Join(error), Some((token, given))) => refused(error, token, given),
+        (ClusterError::RestoreToken(_), _) => Failure::usage(error.to_string()),
+        _ => Failure::from(error),
+    };
     let is_refusal = matches!(error, ClusterError::Restore(RepositoryError::Target(BackupError::OtherRestore { .. })));
     if !is_refusal && node::backup::refuse_unfinished(data).is_err() {
         sentence += &format!(". {} keeps what was downloaded, and the next run continues there", data.display());

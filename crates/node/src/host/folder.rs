@@ -29,6 +29,8 @@ const GROUP_FORMAT: &str = "entangle-data-v2 group ";
 pub(crate) const EVIDENCE: &str = "evidence";
 /// What leads from the policy of one epoch to that of the next.
 pub(crate) const HANDOVERS: &str = "handovers";
+/// The file with the cached map of the cluster, outside the root group.
+pub(crate) const MAP: &str = "map";
 
 /// The folders in it.
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];

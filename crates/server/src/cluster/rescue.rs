@@ -38,6 +38,8 @@ pub struct RescueConfig {
     pub mesh: String,
     /// Whether to continue when object bodies are missing.
     pub without_bodies: bool,
+    /// A replica number that the new node's must exceed.
+    pub replica_above: u32,
 }
 
 /// Creates the data and keys directories of the new node, and returns the outcome and the node's name. Blocks.
@@ -118,6 +120,7 @@ fn fill(
         mesh: mesh.clone(),
         label: name.to_owned(),
         without_bodies: config.without_bodies,
+        replica_above: config.replica_above,
     };
     let made = node::rescue::rescue(&rescue, report)?;
     let replica = ReplicaId(made.replica);

@@ -173,12 +173,14 @@ async fn a_restored_group_follows_what_the_root_has_decided_since_its_backup() {
 
     save_token(&cluster, "root-1");
     let outside = try_restore(&cluster, "new-eu", "--group eu --region elsewhere --join @token");
-    assert!(outside.code == 2 && outside.out.contains("--region"), "{outside:?}");
+    assert!(outside.code == 1 && outside.out.contains("--region"), "{outside:?}");
     let eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
     is_refused(&client_of(&eu, &revoked), "placed", "InvalidAccessKeyId").await;
     is_refused(&client_of(&eu, &cluster.credentials()), "reused", "NoSuchKey").await;
     check(&admin, "placed", "placed").await;
     fill(&admin, "later").await;
+    let spent = try_restore(&cluster, "other-eu", "--group eu --region eu-region --join @token");
+    assert!(spent.code == 1 && spent.out.contains("--join was used before"), "{spent:?}");
 
     cluster.json("root-1", &["receipt", "get", "s3://later/key-0", "--out", "receipt"]);
     let verify = words("--json receipt verify receipt --policy policies");
@@ -215,17 +217,27 @@ async fn the_offline_tools_work_on_a_member_of_any_group() {
     cluster.names("eu").iter().for_each(|name| cluster.kill(name));
     let verified = done(&cluster.place.run(&words("--json ledger verify --data eu-3")));
     assert!(verified["report"]["journal_records"].as_u64().unwrap() > 0, "{verified}");
+    assert!(!verified.to_string().contains("not created by Entangle"), "{verified}");
     let file = cluster.place.run(&words("backup --data eu-3 --to file"));
     assert!(file.sentence().contains("entangle cluster rescue"), "{file:?}");
 
     let mesh = free_address();
-    let rescue =
-        format!("--json cluster rescue --from eu-3 --also eu-1 --also eu-2 --data new --name new --mesh {mesh}");
+    let rescue_as =
+        |name: &str| format!("--json cluster rescue --from eu-3 --also eu-1 --also eu-2 --data {name} --name {name}");
+    let rescue = format!("{} --mesh {mesh}", rescue_as("new"));
     assert_eq!(cluster.place.run(&words(&rescue)).code, 2, "the default region is not one of the group's");
     let rescued = done(&cluster.place.run(&words(&format!("{rescue} --region eu-region"))));
     assert_eq!(rescued["report"]["group"], cluster.id("eu"));
-    let _new = cluster.place.serve(&["--data", "new", "--mesh", &mesh]);
+    let new = cluster.place.serve(&["--data", "new", "--mesh", &mesh]);
     check(&cluster.client("root-1"), "placed", "placed").await;
     let salvaged = cluster.json("root-1", &["cluster", "salvage", "--from", "eu-1"]);
     assert_eq!(salvaged["writes"], serde_json::json!([]), "it is compared with its own group's ledger");
+
+    // The rescued node is lost too, and the root knows its number.
+    new.kill();
+    let (mesh, used) = (free_address(), &rescued["report"]["replica"]);
+    let again = format!("{} --replica-above {used} --mesh {mesh}", rescue_as("newer"));
+    done(&cluster.place.run(&words(&format!("{again} --region eu-region"))));
+    let _newer = cluster.place.serve(&["--data", "newer", "--mesh", &mesh]);
+    check(&cluster.client("root-1"), "placed", "placed").await;
 }

@@ -15,10 +15,9 @@ use types::{Epoch, GroupId, OrderKey};
 
 use crate::group::members::Members;
 use crate::group::state::StateStore;
-use crate::host::folder::write_durably;
+use crate::host::folder::{MAP, write_durably};
 use crate::replica::gate::SharedGeneration;
 
-const FILE: &str = "map";
 const HEADER: &[u8] = b"entangle-map-v1\n";
 
 #[derive(Default)]
@@ -52,7 +51,7 @@ struct Changes {
 impl MapCache {
     /// The file is only a hint, so one that cannot be read is ignored.
     pub(super) fn load(data: &Path) -> Self {
-        let path = data.join(FILE);
+        let path = data.join(MAP);
         let map = Arc::new(std::fs::read(&path).ok().and_then(|bytes| from_bytes(&bytes)).unwrap_or_default());
         let current = ArcSwap::from_pointee(Cached { map: map.clone(), source: None });
         Self { current, changes: Mutex::default(), path: Some(path), saved: Mutex::new(map) }
@@ -204,9 +203,9 @@ mod tests {
         cache.save().unwrap();
         assert!(!cache.is_unsaved());
         assert_eq!(*MapCache::load(data.path()).get(), map(5));
-        let mut bytes = std::fs::read(data.path().join(FILE)).unwrap();
+        let mut bytes = std::fs::read(data.path().join(MAP)).unwrap();
         bytes[HEADER.len()] ^= 1;
-        std::fs::write(data.path().join(FILE), bytes).unwrap();
+        std::fs::write(data.path().join(MAP), bytes).unwrap();
         assert_eq!(MapCache::load(data.path()).version(), None);
     }
 }

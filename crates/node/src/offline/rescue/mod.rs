@@ -36,7 +36,7 @@ use crate::error::StartError;
 use crate::group::identity::cluster_id;
 use crate::group::runtime::recover::{Recovered, kept_command, recover};
 use crate::host::clock;
-use crate::host::folder::{DataFolder, write_durably};
+use crate::host::folder::{DataFolder, MAP, write_durably};
 use crate::host::keys::{Keys, random};
 use crate::replica::Step;
 use stand_in::{Decisions, StandIns};
@@ -68,6 +68,8 @@ pub struct Rescue {
     pub label: String,
     /// Go on without bodies that are in none of the vaults.
     pub without_bodies: bool,
+    /// The new node's replica number is above this one, which an earlier rescue or restore of the group may have used.
+    pub replica_above: u32,
 }
 
 /// What was made.
@@ -203,10 +205,10 @@ fn fill(
         mesh: rescue.mesh.clone(),
         label: rescue.label.clone(),
     };
-    let Replay { recovered, begun, members_before, signed } = replay((source, keys), &rescue.group, target, node)?;
+    let Replay { recovered, begun, members_before, signed } =
+        replay((source, keys), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
     let Begun { replica, epoch, taken_up } = begun;
-    let profile = catalog::groups::standing(recovered.state.as_ref()).ok().flatten().and_then(|row| row.profile);
-    let regions = profile.map(|profile| profile.regions).unwrap_or_default();
+    let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
     // The catalog has then refused the node, and the new epoch has a member without a key.
     if !regions.is_empty() && !regions.contains(&rescue.region) {
         return Err(RescueError::Region(regions.join(", ")));
@@ -222,6 +224,11 @@ fn fill(
         let outage = |outage: &String| format!("; {outage}, and its present path can be named with --also");
         let first = format!("{first}{}", gathered.outages.iter().map(outage).collect::<String>());
         return Err(RescueError::Bodies { count: gathered.missing.len(), first });
+    }
+    // The root's members may have changed since the old member joined. Without the map, the new node knows only those.
+    if let Ok(map) = fs::read(source.root().join(MAP)) {
+        let path = target.root().join(MAP);
+        write_durably(&path, &map).map_err(io_at(&path))?;
     }
     crate::host::epochs::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
     let verified = verify_but_bodies((target, rescue.group.group()), new_keys, !gathered.missing.is_empty(), report)?;
@@ -254,11 +261,13 @@ pub(super) struct Replay {
     signed: Option<(u64, [u8; 32])>,
 }
 
-/// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone.
+/// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone,
+/// whose number is above `floor`.
 pub(super) fn replay(
     (source, keys): (&DataFolder, &Keys),
     group: &GroupConfig,
     target: &DataFolder,
+    floor: ReplicaId,
     node: impl FnOnce(ReplicaId) -> PutNode,
 ) -> Result<Replay, RescueError> {
     let from = source.root();
@@ -290,7 +299,7 @@ pub(super) fn replay(
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
     let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
-    let begun = left.go_on(sealed, node).map_err(|error| match error {
+    let begun = left.go_on(sealed, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
     })?;
@@ -386,7 +395,12 @@ fn sealed_from(
 
 impl Left {
     /// Executes what is known, and hands over to a new node.
-    fn go_on(&mut self, sealed: Decisions, node: impl FnOnce(ReplicaId) -> PutNode) -> Result<Begun, Stuck> {
+    fn go_on(
+        &mut self,
+        sealed: Decisions,
+        floor: ReplicaId,
+        node: impl FnOnce(ReplicaId) -> PutNode,
+    ) -> Result<Begun, Stuck> {
         let mut decisions = self.decisions()?;
         decisions.extend(sealed);
         self.start()?;
@@ -397,9 +411,13 @@ impl Left {
         if query::genesis(&self.recovered.layered())?.is_none() {
             return Err(Stuck::Other("it holds no data of its cluster yet"));
         }
-        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, ReplicaId(0))?;
+        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, floor)?;
         let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
-        let node = node(replica);
+        let mut node = node(replica);
+        // The node of a salvage has no region, and a group that is held to regions would refuse it.
+        if node.region.is_empty() {
+            node.region = successor::regions(&self.recovered.layered())?.pop().unwrap_or_default();
+        }
         let known = query::nodes(&self.recovered.layered())?;
         if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
             return Err(Stuck::Name(taken.node.member.replica, node.label));

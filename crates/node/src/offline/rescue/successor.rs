@@ -14,6 +14,11 @@ pub(crate) fn has_groups(rows: &dyn StateRead) -> Result<bool, ReadError> {
     Ok(groups::is_enabled(rows)? || groups::standing(rows)?.is_some())
 }
 
+/// The regions that the group is held to; none for any.
+pub(super) fn regions(rows: &dyn StateRead) -> Result<Vec<String>, ReadError> {
+    Ok(groups::standing(rows)?.and_then(|row| row.profile).map(|profile| profile.regions).unwrap_or_default())
+}
+
 /// A number above `floor` that no node of the group has had; `None` if the group has none left.
 pub(crate) fn next_replica(
     rows: &dyn StateRead,

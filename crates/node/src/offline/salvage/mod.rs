@@ -180,7 +180,7 @@ pub fn salvage(
         mesh: String::new(),
         label: name,
     };
-    let member = replay((&source, &keys), group, &target, successor)?.recovered;
+    let member = replay((&source, &keys), group, &target, ReplicaId(0), successor)?.recovered;
     let missing = compare::missing_writes(&member.log, cluster)?;
     let sources = Sources::new(wanted, &member, keys, target, runtime.clone())?;
     let saver = wanted.to.as_deref().map(|to| Saver::new(to, sources)).transpose()?;

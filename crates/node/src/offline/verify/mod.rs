@@ -368,7 +368,7 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
 
 /// Notes what is in the folder and is nothing of ours.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: [&str; 16] = [
+    const KNOWN: [&str; 18] = [
         "format",
         "cluster",
         "lock",
@@ -384,6 +384,8 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         "erased",
         "cache",
         "scrub",
+        "map",
+        "map.new",
         crate::host::folder::RESTORED,
     ];
     let is_volume = |name: &str| files::is_volume_entry(name.as_ref()) || name == crate::config::KEYS_INSIDE;
