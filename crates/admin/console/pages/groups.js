@@ -59,7 +59,10 @@ export function groupsPage({ session, signal }) {
       ),
     ];
   };
-  return [heading("Groups", "Add a group for more capacity, or to keep buckets in a region."), live(signal, 3000, draw)];
+  return [
+    heading("Groups", "Add a group for more capacity, or to keep buckets in a region."),
+    live(signal, 3000, draw),
+  ];
 }
 
 /**
@@ -82,7 +85,8 @@ function groupRow(group, hasOthers, session) {
     );
   let shown = health ? badge("warn", "Not ready") : badge("bad", "Not responding");
   if (state === "forming") shown = badge("info", "Forming");
-  else if (health?.ready) shown = health.reachable < members.length ? badge("warn", "Degraded") : badge("good", "Ready");
+  else if (health?.ready)
+    shown = health.reachable < members.length ? badge("warn", "Degraded") : badge("good", "Ready");
   const present = health ? `${health.reachable} of ${members.length} up` : count(members.length);
   return [
     [h("strong", "", name(group.name)), h("div", "muted small", `Group ${id}`, group.trouble && [": ", group.trouble])],
@@ -149,7 +153,8 @@ function orphans(group, session) {
       "warn",
       `${group.name} holds the orphaned bucket ${bucket}`,
       "The root has not known it since a restore. Its objects are hidden, and block a new bucket of this name. ",
-      session.admin && button("Purge", () => purge(bucket), { style: "quiet caution", about: `${bucket} in ${group.name}` }),
+      session.admin &&
+        button("Purge", () => purge(bucket), { style: "quiet caution", about: `${bucket} in ${group.name}` }),
     ),
   );
 }
