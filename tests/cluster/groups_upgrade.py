@@ -20,7 +20,14 @@ import threading
 import time
 from pathlib import Path
 
-from receipts import ENVIRONMENT, TIMEOUT_S, CommandError, free_udp_address, signed, wait_until
+from receipts import (
+    ENVIRONMENT,
+    TIMEOUT_S,
+    CommandError,
+    free_udp_address,
+    signed,
+    wait_until,
+)
 
 ROOT = ["root-1", "root-2", "root-3"]
 EU = ["eu-1", "eu-2", "eu-3"]
