@@ -150,7 +150,7 @@ impl Ports {
         let website = self.website.as_ref().and_then(|website| website.tls.clone());
         let certificates = Certificates { s3: self.tls.clone(), admin: self.admin_tls.clone(), website, mesh };
         let metrics = node_metrics(self.node.clone(), self.config.links.clone()).with_access_log(dropped);
-        let counts = ForwardedCounts::default();
+        let counts = ForwardedCounts::new(self.node.clone());
         let metrics = Arc::new(metrics.with_certificates(certificates).with_collector(counts.clone()));
         // Weak, because the metrics hold the node.
         let counted = Arc::downgrade(&metrics);

@@ -85,10 +85,11 @@ async fn respond(state: &State, request: Request<Incoming>) -> Response<Response
 async fn forward(state: &State, head: &mut Parts, body: &Replay, is_small: bool) -> Result<Relayed, S3Error> {
     let offer = if may_have_large_body(head) { state.worker.offer() } else { None };
     address_to_member(head);
-    let (mut forwarded, mut owner) = (describe_client(state, head, offer).to_header(), None);
-    if let Some(routes) = &state.routes {
-        (forwarded, owner) = routes.find(head, &forwarded);
-    }
+    let client = describe_client(state, head, offer);
+    let (forwarded, owner) = match &state.routes {
+        Some(routes) => routes.find(head, client),
+        None => (client.to_header(), None),
+    };
     head.headers.insert(FORWARDED, forwarded);
     let own = Pool { members: &*state.members, batches: &state.batches };
     let both = [owner.as_deref().map_or(own, |owner| Pool { members: owner, batches: &owner.batches }), own];

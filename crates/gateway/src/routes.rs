@@ -1,11 +1,12 @@
 //! The routes that a gateway has learned. They are hints: a member passes on a request that has reached the wrong group.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::request::Parts;
 use http::{HeaderValue, Method};
 use parking_lot::RwLock;
+use s3wire::forwarded::Forwarded;
 use s3wire::groups::{self, Addressed, Hint, Origin};
 use s3wire::host::Domains;
 use types::GroupId;
@@ -17,8 +18,8 @@ use crate::groups::{Destination, Destinations};
 /// Sends requests straight to the groups that own their objects.
 pub(crate) struct Routes {
     destinations: Destinations,
-    /// `None` until a member has passed on a request.
-    learned: RwLock<Option<Learned>>,
+    /// Empty until a member has passed on a request, so the requests of a single group take no lock.
+    learned: OnceLock<RwLock<Learned>>,
 }
 
 struct Learned {
@@ -32,12 +33,12 @@ struct Learned {
 
 impl Routes {
     pub(crate) fn new(destinations: Destinations) -> Self {
-        Self { destinations, learned: RwLock::default() }
+        Self { destinations, learned: OnceLock::new() }
     }
 
-    /// Completes the header `entangle-forwarded` of a request, and returns the other group to send it to.
-    pub(crate) fn find(&self, head: &Parts, forwarded: &HeaderValue) -> (HeaderValue, Option<Arc<Destination>>) {
-        let learned = self.learned.read();
+    /// The header `entangle-forwarded` of a request, and the other group to send it to.
+    pub(crate) fn find(&self, head: &Parts, forwarded: Forwarded) -> (HeaderValue, Option<Arc<Destination>>) {
+        let learned = self.learned.get().map(RwLock::read);
         let found = learned.as_ref().and_then(|learned| Some((learned, learned.owner(head)?)));
         match found.filter(|(learned, owner)| *owner != learned.group) {
             Some((learned, owner)) => {
@@ -50,15 +51,15 @@ impl Routes {
     pub(crate) fn learn(&self, header: &HeaderValue) {
         let Some(Hint { bucket, route, group, origin, domains }) = groups::of_header(header) else { return };
         let Ok(domains) = Domains::new(&domains) else { return };
-        let mut learned = self.learned.write();
         // The first route can only come from the gateway's own group.
-        let (group, mut buckets) = learned.take().map_or((group, HashMap::new()), |old| (old.group, old.buckets));
+        let first = || Learned { group, region: origin.clone(), domains: domains.clone(), buckets: HashMap::new() };
+        let mut learned = self.learned.get_or_init(|| RwLock::new(first())).write();
+        (learned.region, learned.domains) = (origin, domains);
         // Only deleted buckets can fill it.
-        if buckets.len() > BUCKETS_MAX {
-            buckets.clear();
+        if learned.buckets.len() > BUCKETS_MAX {
+            learned.buckets.clear();
         }
-        buckets.insert(bucket, route);
-        *learned = Some(Learned { group, region: origin, domains, buckets });
+        learned.buckets.insert(bucket, route);
     }
 }
 

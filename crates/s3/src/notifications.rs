@@ -26,8 +26,9 @@ impl S3Api {
         let call = Call::of(&mut request)?;
         let (bucket, rules) = (request.input.bucket, rules_of(request.input.notification_configuration)?);
         let output = PutBucketNotificationConfigurationOutput::default();
-        // Without a write, the request also succeeds in a cluster that has not been upgraded.
-        if rules.is_empty() && self.notification_rules(&bucket).await?.is_empty() {
+        // Without a write, the request also succeeds in a cluster that has not been upgraded. With groups, an earlier attempt may
+        // not have reached them all, and only a write waits for them.
+        if rules.is_empty() && !self.node.has_groups() && self.notification_rules(&bucket).await?.is_empty() {
             return Ok(S3Response::new(output));
         }
         Ok(S3Response::with_headers(output, self.configure(&call, bucket, BucketChange::Notifications(rules)).await?))

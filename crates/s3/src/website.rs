@@ -67,8 +67,9 @@ impl S3Api {
     ) -> S3Result<S3Response<DeleteBucketWebsiteOutput>> {
         let call = Call::of(&mut request)?;
         let bucket = request.input.bucket;
-        // Without a write, the request also succeeds in a cluster that has not been upgraded.
-        if self.document(&bucket, DocumentKind::Website).await?.is_none() {
+        // Without a write, the request also succeeds in a cluster that has not been upgraded. With groups, an earlier attempt may
+        // not have reached them all, and only a write waits for them.
+        if !self.node.has_groups() && self.document(&bucket, DocumentKind::Website).await?.is_none() {
             return Ok(S3Response::new(DeleteBucketWebsiteOutput {}));
         }
         let headers = self.configure(&call, bucket, BucketChange::Document(DocumentKind::Website, None)).await?;

@@ -1,5 +1,6 @@
 //! The headers with which a stateless gateway and a member annotate a forwarded request and its response.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 
 use http::{HeaderName, HeaderValue};
@@ -31,12 +32,17 @@ pub struct Forwarded {
 impl Forwarded {
     /// The value of the header [`FORWARDED`].
     pub fn to_header(self) -> HeaderValue {
+        self.to_header_with("")
+    }
+
+    /// The same, followed by `rest`.
+    pub(crate) fn to_header_with(self, rest: impl Display) -> HeaderValue {
         let client = self.client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
         let scheme = if self.is_secure { "https" } else { "http" };
         let scope = if self.allows_administration { "all" } else { "data" };
         let access = |offer: Offer| if offer.has_vaults { "vaults" } else { "members" };
         let offer = self.offer.map(|offer| format!(" {} {}", hex::encode(offer.id), access(offer))).unwrap_or_default();
-        HeaderValue::try_from(format!("{client} {scheme} {scope}{offer}")).unwrap_or(HeaderValue::from_static(""))
+        HeaderValue::try_from(format!("{client} {scheme} {scope}{offer}{rest}")).unwrap_or(HeaderValue::from_static(""))
     }
 
     /// Anything that is missing counts as the less trusted value.

@@ -55,6 +55,8 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let (first, second) = rest.split_once('/').unwrap_or((rest, ""));
     let decode = |text| percent_decode_str(text).decode_utf8_lossy();
     let in_path = decode(first);
+    // These routes take the last value of a repeated parameter. Another one would check the location of the wrong bucket.
+    let last = |wanted: &str| query.pairs().filter(|(name, _)| *name == wanted).map(|(_, value)| value).last();
     let need = match (name, method.is_safe()) {
         ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "founding", _)
         | ("groups" | "locations" | "targets", false) => Need::Root,
@@ -68,9 +70,9 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
         }
         ("receipt", _) => object(Some(&in_path), Some(query.get("key").unwrap_or(&decode(second)))),
         // Without a key, the request asks about a change of the bucket.
-        ("outcome", _) if query.get("key").is_none_or(str::is_empty) => Need::Root,
-        ("outcome", _) => object(query.get("bucket"), query.get("key")),
-        ("watch" | "log", _) => bucket(query.get("bucket")),
+        ("outcome", _) if last("key").is_none_or(str::is_empty) => Need::Root,
+        ("outcome", _) => object(last("bucket"), last("key")),
+        ("watch" | "log", _) => bucket(last("bucket")),
         ("imports", false) if second.is_empty() => return bucket(Some(&in_path)).peeking(Peek::Import),
         ("imports" | "snapshots", _) => bucket(Some(&in_path)),
         _ => Need::Here,
@@ -113,6 +115,7 @@ mod tests {
             (Method::GET, "receipt/bkt?key=a+b", object()),
             (Method::GET, "outcome?bucket=bkt&key=a+b&id=1", object()),
             (Method::POST, "snapshots/bkt/diff", Need::Bucket("bkt".to_owned())),
+            (Method::GET, "watch?bucket=other&bucket=bkt", Need::Bucket("bkt".to_owned())),
             (Method::GET, "log", Need::Here),
         ] {
             let uri: http::Uri = format!("/{target}").parse().unwrap();

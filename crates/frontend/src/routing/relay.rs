@@ -78,7 +78,7 @@ fn describe_client(pipeline: &Pipeline, head: &mut Parts, origin: &str) {
             Forwarded { client, is_secure, allows_administration: true, offer: None }
         }
     };
-    head.headers.insert(FORWARDED, with_origin(&forwarded.to_header(), &Origin::Region(origin)));
+    head.headers.insert(FORWARDED, with_origin(forwarded, &Origin::Region(origin)));
     // A gateway that has offered to handle the body finds no job for it, and sends it.
     head.extensions.remove::<Arc<Delegate>>();
     if let Some(SignedIn { signer, caller }) = head.extensions.get::<SignedIn>() {

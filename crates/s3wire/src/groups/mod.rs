@@ -17,6 +17,7 @@ use types::groups::Route;
 
 use crate::error;
 pub use crate::error::{MISROUTED, wrong_group};
+use crate::forwarded::Forwarded;
 use crate::request::QUERY_ESCAPES;
 
 /// Names the group that serves a native request, by name or number.
@@ -68,14 +69,14 @@ pub fn no_such_group() -> S3Error {
     error::custom("NoSuchGroup", StatusCode::NOT_FOUND, "There is no such group; `entangle group list` shows them.")
 }
 
-/// Adds a word to an `entangle-forwarded` header, which older members ignore.
-pub fn with_origin(forwarded: &HeaderValue, origin: &Origin<&str>) -> HeaderValue {
-    let start = forwarded.to_str().unwrap_or_default();
-    let text = match origin {
-        Origin::Member => format!("{start} from=?"),
-        Origin::Region(region) => format!("{start} from={}", utf8_percent_encode(region, QUERY_ESCAPES)),
-    };
-    HeaderValue::try_from(text).unwrap_or_else(|_| forwarded.clone())
+/// The header `entangle-forwarded` with a further word, which older members ignore.
+pub fn with_origin(forwarded: Forwarded, origin: &Origin<&str>) -> HeaderValue {
+    match origin {
+        Origin::Member => forwarded.to_header_with(" from=?"),
+        Origin::Region(region) => {
+            forwarded.to_header_with(format_args!(" from={}", utf8_percent_encode(region, QUERY_ESCAPES)))
+        }
+    }
 }
 
 /// The inverse of [`with_origin`].
@@ -125,16 +126,15 @@ pub fn of_header<T: for<'a> minicbor::Decode<'a, ()>>(value: &HeaderValue) -> Op
 mod tests {
     use super::*;
     use crate::delegation::Offer;
-    use crate::forwarded::Forwarded;
 
     #[test]
     fn the_origin_does_not_change_what_older_members_read() {
         for offer in [None, Some(Offer { id: [7; 16], has_vaults: true })] {
             let forwarded = Forwarded { client: None, is_secure: true, allows_administration: false, offer };
-            let header = with_origin(&forwarded.to_header(), &Origin::Region("Zürich 1"));
+            let header = with_origin(forwarded, &Origin::Region("Zürich 1"));
             assert_eq!(Forwarded::of_header(Some(&header)), forwarded);
             assert_eq!(origin_of(&header), Some(Origin::Region("Zürich 1".to_owned())));
-            assert_eq!(origin_of(&with_origin(&forwarded.to_header(), &Origin::Member)), Some(Origin::Member));
+            assert_eq!(origin_of(&with_origin(forwarded, &Origin::Member)), Some(Origin::Member));
             assert_eq!(origin_of(&forwarded.to_header()), None);
         }
     }
