@@ -42,6 +42,17 @@ impl Promises {
         Ok(())
     }
 
+    /// Takes over the entries of one group from promises that several groups have made.
+    pub(crate) fn take_group(&self, mixed: &Self, group: u32) {
+        let is_own = |entry: &[u8; Entry::LEN]| Entry::from_bytes(entry).is_ok_and(|entry| entry.group.0 == group);
+        self.entries.lock().extend(mixed.entries.lock().extract_if(is_own));
+    }
+
+    /// Whether no entry is left to find.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.lock().is_empty()
+    }
+
     /// Notes a signed checkpoint. An error if its size had another root.
     pub(crate) fn note_checkpoint(&self, note: &[u8]) -> anyhow::Result<(u64, Hash)> {
         let signed = SignedCheckpoint::from_bytes(note).context("a checkpoint that is none")?;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos::cluster::{BlockUdp, Code, Gaps, Options, Unfounded, Watching};
-use chaos::cluster::{beside, has_hooks, lose_shards, measure, run, watch};
+use chaos::cluster::{BlockUdp, Code, Defect, Gaps, Options, Unfounded, Watching};
+use chaos::cluster::{beside, has_hooks, lose_shards, measure, run, three_groups, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -81,6 +81,12 @@ struct Arguments {
     /// With --watch: how many watch.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..=1000))]
     watchers: u16,
+    /// Run three groups of --nodes members, with plain and sharded buckets, revocations and deletions of buckets.
+    #[arg(long, conflicts_with_all = ["gaps", "watch", "beside", "without", "code", "raft", "leases"])]
+    groups: bool,
+    /// With --groups: imitate a defect. The run then succeeds only if the right check notices it.
+    #[arg(long, requires = "groups")]
+    defect: Option<Defect>,
     /// Instead of faults: run this program beside the clients, as `tests/vaults/run.sh` does.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
@@ -150,6 +156,9 @@ fn main() -> anyhow::Result<ExitCode> {
     if !arguments.without.is_empty() {
         return catch(&runtime, &options, arguments.within, &folder);
     }
+    if arguments.groups {
+        return groups(&runtime, &options, arguments.defect, folder);
+    }
     println!("cluster: {} nodes, {} s, seed {seed}", options.nodes, arguments.seconds);
     let ended = match arguments.beside {
         Some(program) => runtime.block_on(beside(&options, program, &mut |line| println!("{line}"))),
@@ -163,16 +172,48 @@ fn main() -> anyhow::Result<ExitCode> {
         }
         Err(error) => vec![format!("{error:#}")],
     };
+    Ok(conclude(&violations, seed, folder))
+}
+
+/// Runs three groups.
+fn groups(
+    runtime: &tokio::runtime::Runtime,
+    options: &Options,
+    defect: Option<Defect>,
+    folder: tempfile::TempDir,
+) -> anyhow::Result<ExitCode> {
+    let seed = options.seed;
+    println!("cluster: 3 groups of {} nodes, {} s, seed {seed}", options.nodes, options.duration.as_secs());
+    let mut violations = match runtime.block_on(three_groups(options, defect, &mut |line| println!("{line}"))) {
+        Ok(report) => {
+            println!("\n{report}");
+            report.violations
+        }
+        Err(error) => vec![format!("{error:#}")],
+    };
+    if let Some(defect) = defect {
+        if let Some(violation) = violations.iter().find(|violation| violation.contains(defect.shows_as())) {
+            let lines: Vec<&str> = violation.lines().take(SHOWN_LINES_MAX).collect();
+            println!("Caught (seed {seed}): {}", lines.join("\n"));
+            return Ok(ExitCode::SUCCESS);
+        }
+        violations.push(format!("the check for the defect {defect:?} noticed nothing"));
+    }
+    Ok(conclude(&violations, seed, folder))
+}
+
+/// Shows the violations. Keeps the folder if there are any.
+fn conclude(violations: &[String], seed: u64, folder: tempfile::TempDir) -> ExitCode {
     if violations.is_empty() {
         println!("No violation (seed {seed}).");
-        return Ok(ExitCode::SUCCESS);
+        return ExitCode::SUCCESS;
     }
     let kept = folder.keep();
-    for violation in &violations {
+    for violation in violations {
         eprintln!("VIOLATED (seed {seed}): {violation}");
     }
     eprintln!("the folders and logs of the nodes are kept in {}", kept.display());
-    Ok(ExitCode::FAILURE)
+    ExitCode::FAILURE
 }
 
 /// Shows what was measured. Keeps the folder when it is not good.

@@ -12,6 +12,7 @@ mod clone;
 mod coded;
 mod disks;
 mod gaps;
+mod groups;
 mod history;
 mod node;
 mod plan;
@@ -40,6 +41,7 @@ use world::World;
 
 pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
+pub use groups::{Defect, GroupsReport, three_groups};
 pub use node::has_hooks;
 pub use relay::BlockUdp;
 pub use rolling::{Rolling, roll};
@@ -167,19 +169,10 @@ struct Crew {
 impl Crew {
     fn start(options: &Options, shared: Shared) -> anyhow::Result<Self> {
         let shared = Arc::new(shared);
-        let (roots, known) = (Arc::new(Roots::default()), Arc::new(Known::default()));
+        let roots = Arc::new(Roots::default());
         tokio::spawn(roots.clone().follow(shared.clone()));
         let mut workers = JoinSet::new();
-        let places = shared.places() as u64;
-        for number in 0..options.clients * places {
-            let place = usize::try_from(number % places)?;
-            let random = Random::new(options.seed.wrapping_mul(1_000_003) + number);
-            let is_reader = options.leases && number / places == 1;
-            let (shared, known) = (shared.clone(), known.clone());
-            let worker =
-                Worker { shared, known, place, number: number + 1, is_reader, pause_ms: options.pause_ms, random };
-            workers.spawn(worker.run());
-        }
+        spawn_workers(options, &shared, &mut workers)?;
         Ok(Self { shared, roots, workers })
     }
 
@@ -211,6 +204,21 @@ impl Crew {
         summary.violations = foremost(violations);
         Ok(summary)
     }
+}
+
+/// Starts the clients of all places.
+fn spawn_workers(options: &Options, shared: &Arc<Shared>, workers: &mut JoinSet<()>) -> anyhow::Result<()> {
+    let known = Arc::new(Known::default());
+    let places = shared.places() as u64;
+    for number in 0..options.clients * places {
+        let place = usize::try_from(number % places)?;
+        let random = Random::new(options.seed.wrapping_mul(1_000_003) + number);
+        let is_reader = options.leases && number / places == 1;
+        let (shared, known) = (shared.clone(), known.clone());
+        let worker = Worker { shared, known, place, number: number + 1, is_reader, pause_ms: options.pause_ms, random };
+        workers.spawn(worker.run());
+    }
+    Ok(())
 }
 
 /// As many as tell something new.
@@ -292,7 +300,7 @@ async fn all_serve(world: &mut World, shared: &Shared, since: Micros) -> anyhow:
 /// What must hold when nothing is wrong any more.
 async fn end(world: &mut World, shared: &Arc<Shared>, roots: &Roots) -> anyhow::Result<u64> {
     let keys: Vec<Key> = shared.history.by_key().into_keys().collect();
-    settle::read_all(shared, keys).await.context("at the end")?;
+    settle::read_all(shared, keys, 1).await.context("at the end")?;
     let size = roots.agree(shared).await.context("at the end")?;
     // All members have one log: what one has, they all have.
     shared.promises.check(&shared.client(0)).await.context("at the end")?;
@@ -302,6 +310,7 @@ async fn end(world: &mut World, shared: &Arc<Shared>, roots: &Roots) -> anyhow::
 }
 
 /// How many keys were checked, and of how many nothing was found out.
+#[derive(Debug)]
 struct Checked {
     searched: usize,
     undecided: usize,

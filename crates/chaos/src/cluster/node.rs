@@ -309,7 +309,7 @@ impl Node {
                 command.env_remove(&name);
             }
         }
-        command.current_dir(&self.make.folder).stdin(Stdio::null());
+        command.env("AWS_EC2_METADATA_DISABLED", "true").current_dir(&self.make.folder).stdin(Stdio::null());
         command
     }
 }

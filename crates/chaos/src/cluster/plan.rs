@@ -25,6 +25,8 @@ pub(super) enum Fault {
     Mute(usize),
     /// These on one side, the others, more of them, on the other.
     Partition(Vec<usize>),
+    /// The first nodes and the second do not hear each other. All other links work.
+    Apart(Vec<usize>, Vec<usize>),
     /// Nobody hears anybody.
     Shatter,
     /// All links of a place are slow and lossy.
@@ -60,6 +62,7 @@ impl Fault {
             Self::Isolate(_) => "isolated",
             Self::Mute(_) => "not heard by anybody",
             Self::Partition(_) => "partition",
+            Self::Apart(..) => "cut apart",
             Self::Shatter => "all links cut",
             Self::Slow(..) => "slow and lossy links",
             Self::KillAll => "all killed",
@@ -82,6 +85,7 @@ impl Fault {
             Self::Replace(place, _) | Self::Slow(place, ..) | Self::Clone(place, _) => vec![*place],
             Self::SlowFlush(place, _) | Self::ClockJump(place, _) | Self::DieAt(place, _) => vec![*place],
             Self::CutPair(one, other) | Self::CutOneWay(one, other) => vec![*one, *other],
+            Self::Apart(one, other) => [&one[..], other].concat(),
             Self::Shatter | Self::KillAll | Self::Besiege(_) | Self::DyingRelay(..) | Self::ClockStep(..) => {
                 (0..places).collect()
             }
@@ -100,6 +104,7 @@ impl fmt::Display for Fault {
             Self::Clone(place, true) => write!(f, "{kind}: {}, while it is down", place + 1),
             Self::Clone(place, false) => write!(f, "{kind}: {}, beside it", place + 1),
             Self::CutPair(one, other) => write!(f, "{kind}: {} and {}", one + 1, other + 1),
+            Self::Apart(one, other) => write!(f, "{kind}: {} from {}", list(one), list(other)),
             Self::DyingRelay(place, relay) => write!(f, "{kind}: {} for {}", relay + 1, place + 1),
             Self::CutOneWay(from, to) => write!(f, "{kind}: from {} to {}", from + 1, to + 1),
             Self::Slow(place, delay, loss) => write!(f, "{kind}: {}, {delay} ms, {loss} %", place + 1),

@@ -76,14 +76,14 @@ impl Roots {
     }
 }
 
-/// Reads every key at every place. The history has to explain these reads like all others.
-pub(super) async fn read_all(shared: &Arc<Shared>, keys: Vec<Key>) -> anyhow::Result<usize> {
+/// Reads every key at one place in `stride`. The history has to explain these reads like all others.
+pub(super) async fn read_all(shared: &Arc<Shared>, keys: Vec<Key>, stride: usize) -> anyhow::Result<usize> {
     let keys = Arc::new(keys);
     let mut reading = JoinSet::new();
     for place in 0..shared.places() {
         let (shared, keys) = (shared.clone(), keys.clone());
         reading.spawn(async move {
-            for key in keys.iter() {
+            for key in keys.iter().skip(place % stride).step_by(stride) {
                 let began = Instant::now();
                 while !matches!(shared.get(place, *key).await, Outcome::Saw(_)) {
                     if began.elapsed() > SETTLED_WITHIN {

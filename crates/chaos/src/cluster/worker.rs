@@ -32,6 +32,9 @@ const BODY_LEN_MAX: usize = 1 << 20;
 pub(super) struct Shared {
     began: Instant,
     places: Vec<Place>,
+    pub(super) bucket: &'static str,
+    /// The keys that a listing asks for in one page; `None` for all.
+    page_keys: Option<u32>,
     pub(super) history: History,
     pub(super) ending: AtomicBool,
     /// What receipts in answers have promised, and the heads that were signed.
@@ -63,6 +66,8 @@ impl Shared {
         Self {
             began: Instant::now(),
             places: clients.into_iter().map(place).collect(),
+            bucket: BUCKET,
+            page_keys: None,
             history: History::default(),
             ending: AtomicBool::new(false),
             promises: Promises::default(),
@@ -76,6 +81,11 @@ impl Shared {
     pub(super) fn asking_twice(mut self) -> Self {
         self.asks_twice = true;
         self
+    }
+
+    /// Has clients use another bucket than [`BUCKET`], and list it in pages of so many keys.
+    pub(super) fn in_bucket(self, bucket: &'static str, page_keys: Option<u32>) -> Self {
+        Self { bucket, page_keys, ..self }
     }
 
     pub(super) fn now(&self) -> Micros {
@@ -137,7 +147,7 @@ impl Shared {
     }
 
     async fn read(&self, place: usize, key: Key) -> Outcome {
-        let answer = self.ask(place, Request::new(Method::GET, format!("/{BUCKET}/{key}"))).await;
+        let answer = self.ask(place, Request::new(Method::GET, format!("/{}/{key}", self.bucket))).await;
         match answer {
             Asked::Answered(200, _, body) => match Value::of(&body) {
                 Some(value) => Outcome::Saw(Some(value)),
@@ -152,7 +162,7 @@ impl Shared {
     }
 
     async fn put(&self, place: usize, key: Key, condition: Condition, value: Value) -> Outcome {
-        let mut request = Request::new(Method::PUT, format!("/{BUCKET}/{key}")).body(value.body());
+        let mut request = Request::new(Method::PUT, format!("/{}/{key}", self.bucket)).body(value.body());
         match condition {
             Condition::Always => {}
             Condition::Absent => request = request.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
@@ -180,7 +190,7 @@ impl Shared {
     }
 
     async fn delete(&self, place: usize, key: Key) -> Outcome {
-        match self.ask(place, Request::new(Method::DELETE, format!("/{BUCKET}/{key}"))).await {
+        match self.ask(place, Request::new(Method::DELETE, format!("/{}/{key}", self.bucket))).await {
             Asked::Answered(204, ..) => Outcome::Done,
             other => other.outcome(self, place, "DELETE"),
         }
@@ -189,17 +199,17 @@ impl Shared {
     /// What a listing says of all keys of a generation.
     async fn list(&self, place: usize, generation: u32, known: &Known) -> Outcome {
         let begin = self.now();
-        let request = Request::new(Method::GET, format!("/{BUCKET}"))
-            .query("list-type", "2")
-            .query("prefix", format!("g{generation:05}/"));
-        let answer = self.ask(place, request).await;
-        let end = self.now();
-        let Asked::Answered(200, _, body) = answer else {
-            let outcome = answer.outcome(self, place, "LIST");
-            self.history.record_listing(&[], outcome);
-            return outcome;
+        let rows = match self.list_pages(place, &format!("g{generation:05}/")).await {
+            Ok(rows) => rows,
+            Err(outcome) => {
+                self.history.record_listing(&[], outcome);
+                return outcome;
+            }
         };
-        let rows = rows(&String::from_utf8_lossy(&body));
+        let end = self.now();
+        if !rows.is_sorted_by(|a, b| a.0 < b.0) {
+            self.violated(format!("a listing at place {} is out of order, or repeats a key: {rows:?}", place + 1));
+        }
         let mut calls = Vec::new();
         for number in 0..KEYS {
             let key = Key { generation, number };
@@ -214,6 +224,28 @@ impl Shared {
         }
         self.history.record_listing(&calls, Outcome::Saw(None));
         Outcome::Saw(None)
+    }
+
+    /// The keys and ETags under a prefix, or the outcome of the page that failed.
+    async fn list_pages(&self, place: usize, prefix: &str) -> Result<Vec<(String, String)>, Outcome> {
+        let mut first =
+            Request::new(Method::GET, format!("/{}", self.bucket)).query("list-type", "2").query("prefix", prefix);
+        if let Some(keys) = self.page_keys {
+            first = first.query("max-keys", keys.to_string());
+        }
+        let (mut found, mut request) = (Vec::new(), first.clone());
+        loop {
+            let body = match self.ask(place, request).await {
+                Asked::Answered(200, _, body) => body,
+                other => return Err(other.outcome(self, place, "LIST")),
+            };
+            found.extend(rows(&String::from_utf8_lossy(&body)));
+            // More rows than keys are repetitions, which the caller reports.
+            if element(&body, "IsTruncated") != "true" || found.len() > KEYS as usize {
+                return Ok(found);
+            }
+            request = first.clone().query("continuation-token", element(&body, "NextContinuationToken"));
+        }
     }
 }
 

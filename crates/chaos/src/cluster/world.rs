@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use bench::random::Random;
 use client::Credentials;
+use client::api::cluster::{TokenRequest, TokenRole};
+use client::api::groups::NewGroup;
 use client::api::storage::{PlacementChange, StorageChange};
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
@@ -32,6 +34,8 @@ pub(super) struct World {
     make: Make,
     network: Network,
     nodes: Vec<Node>,
+    /// The members of each group. The places of a group follow each other.
+    members: usize,
     /// Its place follows those of the nodes. No fault is aimed at it.
     gateway: Option<Node>,
     credentials: Credentials,
@@ -71,6 +75,7 @@ impl World {
             make,
             network,
             nodes: vec![first],
+            members: options.nodes,
             gateway: None,
             credentials,
             random,
@@ -79,7 +84,7 @@ impl World {
         };
         world.make_bucket().await?;
         while world.nodes.len() < options.nodes {
-            let node = world.newcomer().await?;
+            let node = world.newcomer(0).await?;
             let name = node.name();
             world.nodes.push(node);
             world.change(0, &json!({ "add": name }), &name, None).await?;
@@ -97,6 +102,20 @@ impl World {
         }
         world.gateway = options.has_gateway.then(|| world.nodes[0].gateway()).transpose()?;
         Ok(world)
+    }
+
+    /// Adds a group, and starts all its members at once.
+    pub(super) async fn add_group(&mut self, name: &str) -> anyhow::Result<()> {
+        let root = client(&self.nodes[0].endpoint(), &self.credentials)?;
+        let members = Some(u32::try_from(self.members)?);
+        let group = root.api().add_group(&NewGroup { name: name.to_owned(), regions: Vec::new(), members }).await?;
+        for _ in 0..self.members {
+            let request = TokenRequest { role: TokenRole::Member, days: None, address: None, group: Some(group.id) };
+            let issued = root.api().issue_token(&request).await?;
+            let node = self.join(&issued.token.0).await?;
+            self.nodes.push(node);
+        }
+        Ok(())
     }
 
     /// Clients of all places.
@@ -157,6 +176,10 @@ impl World {
                 self.cut(&pairs);
             }
             Fault::Partition(minority) => self.part(minority),
+            Fault::Apart(one, other) => {
+                let pairs = one.iter().flat_map(|one| other.iter().flat_map(|other| [(*one, *other), (*other, *one)]));
+                self.cut(&pairs.collect::<Vec<_>>());
+            }
             Fault::Shatter => (0..self.nodes.len()).for_each(|place| self.part(&[place])),
             Fault::Slow(place, delay_ms, loss_percent) => {
                 let rule = Rule { cut: false, delay_ms: *delay_ms, loss_percent: *loss_percent };
@@ -351,12 +374,13 @@ impl World {
             self.nodes[place].kill().await?;
             tokio::time::sleep(lasts).await;
         }
-        let mut node = self.newcomer().await?;
+        let first = place - place % self.members;
+        let mut node = self.newcomer(first).await?;
         if let Some(point) = self.doomed_arrival.take() {
             node.doom(point)?;
         }
         let new = node.name();
-        let at = self.others(place).next().context("nobody stays")?;
+        let at = self.others(place).find(|other| *other >= first).context("nobody stays")?;
         // Whatever happens now, both are ended with the run.
         let mut leaving = std::mem::replace(&mut self.nodes[place], node);
         self.change(at, &json!({ "replace": [&old, &new] }), &new, Some(&old)).await?;
@@ -367,12 +391,16 @@ impl World {
         Ok(())
     }
 
-    /// A node that has begun to join.
-    async fn newcomer(&mut self) -> anyhow::Result<Node> {
-        let token = self.nodes[0].token().context("cluster token")?;
+    /// A node that has begun to join the group of a place.
+    async fn newcomer(&mut self, place: usize) -> anyhow::Result<Node> {
+        let token = self.nodes[place].token().context("cluster token")?;
+        self.join(&token).await
+    }
+
+    async fn join(&mut self, token: &str) -> anyhow::Result<Node> {
         let mut node = new_node(&self.make, &self.network, self.next, &mut self.random).await?;
         self.next += 1;
-        node.start(Some(&token))?;
+        node.start(Some(token))?;
         Ok(node)
     }
 
