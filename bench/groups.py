@@ -1,0 +1,275 @@
+"""Measures how writes scale from one group of three nodes to four such groups. Called by groups.sh.
+
+Each round starts both clusters anew. The clients are spread evenly over all nodes, whichever group holds their keys, so with four
+groups three writes in four are forwarded.
+"""
+
+import argparse
+import contextlib
+import functools
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import rounds
+import wan
+
+ONE, FOUR = "one group", "four groups"
+GROUPS = {ONE: 1, FOUR: 4}
+MEMBERS = 3
+BUCKET = "scaled"
+CPU_RATIO_MAX, SHARE_ERROR_MAX = 0.5, 0.15
+# A longer period would stall a throttled node for long enough that the others suspect it.
+CAP_PERIOD_US = 10_000
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("ENTANGLE_", "AWS_"))}
+ENVIRONMENT |= wan.CREDENTIALS | {"AWS_EC2_METADATA_DISABLED": "true"}
+
+
+@dataclass
+class Node:
+    name: str
+    s3: str
+    admin: str
+    process: subprocess.Popen[bytes]
+
+    def get(self, path: str) -> str:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.admin}{path}", timeout=10) as response:
+            return str(response.read().decode())
+
+    def is_ready(self) -> bool:
+        if self.process.poll() is not None:
+            raise SystemExit(f"{self.name} exited with code {self.process.returncode}")
+        self.get("/readyz")
+        return True
+
+    def objects(self) -> int:
+        found = re.search(rf'^entangle_bucket_objects{{bucket="{BUCKET}"}} (\S+)$', self.get("/metrics"), re.MULTILINE)
+        return round(float(found[1])) if found else 0
+
+
+class Cluster:
+    """Groups of three on the loopback interface. The nodes of a group follow each other."""
+
+    def __init__(self, folder: pathlib.Path, groups: int, options: argparse.Namespace) -> None:
+        self.folder, self.options = folder, options
+        self.groups = ["root", *(f"group-{number}" for number in range(2, groups + 1))]
+        self.nodes: list[Node] = []
+        self.ports: set[int] = set()
+        self.runs = 0
+
+    def start(self) -> None:
+        self.serve("root-1", "--bootstrap")
+        self.await_ready()
+        for number in range(2, MEMBERS + 1):
+            self.serve(f"root-{number}", token=self.ask("group", "token", "root")["token"])
+            self.await_ready()
+        wan.until("the root has its members", 120, lambda: sum(node["member"] for node in self.ask("cluster", "nodes")["nodes"]) == MEMBERS)
+        if len(self.groups) == 1:
+            self.ask("bucket", "create", BUCKET)
+            return
+        for group in self.groups[1:]:
+            for number, issued in enumerate(self.ask("group", "add", group, "--members", MEMBERS)["tokens"], start=1):
+                self.serve(f"{group}-{number}", token=issued["token"])
+        self.await_ready()
+        wan.until("all groups are active", 120, lambda: all(group["state"] == "active" for group in self.ask("group", "list")["groups"]))
+        self.ask("location", "add", "all", "--groups", ",".join(self.groups), "--shards", len(self.groups))
+        self.ask("bucket", "create", BUCKET, "--location", "all")
+
+    def stop(self) -> None:
+        # The data is discarded, so nothing needs to be flushed.
+        for node in self.nodes:
+            node.process.kill()
+            node.process.wait()
+
+    def serve(self, name: str, *flags: str, token: str | None = None) -> None:
+        s3, admin, mesh = (self.free_address() for _ in range(3))
+        command = [self.options.binary, "serve", "--data", name, "--name", name, "--memory", self.options.memory, *flags]
+        command += ["--s3", s3, "--admin", admin, "--mesh", mesh]
+        environment = ENVIRONMENT | ({"ENTANGLE_JOIN": token} if token else {})
+        with (self.folder / f"{name}.log").open("wb") as log:
+            process = subprocess.Popen(command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.nodes.append(Node(name, s3, admin, process))
+
+    def free_address(self) -> str:
+        """An address that is free for TCP and UDP, below the ports that outgoing connections get."""
+        for port in range(20_000 + os.getpid() % 100 * 100, 32_000):
+            with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp, contextlib.suppress(OSError):
+                tcp.bind(("127.0.0.1", port))
+                udp.bind(("127.0.0.1", port))
+                if port not in self.ports:
+                    self.ports.add(port)
+                    return f"127.0.0.1:{port}"
+        raise SystemExit("no port is free")
+
+    def await_ready(self) -> None:
+        wan.until("all nodes are ready", 120, lambda: all(node.is_ready() for node in self.nodes))
+
+    def ask(self, *words: object) -> Any:
+        return self.run(*words, "--endpoint", f"http://{self.nodes[0].s3}")
+
+    def run(self, *words: object) -> Any:
+        done = subprocess.run([self.options.binary, "--json", *map(str, words)], env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise SystemExit(f"`entangle {words[0]}` exited with code {done.returncode}: {done.stdout[-500:]}{done.stderr[-500:]}")
+        return json.loads(done.stdout)
+
+    def write(self, seconds: float, rate: float | None) -> Any:
+        self.runs += 1
+        load = ["--op", "put", "--size", "1KiB", "--clients", self.options.clients, "--warm-up", 0, "--seconds", seconds]
+        load += ["--rate", rate] if rate else []
+        targets = [f"--at=here=http://{node.s3}" for node in self.nodes]
+        return self.run("bench", "--bucket", BUCKET, "--run", self.runs, *load, *targets)["bench"]
+
+    def load(self, rate: float | None = None) -> rounds.Figures:
+        """Warms up, and then measures writes."""
+        self.write(self.options.warm_up, rate)
+        processes = [node.process for node in self.nodes]
+        began, before = time.monotonic(), rounds.cpu_us(processes)
+        report = self.write(self.options.seconds, rate)
+        used, elapsed_us = rounds.cpu_us_since(before, processes), (time.monotonic() - began) * 1e6
+        if not report["requests"]:
+            raise SystemExit(f"no write succeeded: {report['errors']}")
+        figures = {"per_second": report["per_second"], "p50_ms": report["p50_us"] / 1000, "failed": sum(report["errors"].values())}
+        figures |= {"busiest_us": max(used) / report["requests"], "all_us": sum(used) / report["requests"]}
+        return figures | {"busiest_cores": max(used) / elapsed_us, "all_cores": sum(used) / elapsed_us}
+
+    def shares(self) -> rounds.Figures:
+        """The smallest and the largest number of objects at a node, relative to an equal share."""
+
+        def agreed() -> list[int] | None:
+            counts = [node.objects() for node in self.nodes]
+            return counts if all(count and count == counts[at - at % MEMBERS] for at, count in enumerate(counts)) else None
+
+        counts = wan.until("the members of each group hold the same objects", 60, agreed)
+        equal = statistics.mean(counts)
+        return {"objects": equal * len(self.groups), "least_share": min(counts) / equal, "most_share": max(counts) / equal}
+
+
+def cpu_controller() -> tuple[pathlib.Path, pathlib.Path, bool]:
+    """Returns the cgroup in which caps are made, that of this process, and whether they are of version 2."""
+    own = {names: path.lstrip("/") for _, names, path in (line.split(":", 2) for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())}
+    for names, path in own.items():
+        if "cpu" in names.split(","):
+            return CGROUPS / "cpu" / path, CGROUPS / "cpu" / path, False
+    # In version 2, a cgroup with processes cannot give a controller to its children.
+    return CGROUPS, CGROUPS / own.get("", ""), True
+
+
+@contextlib.contextmanager
+def capped(node: Node, cores: float) -> Iterator[None]:
+    """Limits one node to a share of a core, in a new cgroup that holds no other process."""
+    parent, home, is_unified = cpu_controller()
+    cgroup, quota_us = parent / f"entangle-bench-{node.process.pid}", round(cores * CAP_PERIOD_US)
+    cgroup.mkdir()
+    try:
+        if is_unified:
+            (cgroup / "cpu.max").write_text(f"{quota_us} {CAP_PERIOD_US}")
+        else:
+            (cgroup / "cpu.cfs_period_us").write_text(str(CAP_PERIOD_US))
+            (cgroup / "cpu.cfs_quota_us").write_text(str(quota_us))
+        (cgroup / "cgroup.procs").write_text(str(node.process.pid))
+        yield
+    finally:
+        if node.process.poll() is None:
+            (home / "cgroup.procs").write_text(str(node.process.pid))
+        cgroup.rmdir()
+
+
+def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
+    def loads(cluster: Cluster) -> rounds.Figures:
+        figures = cluster.load(options.rate) | cluster.shares()
+        if not options.cap:
+            return figures
+        with contextlib.ExitStack() as stack:
+            for node in cluster.nodes:
+                stack.enter_context(capped(node, options.cap))
+            return figures | {f"capped {figure}": value for figure, value in cluster.load().items()}
+
+    with tempfile.TemporaryDirectory(prefix="entangle-groups-", dir=options.folder) as place:
+        folder = pathlib.Path(place)
+        return wan.measured(Cluster(folder, GROUPS[name], options), folder, loads)
+
+
+def show_loads(title: str, prefix: str, found: dict[str, rounds.Runs]) -> None:
+    rows = []
+    for name, runs in found.items():
+        row = [name]
+        for figure in (f"{prefix}busiest_us", f"{prefix}per_second"):
+            row += [rounds.spread(runs, figure), rounds.ratio(runs, found[ONE], figure)]
+        row += [rounds.median(runs, f"{prefix}{figure}") for figure in ("all_us", "p50_ms")]
+        row += [rounds.median(runs, f"{prefix}{figure}", ".2f") for figure in ("busiest_cores", "all_cores")]
+        rows.append([*row, rounds.total(runs, f"{prefix}failed")])
+    head = ["µs per write: busiest node", "times one group", "writes a second", "times one group", "µs per write: all nodes", "p50 ms"]
+    wan.table(sys.stdout, [title, *head, "cores: busiest node", "cores: all nodes", "failed"], rows)
+
+
+def show(found: dict[str, rounds.Runs], options: argparse.Namespace) -> bool:
+    """Prints the results, and returns whether all requirements hold."""
+    show_loads("No cap", "", found)
+    if options.cap:
+        show_loads(f"{options.cap:g} cores per node", "capped ", found)
+    one, four = found[ONE], found[FOUR]
+    ratio = statistics.median(four[number]["busiest_us"] / one[number]["busiest_us"] for number in four)
+    least, most = min(run["least_share"] for run in four.values()), max(run["most_share"] for run in four.values())
+    shares = f"Each node holds {least:.1%} to {most:.1%} of an equal share of {rounds.median(four, 'objects')} objects"
+    checks = {
+        f"The busiest node needs {ratio:.2f} of one group's CPU time per write; the limit is {CPU_RATIO_MAX}": ratio <= CPU_RATIO_MAX,
+        f"{shares}; the limit is {SHARE_ERROR_MAX:.0%} either way": max(1 - least, most - 1) <= SHARE_ERROR_MAX,
+        "No write fails without a cap": not any(run["failed"] for runs in found.values() for run in runs.values()),
+    }
+    for text, holds in checks.items():
+        print(f"- {text}: {'pass' if holds else 'FAIL'}")
+    return all(checks.values())
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="bench/groups.sh", description=__doc__)
+    parser.add_argument("binary", type=lambda text: pathlib.Path(text).resolve(), help=argparse.SUPPRESS)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=6, help="of each measurement")
+    parser.add_argument("--warm-up", type=float, default=2, help="seconds of load before each measurement")
+    parser.add_argument("--clients", type=int, default=768, help="in total, for either cluster")
+    parser.add_argument("--rate", type=float, help="writes a second without a cap; default: as many as the clients get through")
+    parser.add_argument("--cap", type=float, default=0.125, help="cores for each node, from 0.1; 0 leaves the capped part out")
+    parser.add_argument("--memory", default="1GiB", help="the budget of each node")
+    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default="/dev/shm", help="for the data; the default is in memory")
+    options = parser.parse_args()
+    if min(options.rounds, options.seconds, options.warm_up, options.clients) <= 0:
+        parser.error("--rounds, --seconds, --warm-up and --clients must be positive")
+    if options.cap and not 0.1 <= options.cap < len(os.sched_getaffinity(0)) / (GROUPS[FOUR] * MEMBERS):
+        parser.error("--cap must be at least 0.1, and twelve capped nodes must leave time for the load generator")
+    if options.cap and not os.access(cpu_controller()[0], os.W_OK):
+        parser.error("a cap needs root and the cgroup controller `cpu`; pass --cap 0")
+    return options
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    options = arguments()
+    notes = [wan.file_system(options.folder), wan.version(options.binary)]
+    heading = wan.heading(wan.machine() | {"command": " ".join(["bench/groups.sh", *sys.argv[2:]]), "peers": notes})
+    missing: list[str] = []
+    found = rounds.alternate(GROUPS, options.rounds, functools.partial(measure, options=options), missing)
+    if missing:
+        sys.exit("\n".join(missing))
+    print(f"# One group against four\n\n{heading}")
+    print(f"{options.clients} clients at all nodes alike, 1 KiB. Medians and ranges of {options.rounds} rounds of {options.seconds:g} s.")
+    print("Ratios are per round. All nodes and the load generator share the cores, so only capped nodes can show a gain in throughput.\n")
+    sys.exit(0 if show(found, options) else 3)
+
+
+if __name__ == "__main__":
+    main()
