@@ -7,6 +7,7 @@
 mod diff;
 mod pending;
 pub(crate) mod record;
+mod remote;
 mod settings;
 pub(crate) mod view;
 
@@ -16,6 +17,8 @@ pub(crate) use pending::Needs;
 pub use pending::{
     KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settles_for,
 };
+pub use remote::{RemoteRollback, remote_rollback};
+pub(crate) use settings::NO_SETTINGS_AT_A_TIME;
 pub use settings::{current_settings, snapshot_settings};
 
 use core::ops::ControlFlow;

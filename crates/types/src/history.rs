@@ -2,8 +2,10 @@
 
 use core::fmt;
 
+use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
+use crate::object::cbor_bytes;
 use crate::{Op, OrderKey, ReplicaId, Slot, SlotSet, Timestamp};
 
 /// The limit on a bucket's snapshots. Each [`Origin`] is counted separately, so manual snapshots cannot block a rollback.
@@ -144,7 +146,7 @@ pub enum Change {
         name: String,
     },
     /// A [`Change::Rollback`] that also undoes settings. It is one command, so that no lifecycle rule can delete a restored object
-    /// and a refused rollback changes nothing.
+    /// and a refused rollback changes nothing. Only the root executes it, because only the root changes settings.
     #[n(17)]
     Recover {
         /// The point.
@@ -155,6 +157,37 @@ pub enum Change {
         #[n(1)]
         restores_settings: bool,
     },
+    /// The root's part of a [`Change::Recover`] for a bucket of another group. It changes no object, and no versioning.
+    #[n(18)]
+    RevertSettings {
+        /// The command that created the bucket. A later bucket of the name must not get these settings.
+        #[n(0)]
+        created: OrderKey,
+        /// The change.
+        #[n(1)]
+        revert: Revert,
+    },
+    /// The group's part: a [`Change::Rollback`] whose undo snapshot has the settings from before the root's part.
+    #[n(19)]
+    RollbackReverted {
+        /// The point.
+        #[n(0)]
+        at: Point,
+        /// Those settings, as the value of a snapshot's settings row.
+        #[cbor(n(1), with = "cbor_bytes")]
+        before: Bytes,
+    },
+}
+
+/// See [`Change::RevertSettings`].
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Revert {
+    /// Restores the settings in this value of a snapshot's settings row.
+    #[n(0)]
+    To(#[cbor(n(0), with = "cbor_bytes")] Bytes),
+    /// Disables the lifecycle rules that expire objects or versions, if the rules were put after this order key.
+    #[n(1)]
+    ExpirationAfter(#[n(0)] OrderKey),
 }
 
 /// A point in the history of a bucket.

@@ -27,7 +27,9 @@ pub(crate) fn changed_by(op: &Op) -> Option<Subject> {
         Op::DeleteBucket(op) => Subject::Bucket(op.bucket.clone()),
         Op::SetVersioning(op) => Subject::Bucket(op.bucket.clone()),
         Op::ConfigureBucket(op) => Subject::Bucket(op.bucket.clone()),
-        Op::History(op) if matches!(op.change, Change::Fork { .. }) => Subject::Bucket(op.bucket.clone()),
+        Op::History(op) if matches!(op.change, Change::Fork { .. } | Change::RevertSettings { .. }) => {
+            Subject::Bucket(op.bucket.clone())
+        }
         Op::PutAccessKey(op) => Subject::Key(op.access_key.clone()),
         Op::DeleteAccessKey(op) => Subject::Key(op.access_key.clone()),
         Op::ChangeIdentity(change) => match &**change {

@@ -9,6 +9,8 @@ use types::state::{ReadError, StateRead};
 use crate::query;
 use crate::rows::{DocumentRow, LifecycleRow, SettingsRow, key};
 
+pub(crate) const NO_SETTINGS_AT_A_TIME: &str = "settings can be restored only from a snapshot, not from a time";
+
 const DOCUMENTS: [(DocumentKind, &str); 5] = [
     (DocumentKind::Policy, "policy"),
     (DocumentKind::PublicAccessBlock, "public access block"),

@@ -6,9 +6,8 @@ mod seal;
 mod settings;
 mod snapshot;
 
-pub(super) use base::{
-    attach_fork, before_bucket_deletion, discard, ensure_forkable, ensure_no_base, ensure_unconfigured,
-};
+pub(crate) use base::ensure_no_base;
+pub(super) use base::{attach_fork, before_bucket_deletion, discard, ensure_forkable, ensure_unconfigured};
 pub(super) use keys::erase;
 
 use types::fact::Fact;
@@ -76,6 +75,9 @@ pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
         Change::Recover { at, restores_settings } => {
             return settings::recover(run, bucket, at, *restores_settings).map(Outcome::Snapshot);
         }
+        Change::RollbackReverted { at, before } => {
+            return settings::roll_back_reverted(run, bucket, at, before).map(Outcome::Snapshot);
+        }
         Change::Fork { source, at } => return base::fork(run, bucket, (source, at), fact),
         Change::Settle { source, keys } => return keys::settle(run, bucket, source, keys, fact).map(Outcome::Progress),
         Change::Restore { at, keys } => return keys::restore(run, bucket, at, keys, fact).map(Outcome::Progress),
@@ -84,6 +86,7 @@ pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
         Change::Retain { name, until_ms } => snapshot::retain(run, bucket, name, *until_ms)?,
         Change::SetWindow { keep_s, may_shorten } => set_window(run, bucket, *keep_s, *may_shorten)?,
         Change::SetSchedule(schedule) => update(run, bucket, |history| history.schedule = *schedule)?,
+        Change::RevertSettings { created, revert } => settings::revert(run, bucket, *created, revert)?,
         Change::Detach => base::detach(run, bucket)?,
         Change::Drop => base::drop_inherited(run, bucket)?,
         Change::Finish { base } => base::finish(run, bucket, *base)?,
@@ -98,7 +101,7 @@ pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
 fn ensure_served(run: &Run<'_>, op: &HistoryOp) -> Result<(), Stop> {
     let Some(row) = query::bucket(&run.draft, &op.bucket)? else { return Ok(()) };
     match op.change {
-        Change::Fork { .. } | Change::Prune(_) => Ok(()),
+        Change::Fork { .. } | Change::RevertSettings { .. } | Change::Prune(_) => Ok(()),
         // Settling writes objects, and a closed shard must stay empty.
         Change::Settle { .. } if row.shard_state() == ShardState::Closed => Ok(row.admits(None)?),
         // The members' own jobs also finish their work on a stale or orphaned bucket. A refusal would only make them try again.

@@ -11,7 +11,7 @@ use types::{Epoch, GroupId, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::{BucketRow, Row};
 
-/// What the root knows about a group (`Gg`).
+/// What the root knows about a group (`Xg`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct GroupRow {
     /// Its number, name and regions.
@@ -103,7 +103,7 @@ impl Outbox {
     }
 }
 
-/// What a group other than the root knows about itself (`Gs`).
+/// What a group other than the root knows about itself (`Xs`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct StandingRow {
     /// Its number.
@@ -254,7 +254,7 @@ impl Hosting {
     }
 }
 
-/// Exists in the root once a group or a location was added (`Gd`).
+/// Exists in the root once a group or a location was added (`Xd`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct DirectoryRow {
     /// The last command that changed the map.
@@ -272,7 +272,7 @@ pub(crate) struct DirectoryRow {
     pub(crate) former_of_any: Vec<GroupId>,
 }
 
-/// An entry of an outbox (`Go`).
+/// An entry of an outbox (`Xo`).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct OutboxRow {
     #[n(0)]
@@ -281,7 +281,7 @@ pub(crate) struct OutboxRow {
     pub(crate) at: Timestamp,
 }
 
-/// The progress of a [`Task`] (`Gt`). It outlives the task, for the node that waits for the outcome.
+/// The progress of a [`Task`] (`Xt`). It outlives the task, for the node that waits for the outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct TaskRow {
     #[n(0)]
@@ -293,7 +293,7 @@ pub(crate) struct TaskRow {
     pub(crate) outcome: Option<Outcome>,
 }
 
-/// The groups that held deleted buckets of a name (`Gf`). Their ledgers may still name the objects.
+/// The groups that held deleted buckets of a name (`Xf`). Their ledgers may still name the objects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct FormerOwnersRow(#[n(0)] pub(crate) Vec<GroupId>);
 

@@ -136,7 +136,7 @@ fn a_group_behind_its_outbox_copies_everything_in_pages() {
     // More subjects vanish than one page is compared with, and the entries that say so are overwritten.
     cluster.bulk(ROOT, (0..1200).map(|number| ops::delete_key(&format!("key-{number:04}"))));
     cluster.bulk(ROOT, (0..OUTBOX_MAX).map(|_| role()));
-    let entries = cluster.state(ROOT).rows[&Table::Catalog].keys().filter(|key| key.starts_with(b"Go")).count();
+    let entries = cluster.state(ROOT).rows[&Table::Catalog].keys().filter(|key| key.starts_with(b"Xo")).count();
     assert_eq!(entries as u64, OUTBOX_MAX);
     let first = cluster.fetch(EU).unwrap();
     cluster.done(EU, first);

@@ -19,8 +19,8 @@ fn the_groups_document_and_the_code_agree() {
         ("report", minicbor::to_vec(report).unwrap()),
         ("deliver", minicbor::to_vec(deliver).unwrap()),
         ("bucket-row", row(EU, b"bbucket")),
-        ("standing-row", row(EU, b"Gs")),
-        ("group-row", row(ROOT, b"Gg\0\0\0\x02")),
+        ("standing-row", row(EU, b"Xs")),
+        ("group-row", row(ROOT, b"Xg\0\0\0\x02")),
     ];
     let hex = |bytes: Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let computed = computed.into_iter().map(|(name, bytes)| (name.to_owned(), hex(bytes))).collect();

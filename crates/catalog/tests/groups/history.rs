@@ -1,8 +1,11 @@
 //! Snapshots and forks, whose rows only the bucket's group has.
 
+use catalog::history::{RemoteRollback, current_settings, remote_rollback, snapshot_settings};
+use catalog::rows::SettingsRow;
 use types::attributes::{BucketChange, CannedAcl, LockRule};
 use types::command::Versioning;
-use types::history::{Change, HistoryRefusal, Point};
+use types::history::{Change, HistoryRefusal, Point, Revert};
+use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 
 use super::*;
 
@@ -83,6 +86,95 @@ fn a_lock_waits_for_a_change_of_versioning() {
     assert_eq!(cluster.refused(ROOT, lock), because(GroupRefusal::Busy));
     cluster.sync(EU);
     assert!([ROOT, EU].iter().all(|group| cluster.bucket(*group, BUCKET).unwrap().versioning == Versioning::Suspended));
+}
+
+/// Executes a planned rollback to the snapshot `name` as a node does, and returns the name of the undo snapshot.
+fn roll_back(cluster: &mut Cluster, name: &str, restores_settings: bool) -> String {
+    let plan = plan(cluster, name, restores_settings).unwrap();
+    for op in plan.at_root {
+        assert_eq!(cluster.refused(EU, op.clone()), Refusal::WrongGroup);
+        if cluster.at(ROOT).run(op.clone()) == Outcome::Done {
+            assert_eq!(cluster.awaited(&op), (vec!["eu".to_owned()], true));
+        }
+        cluster.sync(EU);
+    }
+    let Outcome::Snapshot(undo) = cluster.at(EU).run(plan.rollback.of(BUCKET)) else { panic!("no undo snapshot") };
+    undo.name
+}
+
+fn plan(cluster: &Cluster, name: &str, restores_settings: bool) -> Result<RemoteRollback, Refusal> {
+    remote_rollback(cluster.state(EU), BUCKET, Point::Snapshot(name.into()), restores_settings).unwrap()
+}
+
+fn settings(cluster: &Cluster, group: GroupId) -> SettingsRow {
+    current_settings(cluster.state(group), BUCKET).unwrap()
+}
+
+fn expire_all() -> Op {
+    let (id, expiration) = ("all".to_owned(), Some(Expiration::Date(0)));
+    let rules = vec![LifecycleRule { id, enabled: true, expiration, ..LifecycleRule::default() }];
+    ops::configure(BucketChange::Lifecycle(Some(Lifecycle { rules })))
+}
+
+#[test]
+fn a_rollback_restores_settings_through_the_root_and_can_be_undone() {
+    let mut cluster = Cluster::with_bucket("eu");
+    assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
+    cluster.at(EU).written(ops::put("key", "good"));
+    cluster.at(EU).run(snapshot());
+    let original = settings(&cluster, EU);
+    assert_eq!(plan(&cluster, "one", true).unwrap().at_root, []);
+    cluster.done(ROOT, expire_all());
+    cluster.done(ROOT, ops::configure(BucketChange::Acl(CannedAcl::PublicReadWrite)));
+    assert_eq!(cluster.finish(ops::suspend(BUCKET)), Outcome::Done);
+    cluster.at(EU).written(ops::put("key", "bad"));
+    let (damaged, access) = (settings(&cluster, EU), cluster.bucket(EU, BUCKET).unwrap().access());
+
+    let recover = Change::Recover { at: Point::Snapshot("one".into()), restores_settings: true }.of(BUCKET);
+    cluster.invalid(EU, recover.clone(), "only the root");
+    assert_eq!(cluster.refused(ROOT, recover), Refusal::WrongGroup);
+    assert_eq!(plan(&cluster, "two", true), Err(HistoryRefusal::NoSuchSnapshot.into()));
+    let undo = roll_back(&mut cluster, "one", true);
+    assert_eq!([settings(&cluster, ROOT), settings(&cluster, EU)], [original.clone(), original]);
+    assert_ne!(cluster.bucket(EU, BUCKET).unwrap().access(), access);
+    assert_eq!(cluster.at(EU).read("key").as_deref(), Some("good"));
+    assert_eq!(snapshot_settings(cluster.state(EU), BUCKET, &undo).unwrap(), Some(damaged));
+    assert_eq!(plan(&cluster, &undo, true), Err(HistoryRefusal::RollingBack.into()));
+}
+
+#[test]
+fn a_rollback_disables_only_the_rules_that_its_snapshot_lacks() {
+    // The group's clock is a day behind, so all rules of the root have later order keys than its snapshots.
+    let mut cluster = with_snapshot();
+    cluster.done(ROOT, expire_all());
+    cluster.sync(EU);
+    cluster.at(EU).run(Change::Create { name: "two".into(), retain_until_ms: None }.of(BUCKET));
+    assert_eq!(plan(&cluster, "two", false).unwrap().at_root, []);
+    roll_back(&mut cluster, "one", false);
+    cluster.done(ROOT, GroupOp::Resync(EU));
+    cluster.sync(EU);
+    assert!(!settings(&cluster, EU).lifecycle.unwrap().lifecycle.rules[0].enabled);
+}
+
+#[test]
+fn the_root_reverts_neither_another_bucket_nor_to_malformed_settings() {
+    let mut cluster = with_snapshot();
+    let revert = |created| Change::RevertSettings { created, revert: Revert::To("junk".into()) }.of(BUCKET);
+    assert_eq!(cluster.refused(ROOT, revert(OrderKey::default())), Refusal::NoSuchBucket);
+    cluster.invalid(ROOT, revert(cluster.bucket(ROOT, BUCKET).unwrap().created), "malformed");
+}
+
+#[test]
+fn the_settings_of_a_snapshot_are_not_taken_for_rows_of_groups() {
+    let mut cluster = Cluster::new();
+    for name in ["green", "logs", "test"] {
+        cluster.done(ROOT, create(name, "us-east-1"));
+        cluster.done(ROOT, ops::enable(name));
+        cluster.at(ROOT).run(Change::Create { name: "one".into(), retain_until_ms: None }.of(name));
+    }
+    cluster.done(ROOT, GroupOp::Resync(EU));
+    let map = groups::map(cluster.state(ROOT), &[]).unwrap();
+    assert_eq!((map.groups.len(), map.locations.len()), (3, 3));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use types::command::AccessVersion;
 use types::history::{Change, HISTORY_KEYS_MAX, HistoryRefusal, Point, Taken};
 use types::state::{ReadError, StateRead};
-use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
+use types::{GroupId, Op, OrderKey, Outcome, Refusal, Timestamp};
 
 use super::Node;
 use crate::error::{HistoryError, WriteError};
@@ -204,10 +204,11 @@ impl Node {
             Point::Snapshot(name) => history::snapshot_settings(&self.read(), bucket, name)?,
             Point::Time(_) => None,
         };
-        let change = match settings {
-            RollbackSettings::Keep => Change::Rollback(at),
-            RollbackSettings::DisableLifecycle => Change::Recover { at, restores_settings: false },
-            RollbackSettings::Restore => Change::Recover { at, restores_settings: true },
+        let restores_settings = settings == RollbackSettings::Restore;
+        let (change, newer_than) = match settings {
+            RollbackSettings::Keep => (Change::Rollback(at), target),
+            _ if self.group_id() == GroupId::ROOT => (Change::Recover { at, restores_settings }, target),
+            _ => self.revert_at_root(author, bucket, at, restores_settings).await?,
         };
         let written = self.change_history(author, bucket, change).await?;
         let Outcome::Snapshot(undo) = written.outcome else {
@@ -220,9 +221,9 @@ impl Node {
             Some(wanted) => (wanted.differences(&before), wanted.differences(&now)),
             None => (Vec::new(), now.put_after(target)),
         };
-        restored_settings.retain(|name| settings == RollbackSettings::Restore && !newer_settings.contains(name));
+        restored_settings.retain(|name| restores_settings && !newer_settings.contains(name));
         let lifecycle = before.lifecycle.filter(|_| settings == RollbackSettings::DisableLifecycle);
-        let disabled_rules = lifecycle.map(|mut row| row.disable_if_after(target)).unwrap_or_default();
+        let disabled_rules = lifecycle.map(|mut row| row.disable_if_after(newer_than)).unwrap_or_default();
         Ok(RolledBack { undo, order: written.order, disabled_rules, restored_settings, newer_settings })
     }
 
@@ -245,6 +246,25 @@ impl Node {
             keys.drain(..keys.len().min(progress.handled as usize));
         }
         Ok(page)
+    }
+
+    /// Outside the root, has the root change the settings for a rollback. Returns the change that rolls the objects back, and
+    /// [`history::RemoteRollback::newer_than`].
+    async fn revert_at_root(
+        &self,
+        author: &Author,
+        bucket: &str,
+        at: Point,
+        restores_settings: bool,
+    ) -> Result<(Change, OrderKey), HistoryError> {
+        if self.bucket(bucket)?.is_some_and(|row| row.base().is_some_and(|base| base.source == bucket)) {
+            self.wait_for_rollback(bucket, Instant::now() + ROLLBACK_TIMEOUT).await?;
+        }
+        let plan = history::remote_rollback(&self.read(), bucket, at, restores_settings)??;
+        for op in plan.at_root {
+            self.propose(author, op).await?;
+        }
+        Ok((plan.rollback, plan.newer_than))
     }
 
     async fn keys_to_restore(

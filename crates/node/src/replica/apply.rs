@@ -108,7 +108,7 @@ pub(crate) fn apply<S: StateRead + ?Sized>(
 ) -> Result<Arc<Executed>, ApplyError> {
     let execution = catalog::execute(&Layered { overlay, state }, timestamp, id, command)?;
     overlay.insert(timestamp, &slots, &execution.writes);
-    if matches!(slots, SlotSet::All) && matches!(command.op, Op::History(_) | Op::DeleteBucket(_)) {
+    if matches!(slots, SlotSet::All) && matches!(command.op, Op::History(_) | Op::DeleteBucket(_) | Op::Group(_)) {
         overlay.note_history_change();
     }
     overlay.forwards().executed(command, &execution.outcome, &execution.facts);

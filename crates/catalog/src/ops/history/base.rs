@@ -120,7 +120,7 @@ pub(in crate::ops) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Sto
 }
 
 /// Refuses a command that needs the stored rows of a bucket to be its contents.
-pub(in crate::ops) fn ensure_no_base(bucket: &str, row: &BucketRow) -> Result<(), HistoryRefusal> {
+pub(crate) fn ensure_no_base(bucket: &str, row: &BucketRow) -> Result<(), HistoryRefusal> {
     match row.base() {
         None => Ok(()),
         Some(base) if base.source == bucket => Err(HistoryRefusal::RollingBack),

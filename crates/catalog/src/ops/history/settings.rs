@@ -1,19 +1,22 @@
-//! `*` The rollback that also undoes the settings of a bucket.
+//! `*` The rollback that also undoes the settings of a bucket: one command in the root, and two for a bucket of another group.
 
 use types::attributes::DocumentKind;
 use types::command::Versioning;
-use types::history::{Point, Taken};
+use types::history::{Point, Revert, Taken};
 use types::state::Table;
 use types::{OrderKey, Refusal};
 
-use super::base;
+use super::{base, snapshot};
+use crate::check::ensure;
 use crate::execute::{Run, Stop};
 use crate::ops::bucket_row;
-use crate::rows::{SettingsRow, key};
-use crate::{history, query};
+use crate::rows::{Row, SettingsRow, key};
+use crate::{groups, history, query};
 
 /// Returns the snapshot that undoes the rollback. It has the settings from before this command.
 pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_settings: bool) -> Result<Taken, Stop> {
+    let is_root = groups::standing(&run.draft)?.is_none();
+    ensure(is_root, "only the root group changes the settings of a bucket")?;
     let position = super::position(run, bucket, at)?;
     let undo = base::roll_back(run, bucket, at)?;
     if restores_settings {
@@ -21,12 +24,35 @@ pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_sett
             Point::Snapshot(name) => history::snapshot_settings(&run.draft, bucket, name)?,
             Point::Time(_) => None,
         };
-        let reason = "settings can be restored only from a snapshot, not from a time";
-        restore(run, bucket, &saved.ok_or_else(|| Refusal::Invalid(reason.to_owned()))?)?;
+        restore(run, bucket, &saved.ok_or_else(|| Refusal::Invalid(history::NO_SETTINGS_AT_A_TIME.to_owned()))?)?;
     } else {
         disable_lifecycle(run, bucket, position)?;
     }
     Ok(undo)
+}
+
+/// The root's part for a bucket of another group. Only that group can tell whether versioning may change, so that is a task of its own.
+pub(super) fn revert(run: &mut Run<'_>, bucket: &str, created: OrderKey, revert: &Revert) -> Result<(), Stop> {
+    let row = bucket_row(&run.draft, bucket)?;
+    if row.created != created {
+        return Err(Refusal::NoSuchBucket.into());
+    }
+    match revert {
+        Revert::To(saved) => restore(run, bucket, &SettingsRow { versioning: row.versioning, ..decode(saved)? }),
+        Revert::ExpirationAfter(position) => disable_lifecycle(run, bucket, *position),
+    }
+}
+
+/// The group's part. Returns the snapshot that undoes both parts.
+pub(super) fn roll_back_reverted(run: &mut Run<'_>, bucket: &str, at: &Point, before: &[u8]) -> Result<Taken, Stop> {
+    let before = decode(before)?;
+    let undo = base::roll_back(run, bucket, at)?;
+    snapshot::store_settings(run, bucket, &undo.name, &before);
+    Ok(undo)
+}
+
+fn decode(value: &[u8]) -> Result<SettingsRow, Refusal> {
+    SettingsRow::from_value(value).map_err(|_| Refusal::Invalid("the settings are malformed".to_owned()))
 }
 
 fn disable_lifecycle(run: &mut Run<'_>, bucket: &str, position: OrderKey) -> Result<(), Stop> {

@@ -96,6 +96,15 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, name: &str, row: &SnapshotR
     run.draft.put_row(key::history::snapshot(bucket, name), row);
 }
 
+/// The default settings have no row.
+pub(super) fn store_settings(run: &mut Run<'_>, bucket: &str, name: &str, settings: &SettingsRow) {
+    if *settings == SettingsRow::default() {
+        run.draft.delete(Table::Catalog, key::history::settings(bucket, name));
+    } else {
+        run.draft.put_row(key::history::settings(bucket, name), settings);
+    }
+}
+
 fn remove_rows(run: &mut Run<'_>, bucket: &str, name: &str) {
     run.draft.delete(Table::Catalog, key::history::snapshot(bucket, name));
     run.draft.delete(Table::Catalog, key::history::settings(bucket, name));
@@ -108,7 +117,7 @@ fn insert(run: &mut Run<'_>, bucket: &str, name: String, origin: Origin, positio
     store(run, bucket, &name, &row);
     let settings = history::current_settings(&run.draft, bucket)?;
     if origin != Origin::Pinned && settings != SettingsRow::default() {
-        run.draft.put_row(key::history::settings(bucket, &name), &settings);
+        store_settings(run, bucket, &name, &settings);
     }
     super::update(run, bucket, |history| history.newest = history.newest.max(Some(position)))?;
     Ok(Taken { name, position })

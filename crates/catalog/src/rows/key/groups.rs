@@ -3,13 +3,13 @@
 use types::groups::OUTBOX_MAX;
 use types::{GroupId, OrderKey};
 
-pub(crate) const DIRECTORY: &[u8] = b"Gd";
-pub(crate) const STANDING: &[u8] = b"Gs";
-pub(crate) const ALL_GROUPS: &[u8] = b"Gg";
-pub(crate) const ALL_LOCATIONS: &[u8] = b"Gl";
-pub(crate) const ALL_TASKS: &[u8] = b"Gt";
-pub(crate) const ALL_VERDICTS: &[u8] = b"Gv";
-pub(crate) const ALL_ORPHANS: &[u8] = b"Gx";
+pub(crate) const DIRECTORY: &[u8] = b"Xd";
+pub(crate) const STANDING: &[u8] = b"Xs";
+pub(crate) const ALL_GROUPS: &[u8] = b"Xg";
+pub(crate) const ALL_LOCATIONS: &[u8] = b"Xl";
+pub(crate) const ALL_TASKS: &[u8] = b"Xt";
+pub(crate) const ALL_VERDICTS: &[u8] = b"Xv";
+pub(crate) const ALL_ORPHANS: &[u8] = b"Xx";
 
 pub(crate) fn group(group: GroupId) -> Vec<u8> {
     [ALL_GROUPS, &group.0.to_be_bytes()].concat()
@@ -21,7 +21,7 @@ pub(crate) fn location(name: &str) -> Vec<u8> {
 
 /// An outbox is a ring: an entry overwrites the one [`OUTBOX_MAX`] before it.
 pub(crate) fn outbox_entry(group: GroupId, sequence: u64) -> Vec<u8> {
-    [b"Go", &group.0.to_be_bytes()[..], &(sequence % OUTBOX_MAX).to_be_bytes()[6..]].concat()
+    [b"Xo", &group.0.to_be_bytes()[..], &(sequence % OUTBOX_MAX).to_be_bytes()[6..]].concat()
 }
 
 pub(crate) fn task(task: OrderKey) -> Vec<u8> {
@@ -30,7 +30,7 @@ pub(crate) fn task(task: OrderKey) -> Vec<u8> {
 
 /// The groups that held deleted buckets of this name.
 pub(crate) fn former_owners(bucket: &str) -> Vec<u8> {
-    [b"Gf", bucket.as_bytes()].concat()
+    [b"Xf", bucket.as_bytes()].concat()
 }
 
 pub(crate) fn verdict(bucket: &str) -> Vec<u8> {

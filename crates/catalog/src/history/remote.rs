@@ -1,0 +1,70 @@
+//! Plans a rollback outside the root. Only the root changes settings, so such a rollback takes several commands.
+
+use types::command::{SetVersioning, Versioning};
+use types::history::{Change, HistoryRefusal, Origin, Point, Revert, SNAPSHOTS_MAX};
+use types::state::{ReadError, StateRead};
+use types::{Op, OrderKey, Refusal};
+
+use super::settings::{NO_SETTINGS_AT_A_TIME, current_settings, snapshot_settings};
+use crate::ops::history::ensure_no_base;
+use crate::query;
+use crate::rows::Row;
+
+/// The commands that stand for [`Change::Recover`] outside the root.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteRollback {
+    /// What the root executes first, in order. The group must have copied each before the next, so that no newer policy or
+    /// lifecycle rule applies to the restored objects. Empty if no setting has to change.
+    pub at_root: Vec<Op>,
+    /// What the group then executes.
+    pub rollback: Change,
+    /// Lifecycle rules that were put after this count as newer than the point.
+    pub newer_than: OrderKey,
+}
+
+/// Plans the rollback of a bucket from its group's state. A rollback that the group would refuse is refused here, before any
+/// setting has changed.
+pub fn remote_rollback(
+    state: &dyn StateRead,
+    bucket: &str,
+    at: Point,
+    restores_settings: bool,
+) -> Result<Result<RemoteRollback, Refusal>, ReadError> {
+    let Some(row) = query::bucket(state, bucket)? else { return Ok(Err(Refusal::WrongGroup)) };
+    let undos = super::snapshots(state, bucket)?.iter().filter(|(_, row)| row.origin == Origin::Undo).count();
+    let resolved = super::resolve(state, bucket, &at)?;
+    let saved = match &at {
+        Point::Snapshot(name) => snapshot_settings(state, bucket, name)?,
+        Point::Time(_) => None,
+    };
+    let now = current_settings(state, bucket)?;
+    let plan = || {
+        row.admits_history()?;
+        ensure_no_base(bucket, &row)?;
+        let position = resolved?;
+        if undos >= SNAPSHOTS_MAX {
+            return Err(HistoryRefusal::TooManySnapshots.into());
+        }
+        // The rules have the root's order keys, and the position is of this group's clock. A snapshot needs no such comparison.
+        let saved_rules = saved.as_ref().map(|saved| saved.lifecycle.as_ref().map(|row| row.order).unwrap_or_default());
+        let newer_than = saved_rules.unwrap_or(position);
+        let mut at_root = Vec::new();
+        let revert = if restores_settings {
+            let saved = saved.ok_or_else(|| Refusal::Invalid(NO_SETTINGS_AT_A_TIME.to_owned()))?;
+            if saved.versioning == Versioning::Enabled && now.versioning != Versioning::Enabled {
+                at_root
+                    .push(Op::SetVersioning(SetVersioning { bucket: bucket.to_owned(), versioning: saved.versioning }));
+            }
+            (saved != now).then(|| Revert::To(saved.to_value()))
+        } else {
+            let has_newer = now.lifecycle.clone().is_some_and(|mut row| !row.disable_if_after(newer_than).is_empty());
+            has_newer.then_some(Revert::ExpirationAfter(newer_than))
+        };
+        let Some(revert) = revert else {
+            return Ok(RemoteRollback { at_root, rollback: Change::Rollback(at), newer_than });
+        };
+        at_root.push(Change::RevertSettings { created: row.created, revert }.of(bucket));
+        Ok(RemoteRollback { at_root, rollback: Change::RollbackReverted { at, before: now.to_value() }, newer_than })
+    };
+    Ok(plan())
+}
