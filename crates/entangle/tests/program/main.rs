@@ -20,6 +20,7 @@ mod erase;
 mod evidence;
 mod folders;
 mod gateways;
+mod groups;
 mod guide;
 mod identity;
 mod import;
