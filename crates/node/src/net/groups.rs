@@ -189,9 +189,12 @@ mod tests {
 
     #[test]
     fn calls_and_responses_have_the_documented_bytes() {
-        assert_eq!(hex::encode(&encode(&Call::Usage(vec!["a".to_owned()]))[1..]), "821481816161");
+        let document = include_str!("../../../../docs/formats/groups-exchange.md");
         let declined: Result<(), Failure> = Err(Failure::declined("x"));
-        assert_eq!(hex::encode(&encode(&declined)[1..]), "82018200816178");
+        for (name, bytes) in [("usage", encode(&Call::Usage(vec!["a".to_owned()]))), ("declined", encode(&declined))] {
+            let line = format!("{name:10}{}", hex::encode(bytes));
+            assert!(document.lines().any(|known| known == line), "{line}");
+        }
         assert_eq!(decode::<Result<(), Failure>>(&encode(&declined)).unwrap(), declined);
     }
 }

@@ -377,3 +377,41 @@ pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u
     let name = ticket.name();
     (pin, (token.to_string(), token.to_bytes().to_vec()), ticket, name)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use core::fmt::Write as _;
+
+    use super::super::{Authority, Grant};
+    use super::*;
+    use crate::links::{Clock, RefusalKind};
+
+    #[test]
+    fn the_ticket_of_a_group_has_the_documented_bytes() {
+        let counting = |first: u8| core::array::from_fn::<u8, 16, _>(|at| first + at as u8);
+        let mut nonce = counting(0xa0);
+        nonce[..5].copy_from_slice(&[0, 0, 0, 2, 1]);
+        let key = group_proof_key(&core::array::from_fn(|at| at as u8));
+        let ticket = Ticket::with_nonce(&key, ClusterId(counting(0)), nonce, 1_800_003_600);
+        assert_eq!(ticket.group_and_role(), Some((GroupId(2), Role::Member)));
+        let mut line = "ticket    ".to_owned();
+        ticket.as_bytes().iter().for_each(|byte| write!(line, "{byte:02x}").unwrap());
+        assert!(include_str!("../../../../../docs/formats/groups-exchange.md").contains(&line), "{line}");
+    }
+
+    #[test]
+    fn a_token_is_valid_only_for_its_group() {
+        let (keys, clock) = (tempfile::tempdir().unwrap(), Clock::system());
+        let authority = Authority::init(keys.path(), ClusterId([1; 16]), &clock).unwrap();
+        let grant = Grant { addresses: vec!["a.example:9700".to_owned()], valid_s: 60 };
+        for (group, role) in [(1, Role::Member), (2, Role::Node), (3, Role::Member)] {
+            let issued = authority.issue_group_token(GroupId(group), role, &grant, &clock).unwrap();
+            let mut token: Token = issued.to_string().parse().unwrap();
+            assert_eq!((token.group(), token.role()), (GroupId(group), role));
+            assert_eq!(authority.know(&token.ticket, "a", clock.now_s()), Ok(GroupId(group)));
+            token.ticket.0[3] ^= 4;
+            assert_eq!(authority.know(&token.ticket, "a", clock.now_s()).unwrap_err().0, RefusalKind::TokenUnknown);
+        }
+    }
+}

@@ -384,7 +384,7 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         "erased",
         "cache",
         "scrub",
-        "map",
+        crate::host::folder::MAP,
         "map.new",
         crate::host::folder::RESTORED,
     ];
