@@ -84,14 +84,16 @@ impl Clients {
         }
     }
 
-    /// Sends one request. Those for objects go to a random group, as with a map that is out of date.
+    /// Sends one request. A third of those for objects go to a random group, as with a map that is out of date.
     pub(super) fn request(&mut self, sites: &mut Sites, log: &mut Log) {
         self.serial += 1;
         let (name, id) = (*self.random.pick(&BUCKETS), *self.random.pick(&ACCESS_KEYS));
         let (bucket, access_key, serial) = (name.to_owned(), id.to_owned(), self.serial.to_string());
-        let (group, mut right) = (*self.random.pick(&GROUPS), None);
-        let (group, op) = match self.random.weighted(&[8, 8, 4, 4, 3, 3, 2, 1, 1, 1, 1]) {
-            0 => (group, put(bucket, OBJECTS[self.random.index(OBJECTS.len())])),
+        let key = *self.random.pick(&OBJECTS);
+        let owner = read(groups::route(&sites.root().state, name)).map_or(GroupId::ROOT, |route| route.owner(key));
+        let (group, mut right) = (if self.random.one_in(3) { *self.random.pick(&GROUPS) } else { owner }, None);
+        let (group, op) = match self.random.weighted(&[6, 8, 4, 4, 3, 3, 2, 1, 2, 3, 1]) {
+            0 => (group, put(bucket, key)),
             1 => (group, self.empty(sites, group, bucket)),
             2 => {
                 let region = LOCATIONS.get(self.random.index(LOCATIONS.len() + 1)).map(|(name, _)| (*name).to_owned());
@@ -115,7 +117,7 @@ impl Clients {
             7 => (group, Change::Create { name: "snapshot".to_owned(), retain_until_ms: None }.of(name)),
             8 => (group, Change::Delete { name: "snapshot".to_owned() }.of(name)),
             9 => {
-                let (source, at) = (self.random.pick(&BUCKETS).to_string(), Point::Snapshot("snapshot".to_owned()));
+                let (source, at) = (self.fork_source(sites).to_owned(), Point::Snapshot("snapshot".to_owned()));
                 (GroupId::ROOT, Change::Fork { source, at }.of(name))
             }
             _ => (GroupId::ROOT, GroupOp::Cancel(self.told.tasks.last().copied().unwrap_or_default()).into()),
@@ -178,6 +180,13 @@ impl Clients {
             wait.unwrap_or(Wait { is_required: false, groups: Vec::new() }),
             situation,
         ));
+    }
+
+    /// A bucket that has a snapshot in some group, or else any.
+    fn fork_source(&mut self, sites: &Sites) -> &'static str {
+        let has_history =
+            |name: &&str| sites.current().iter().any(|site| site.bucket(name).is_some_and(|row| row.history.is_some()));
+        BUCKETS.into_iter().find(has_history).unwrap_or(*self.random.pick(&BUCKETS))
     }
 
     /// Deletes the objects that a group holds by the root's route, so that buckets are often empty.

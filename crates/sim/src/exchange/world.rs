@@ -163,8 +163,10 @@ impl World {
             self.log.count("root restored");
             self.clients.told = self.clients.told.after_restore(told);
             // The manual asks to stop two kinds of nodes. The backup may predate the restore of a group, so the new root cannot
-            // dismiss that group's old members. And an old root that may still raise its term cannot be told from the new one.
-            let is_harmless = GROUPS[1..].iter().all(|group| !self.sites.root().group_row(*group).outbox.may_outbid);
+            // dismiss that group's old members. And an old root with a term that a group has not confirmed may win over the
+            // new one, whose clock can be behind.
+            let is_confirmed = |group: &GroupId| self.sites.root().group_row(*group).outbox.is_term_confirmed;
+            let is_harmless = GROUPS[1..].iter().all(is_confirmed);
             self.old_root = is_harmless.then_some(replaced);
             self.sites.stop_replaced();
             self.sites.all[replaced].is_stopped = !is_harmless;
