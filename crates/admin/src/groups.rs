@@ -42,7 +42,7 @@ fn outboxes(node: &Node) -> Vec<Outbox> {
         row.profile.group != GroupId::ROOT && matches!(row.state, GroupState::Forming | GroupState::Complete)
     })
     .map(|row| Outbox {
-        pending_changes: row.pending(),
+        pending_changes: row.outbox.pending(),
         lag_ms: node.oldest_pending(row.profile.group).ok().flatten().map_or(0, milliseconds),
         orphans: row.orphans.len() as u64,
         group: GroupName { id: row.profile.group.0, name: row.profile.name },

@@ -11,6 +11,9 @@
 //!
 //! Turn off the logs of s3s (`s3s=off` in a filter): it logs every refused request as an error.
 
+// The future of a request nests too deeply for the default limit when the compiler checks that it is `Send`.
+#![recursion_limit = "256"]
+
 mod access_log;
 mod config;
 mod cors;

@@ -4,6 +4,9 @@
 //! Whether it belongs to one is stored in its keys directory, by [`cluster::bootstrap`] for the first node and by
 //! [`cluster::join`] for the others. `tests/server.rs` builds a cluster this way.
 
+// The future of a request nests too deeply for the default limit when the compiler checks that it is `Send`.
+#![recursion_limit = "256"]
+
 mod buckets;
 pub mod cluster;
 pub mod credentials;

@@ -56,10 +56,7 @@ pub(crate) async fn provide(
             tasks.spawn(give_root_key(node.clone(), given.clone()));
             Ok(RootKey::Given(given))
         }
-        None if !is_member
-            || keys.join(PENDING).exists()
-            || (is_shared && node.access_keys()?.is_empty()) =>
-        {
+        None if !is_member || keys.join(PENDING).exists() || (is_shared && node.access_keys()?.is_empty()) => {
             // A new member receives the cluster's access keys with its first snapshot.
             tasks.spawn(save_when_ready(node.clone(), keys.to_owned()));
             Ok(RootKey::Unknown)

@@ -11,6 +11,7 @@ use s3wire::names::is_readable_name;
 use s3wire::request::PATH_ESCAPES;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use types::GroupId;
 use types::fact::FactOutcome;
 
 use crate::native::kind_name;
@@ -70,10 +71,10 @@ pub(super) fn verify(wanted: &Verify, own_policy: &str) -> S3Result<Value> {
     if let Some((own, claimed)) = own_log.zip(origin::claimed_by(as_issued(&wanted.receipt).as_bytes()))
         && let Some(group) = origin::group_of(&claimed)
         && claimed != own
-        && origin::of_sibling(own, group) == Some(claimed)
+        && origin::of_sibling(own, GroupId(group)) == Some(claimed)
     {
         let reason = format!("it belongs to group {group}, whose policy this node does not have");
-        return Ok(json!({ "verified": false, "reason": reason, "group": group.0 }));
+        return Ok(json!({ "verified": false, "reason": reason, "group": group }));
     }
     let verified = match receipt.verify(&policy) {
         Ok(verified) => verified,

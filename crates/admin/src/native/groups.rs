@@ -182,7 +182,8 @@ impl NativeRoutes {
                 (group.size, group.orphans) = (Some(row.size), row.orphans.clone());
                 if row.state != GroupState::Waiting {
                     let oldest = node.oldest_pending(id).map_err(|error| error::read(&error))?;
-                    (group.pending_changes, group.lag_ms) = (Some(row.pending()), Some(oldest.map_or(0, milliseconds)));
+                    (group.pending_changes, group.lag_ms) =
+                        (Some(row.outbox.pending()), Some(oldest.map_or(0, milliseconds)));
                 }
             }
         }

@@ -84,6 +84,7 @@ pub(super) struct Plan {
     /// The only member that may serve it.
     pub(super) member: Option<u32>,
     /// The memory for what was read of its body.
+    #[expect(dead_code, reason = "it is held until the plan is dropped")]
     pub(super) memory: Option<OwnedSemaphorePermit>,
 }
 

@@ -42,7 +42,11 @@ impl StateStore {
     pub(crate) fn read_shared<T>(&self, read: impl Fn(&dyn StateRead) -> T) -> T {
         let generation = self.overlay.shared_generation();
         let found = self.read(|rows| read(rows));
-        if generation.is_settled() && self.overlay.shared_generation() == generation { found } else { read(&self.view()) }
+        if generation.is_settled() && self.overlay.shared_generation() == generation {
+            found
+        } else {
+            read(&self.view())
+        }
     }
 
     /// A consistent view of all rows.

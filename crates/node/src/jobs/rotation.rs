@@ -60,7 +60,9 @@ pub enum RotationError {
         reason: String,
     },
     /// A group was started, or its members changed, during the rotation.
-    #[error("the members of a group changed during the rotation; check `entangle group list`, then run the command again")]
+    #[error(
+        "the members of a group changed during the rotation; check `entangle group list`, then run the command again"
+    )]
     MembersChanged,
     /// Another rotation was started meanwhile.
     #[error("another key rotation is in progress; run the command again when it has finished")]

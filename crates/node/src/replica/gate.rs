@@ -49,7 +49,11 @@ impl Generation {
 
 impl Default for Gate {
     fn default() -> Self {
-        Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), all: AtomicU64::new(0), all_changed: Notify::new() }
+        Self {
+            slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            all: AtomicU64::new(0),
+            all_changed: Notify::new(),
+        }
     }
 }
 

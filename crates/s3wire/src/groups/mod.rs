@@ -107,18 +107,18 @@ pub fn select(headers: &HeaderMap, names: &[&str]) -> HeaderMap {
 }
 
 /// Encodes a value as CBOR.
-pub fn encode(value: &impl minicbor::Encode<()>) -> Vec<u8> {
+pub fn encode(value: &impl Encode<()>) -> Vec<u8> {
     minicbor::to_vec(value).expect("encoding into a vector cannot fail")
 }
 
 /// A value as a header: CBOR in Base64.
-pub fn to_header(value: &impl minicbor::Encode<()>) -> HeaderValue {
+pub fn to_header(value: &impl Encode<()>) -> HeaderValue {
     let text = base64_simd::STANDARD.encode_to_string(encode(value));
     HeaderValue::try_from(text).expect("Base64 is valid in a header")
 }
 
 /// The inverse of [`to_header`].
-pub fn of_header<T: for<'a> minicbor::Decode<'a, ()>>(value: &HeaderValue) -> Option<T> {
+pub fn of_header<T: for<'a> Decode<'a, ()>>(value: &HeaderValue) -> Option<T> {
     minicbor::decode(&base64_simd::STANDARD.decode_to_vec(value.as_bytes()).ok()?).ok()
 }
 

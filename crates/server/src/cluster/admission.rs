@@ -141,7 +141,9 @@ impl Admission {
         };
         let (cluster_key, rotated_keys, authority) = read().map_err(|error| internal(&error))?;
         let authority_key = authority.seed();
-        if authority.pin() != newcomer.authority || rotated_keys.authority().current.is_some_and(|key| key != authority_key) {
+        if authority.pin() != newcomer.authority
+            || rotated_keys.authority().current.is_some_and(|key| key != authority_key)
+        {
             return Err(other("the cluster's keys were rotated; create a new token".to_owned()));
         }
         let welcome = Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin };

@@ -45,7 +45,11 @@ pub(super) async fn found_group(
         // A signing key is public. Only the token's row shows that this is the first node, which has lost its response.
         let used = node.token_use(&newcomer.token).map_err(busy)?;
         let is_first = row.founded.is_some_and(|(_, last)| last.founder.member == founder.member(node.cluster()));
-        if is_first && used.is_some_and(|used| used.identity == newcomer.key) { Ok(()) } else { Err(redirect(node, newcomer.group)) }
+        if is_first && used.is_some_and(|used| used.identity == newcomer.key) {
+            Ok(())
+        } else {
+            Err(redirect(node, newcomer.group))
+        }
     })
     .await?;
     Ok((founder, Origin { root: root_addresses(node)?, first_token: Some(newcomer.token) }))
@@ -60,7 +64,9 @@ pub(super) async fn admit_restored(
 ) -> Result<Origin, Rejection> {
     let (group, at_root) = (GroupId::of(replica), node.group_id() == GroupId::ROOT);
     if at_root == (group == GroupId::ROOT) {
-        return Err(other("the root is restored with a token of another group, and other groups with one of the root".to_owned()));
+        return Err(other(
+            "the root is restored with a token of another group, and other groups with one of the root".to_owned(),
+        ));
     }
     in_time(async {
         let highest = if at_root {
@@ -97,7 +103,8 @@ async fn found(node: &Node, newcomer: &Newcomer, founder: &KnownNode) -> Result<
 }
 
 async fn spend_token(node: &Node, newcomer: &Newcomer, replica: ReplicaId) -> Result<(), Rejection> {
-    let spend = GroupOp::SpendToken { token: newcomer.token, expires_s: newcomer.expires_s, identity: newcomer.key, replica };
+    let spend =
+        GroupOp::SpendToken { token: newcomer.token, expires_s: newcomer.expires_s, identity: newcomer.key, replica };
     match node.change_groups("", Vec::new(), spend).await.map_err(busy)? {
         Outcome::Done => Ok(()),
         refused => Err(rejection_of(refused)),
@@ -109,7 +116,9 @@ fn check_founder(node: &Node, row: &GroupRow, introduction: &Introduction) -> Re
     check_region(row, &introduction.region)?;
     root_addresses(node)?;
     if introduction.mesh.is_none() {
-        return Err(other("other nodes must be able to dial the first node of a group; give it --mesh-advertise".to_owned()));
+        return Err(other(
+            "other nodes must be able to dial the first node of a group; give it --mesh-advertise".to_owned(),
+        ));
     }
     let needed = node.cluster_version();
     if introduction.cluster_version < needed {
@@ -117,7 +126,9 @@ fn check_founder(node: &Node, row: &GroupRow, introduction: &Introduction) -> Re
     }
     // The node would not get a key that is only prepared, and could then no longer reach the root.
     if node.is_rotating_keys().map_err(busy)? {
-        return Err(busy("a key rotation is in progress; if it was interrupted, run `entangle cluster rotate-keys` again"));
+        return Err(busy(
+            "a key rotation is in progress; if it was interrupted, run `entangle cluster rotate-keys` again",
+        ));
     }
     Ok(())
 }
@@ -127,7 +138,10 @@ fn check_region(row: &GroupRow, region: &str) -> Result<(), Rejection> {
     if regions.is_empty() || regions.iter().any(|allowed| allowed == region) {
         return Ok(());
     }
-    Err(other(format!("the group {name} is limited to the regions {}, not \"{region}\"; see --region", regions.join(", "))))
+    Err(other(format!(
+        "the group {name} is limited to the regions {}, not \"{region}\"; see --region",
+        regions.join(", ")
+    )))
 }
 
 /// In the root, the current row of a group that was not removed.
@@ -142,7 +156,11 @@ async fn group_row(node: &Node, group: GroupId) -> Result<GroupRow, Rejection> {
 
 fn root_addresses(node: &Node) -> Result<Vec<String>, Rejection> {
     let addresses = node.group_addresses(GroupId::ROOT);
-    if addresses.is_empty() { Err(busy("no member of the root group has advertised an address yet")) } else { Ok(addresses) }
+    if addresses.is_empty() {
+        Err(busy("no member of the root group has advertised an address yet"))
+    } else {
+        Ok(addresses)
+    }
 }
 
 fn redirect(node: &Node, group: GroupId) -> Rejection {

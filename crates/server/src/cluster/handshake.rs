@@ -6,7 +6,9 @@ use types::ReplicaId;
 use zeroize::Zeroizing;
 
 use super::FormatError;
-use super::record::{FORMAT, KnownNode, Origin, key_of, mesh_line, nodes_of, nodes_text, optional, quoted, table_of, text_of};
+use super::record::{
+    FORMAT, KnownNode, Origin, key_of, mesh_line, nodes_of, nodes_text, optional, quoted, table_of, text_of,
+};
 
 /// How a newcomer introduces itself.
 #[derive(Clone, PartialEq, Eq, Debug)]

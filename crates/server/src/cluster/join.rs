@@ -54,7 +54,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     crate::root_key::expect_credentials(keys)?;
     let requests_membership = token.role() == Role::Member || welcome.replaces_member;
     // Written last: what is there is complete.
-    Record { requests_membership, origin: welcome.origin, ..Record::new(Some(region.clone()), welcome.nodes) }.write(keys)?;
+    Record { requests_membership, origin: welcome.origin, ..Record::new(Some(region.clone()), welcome.nodes) }
+        .write(keys)?;
     tracing::info!(cluster = %identity.cluster(), replica = %identity.replica(), group = %token.group(), name, at = %joined.address, "joined");
     Ok(())
 }

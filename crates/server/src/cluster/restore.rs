@@ -82,12 +82,13 @@ async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId) -> Res
 
 /// Spends the token, and stores the certificate, the CA and the rotated keys that it gives.
 async fn take_authority(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<Origin, ClusterError> {
-    let identity::Welcome { mut identity, welcome, .. } = ask(token, wanted, replica).await.map_err(|error| match error {
-        JoinError::Refused(refusal) if refusal.kind == RefusalKind::NumberUsed => {
-            JoinError::Unusable("the group has admitted further nodes meanwhile; stop its old members".to_owned())
-        }
-        error => error,
-    })?;
+    let identity::Welcome { mut identity, welcome, .. } =
+        ask(token, wanted, replica).await.map_err(|error| match error {
+            JoinError::Refused(refusal) if refusal.kind == RefusalKind::NumberUsed => {
+                JoinError::Unusable("the group has admitted further nodes meanwhile; stop its old members".to_owned())
+            }
+            error => error,
+        })?;
     let welcome = Welcome::parse(&welcome).map_err(ClusterError::Welcome)?;
     if !welcome.rotated_keys.covers(&RotatedKeys::read(&wanted.keys)?) {
         return Err(ClusterError::NewerKeys);

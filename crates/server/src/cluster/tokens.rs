@@ -67,11 +67,23 @@ pub(crate) fn issuer(keys: PathBuf) -> TokenIssuer {
             TokenRole::Gateway => Role::Gateway,
         };
         let days = request.days.map(|days| u32::from(days.get()));
-        Ok(token_document(&issue_group_token(&keys, request.group.map(GroupId), role, request.address.as_deref(), days)?))
+        Ok(token_document(&issue_group_token(
+            &keys,
+            request.group.map(GroupId),
+            role,
+            request.address.as_deref(),
+            days,
+        )?))
     }))
 }
 
-fn issue(keys: &Path, group: Option<GroupId>, role: Role, address: Option<&str>, valid_s: u64) -> Result<Token, ClusterError> {
+fn issue(
+    keys: &Path,
+    group: Option<GroupId>,
+    role: Role,
+    address: Option<&str>,
+    valid_s: u64,
+) -> Result<Token, ClusterError> {
     let record = Record::read(keys)?.ok_or_else(|| ClusterError::NotInCluster(keys.to_owned()))?;
     let authority = Authority::open(keys).map_err(ClusterError::NoAuthority)?;
     let own = Identity::open(keys)?.replica();

@@ -159,7 +159,8 @@ impl Acceptor {
                 heartbeat = heartbeats.borrow_and_update().clone();
             }
         };
-        let forwarded = if peer.is_some() { self.requests.for_node_connection() } else { self.requests.for_connection() };
+        let forwarded =
+            if peer.is_some() { self.requests.for_node_connection() } else { self.requests.for_connection() };
         let mut requests = JoinSet::new();
         let serve = async {
             while let Ok(stream) = link.accept().await {

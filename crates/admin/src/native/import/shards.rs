@@ -39,7 +39,7 @@ impl Shards<'_> {
         let ask = |(group, keys): (GroupId, Vec<String>)| async move {
             let body = serde_json::to_vec(&Lookup { keys }).map_err(S3Error::internal_error)?;
             let page: Page = self.fetch(group, Method::POST, body.into()).await?;
-            S3Result::Ok((group, VecDeque::from(page.keys)))
+            Ok::<_, S3Error>((group, VecDeque::from(page.keys)))
         };
         let mut found: BTreeMap<GroupId, VecDeque<KeyState>> =
             try_join_all(owned.into_iter().map(ask)).await?.into_iter().collect();

@@ -153,7 +153,7 @@ impl<'a> Transfer<'a> {
         current: Option<&str>,
     ) -> Result<(), TransferError> {
         let send = async |part: &Part| {
-            let Part { number, row } = part;
+            let Part { number, row, .. } = part;
             if stored.get(number).is_some_and(|etag| etag.trim_matches('"') == row.etag()) {
                 self.advance(row.len);
                 return Ok(());

@@ -79,7 +79,8 @@ async fn nodes_that_start_together_form_one_group_which_serves_nothing_once_it_i
     let tokens = cluster.declare_group("eu", 3);
     let start = |(number, token): (usize, &String)| {
         let name = format!("new-{number}");
-        let (command, log) = (newcomer(&cluster, &name, "eu-region", token), cluster.place.path(&format!("{name}.log")));
+        let (command, log) =
+            (newcomer(&cluster, &name, "eu-region", token), cluster.place.path(&format!("{name}.log")));
         std::thread::spawn(move || Serving::spawn(command, log))
     };
     let starting: Vec<_> = tokens.iter().enumerate().map(start).collect();

@@ -34,7 +34,8 @@ pub(super) use join::{JoinAnswer, JoinRequest, newcomer_key};
 pub(super) use keypair::{PublicKey, random};
 pub(super) use names::{dialled_replica, replica_name};
 pub(super) use tls::{
-    GATEWAY_PROTOCOL, GROUP_PROTOCOL, JOIN_PROTOCOL, MESH_PROTOCOL, client, gateway, group_client, listener, member, member_of_link, server,
+    GATEWAY_PROTOCOL, GROUP_PROTOCOL, JOIN_PROTOCOL, MESH_PROTOCOL, client, gateway, group_client, listener, member,
+    member_of_link, server,
 };
 pub(super) use token::Ticket;
 #[cfg(test)]

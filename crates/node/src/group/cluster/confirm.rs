@@ -27,7 +27,8 @@ impl Cluster {
         let missing = || -> Result<Vec<Profile>, ReadError> {
             let mut missing = self.state.read_shared(|rows| groups::unconfirmed(rows, &wait))?;
             if !wait.is_required {
-                missing.retain(|profile| self.lag(profile.group).ok().flatten().is_none_or(|lag| lag < UNREACHABLE_AFTER));
+                missing
+                    .retain(|profile| self.lag(profile.group).ok().flatten().is_none_or(|lag| lag < UNREACHABLE_AFTER));
             }
             Ok(missing)
         };

@@ -121,7 +121,11 @@ impl Cluster {
 
     /// The map, without waiting.
     pub(crate) fn map(&self) -> Arc<Map> {
-        if self.is_root() && self.has_groups() { self.maps.of_state(&self.state, &self.members) } else { self.maps.get() }
+        if self.is_root() && self.has_groups() {
+            self.maps.of_state(&self.state, &self.members)
+        } else {
+            self.maps.get()
+        }
     }
 
     /// A map that has every change that was acknowledged before the call.

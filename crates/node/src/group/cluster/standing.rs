@@ -41,7 +41,8 @@ impl Standing {
             return Ok(());
         }
         if self.is_dismissed.load(Ordering::Relaxed) {
-            let reason = "its group was removed from the cluster, replaced by a restore, or is unknown to a restored root";
+            let reason =
+                "its group was removed from the cluster, replaced by a restore, or is unknown to a restored root";
             return Err(WriteError::NotReady(reason.to_owned()));
         }
         if self.flag() {

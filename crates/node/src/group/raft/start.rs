@@ -137,7 +137,8 @@ fn run(
     preferred: Option<ReplicaId>,
 ) -> Result<Arc<Engine>, StartError> {
     let head = sealer.head();
-    let signed = sign_first(group, kept_head(types::GroupId::ROOT, [&journal].into_iter()), &sealer, Some(&mut journal))?;
+    let signed =
+        sign_first(group, kept_head(types::GroupId::ROOT, [&journal].into_iter()), &sealer, Some(&mut journal))?;
     let (sealing, messages) = mpsc::channel();
     let proposals = Arc::new(Proposals::new(group.identity.replica, restored.incarnation));
     let may_vote = !restored.has_voted() || restored.is_lone(group.identity.replica);

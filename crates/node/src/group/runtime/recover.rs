@@ -125,7 +125,8 @@ pub(crate) fn recover(
         journals.insert(membership.epoch, (membership, journal));
     }
     let state_options = Stagger::of(group.replica).state_options(cache_len);
-    let Stored { state, log, overlay, sealer } = open_stored(group.group(), ledger_disk, &state, state_options, ledger)?;
+    let Stored { state, log, overlay, sealer } =
+        open_stored(group.group(), ledger_disk, &state, state_options, ledger)?;
     let cut = sealer.cut();
     let stored = stored_membership(state.as_ref()).map_err(|error| StartError::State(error.to_string()))?;
     let stored = stored.or_else(|| (is_founder || cut > types::Timestamp::ZERO).then(|| first.clone()));

@@ -97,8 +97,7 @@ impl Writes {
     pub(crate) async fn write_submitted(&self, submit: Submit) -> Result<Executed, WriteError> {
         let Submit { principal, request, op, judged, wait } = submit;
         // Reports and foundings have calls of their own, which check the sender.
-        let is_internal =
-            matches!(&op, Op::Group(op) if matches!(**op, GroupOp::Confirm(_) | GroupOp::Found(_) | GroupOp::Cancel(_)));
+        let is_internal = matches!(&op, Op::Group(op) if matches!(**op, GroupOp::Confirm(_) | GroupOp::Found(_) | GroupOp::Cancel(_)));
         if is_internal || !catalog::groups::is_root_only(&op) {
             return Err(WriteError::WrongGroup);
         }

@@ -87,7 +87,8 @@ pub(super) async fn run(group: &Group) {
                 if is_lasting && matches!(error, FollowError::Call(_) | FollowError::Superseded) {
                     ask_peers_for_root(group).await;
                 }
-                sleep(if is_lasting && !matches!(error, FollowError::Call(_)) { BLOCKED_DELAY } else { RETRY_DELAY }).await;
+                sleep(if is_lasting && !matches!(error, FollowError::Call(_)) { BLOCKED_DELAY } else { RETRY_DELAY })
+                    .await;
             }
         }
     }
@@ -100,7 +101,8 @@ impl Follower<'_> {
         let is_first = self.is_first();
         let takes_over = self.behind_since.is_some_and(|since| since.elapsed() >= TAKE_OVER_AFTER);
         // A member without a quorum may have been removed, and must not tell the root who the members are.
-        let drives = (is_first || takes_over) && group.readiness.check().is_ok() && group.cluster.catch_up().await.is_ok();
+        let drives =
+            (is_first || takes_over) && group.readiness.check().is_ok() && group.cluster.catch_up().await.is_ok();
         if drives {
             self.send_founding().await?;
         }
@@ -198,14 +200,16 @@ impl Follower<'_> {
     async fn send_founding(&mut self) -> Result<(), FollowError> {
         let (group, own) = (self.group, self.group.identity.replica);
         let standing = group.state.read(|rows| groups::standing(rows))?;
-        let is_restored = standing.is_some_and(|row| row.is_stale && row.founder == own) && !group.identity.is_founder(own);
+        let is_restored =
+            standing.is_some_and(|row| row.is_stale && row.founder == own) && !group.identity.is_founder(own);
         if self.has_sent_founding || !is_restored {
             return Ok(());
         }
         let Some(founder) = group.members.nodes()?.into_iter().find(|row| row.node.member.replica == own) else {
             return Ok(());
         };
-        let founding = Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
+        let founding =
+            Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
         let call = Call::Found(Box::new(founding));
         if let Outcome::Refused(refusal) = group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
             return Err(FollowError::NotFounder(refusal));

@@ -104,11 +104,7 @@ pub(crate) async fn serve_stage(group: &Group, rotation: Rotation) -> Result<Opt
 }
 
 /// In the root: the secret for a recorded member of another group, if that member has signed the request.
-pub(crate) fn serve_secret(
-    group: &Group,
-    peer: ReplicaId,
-    request: &SecretRequest,
-) -> Result<WrappedSecret, Failure> {
+pub(crate) fn serve_secret(group: &Group, peer: ReplicaId, request: &SecretRequest) -> Result<WrappedSecret, Failure> {
     let mut members = others(group).map_err(Failure::declined)?.into_iter().flat_map(|other| other.members);
     let member = members.find(|member| member.replica == peer);
     let member = member.ok_or_else(|| Failure::declined(format!("replica {peer} is not a member of a group")))?;
