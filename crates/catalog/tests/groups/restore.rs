@@ -1,6 +1,7 @@
 //! Groups and roots that go back in time.
 
 use types::attributes::ObjectChange;
+use types::command::VersionSelector;
 
 use super::*;
 
@@ -109,4 +110,40 @@ fn a_restore_cancels_a_deletion() {
     cluster.sync_all();
     let key = cluster.key_in(EU);
     cluster.at(EU).written(ops::put(&key, "body"));
+}
+
+#[test]
+fn a_restored_root_turns_neither_versioning_nor_object_lock_off() {
+    let mut cluster = Cluster::with_bucket("eu");
+    let backup = cluster.state(ROOT).clone();
+    assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
+    cluster.done(ROOT, ops::default_retention(None));
+    cluster.sync(EU);
+    let version = Some(VersionSelector::Id(cluster.at(EU).written(ops::put("key", "body")).order));
+
+    cluster.restore(ROOT, backup);
+    cluster.sync_all();
+    cluster.at(EU).delete("key", None);
+    assert_eq!(cluster.at(EU).read_version("key", version).as_deref(), Some("body"));
+    assert_eq!(cluster.finish(ops::suspend(BUCKET)), Outcome::Refused(Refusal::VersioningLocked));
+    assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
+    assert!(cluster.bucket(EU, BUCKET).unwrap().lock.is_some());
+}
+
+#[test]
+fn an_erasure_reaches_the_group_of_an_orphan() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, create(BUCKET, "eu"));
+    cluster.sync(EU);
+    cluster.at(EU).written(ops::put("key", "body"));
+
+    cluster.restore(ROOT, backup);
+    cluster.sync(EU);
+    assert_eq!(groups::erasure_groups(cluster.state(ROOT), BUCKET).unwrap(), [EU]);
+    // After the purge, the group's ledger still names the key.
+    cluster.done(EU, GroupOp::Purge(BUCKET.into()));
+    cluster.done(ROOT, create(BUCKET, "us"));
+    cluster.sync_all();
+    assert_eq!(groups::erasure_groups(cluster.state(ROOT), BUCKET).unwrap(), [EU, US]);
 }

@@ -8,7 +8,7 @@ use types::groups::{
 use types::state::{ReadError, Table};
 use types::{GroupId, Refusal};
 
-use super::{outbox, tasks, touch_map};
+use super::{outbox, routes, tasks, touch_map};
 use crate::check::ensure;
 use crate::execute::{Run, Stop};
 use crate::groups::{self, exchange};
@@ -158,6 +158,10 @@ pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result
     let next = exchange::updated(&row, report);
     if (next.state, &next.members) != (row.state, &row.members) {
         touch_map(run)?;
+    }
+    // A restored root has no other record of the buckets that were created after its backup.
+    for orphan in next.orphans.iter().filter(|orphan| !row.orphans.contains(orphan)) {
+        routes::remember_owners(run, orphan, &[report.group])?;
     }
     if exchange::needs_term(&row, report) {
         restart(run, next, report.position.term)?;

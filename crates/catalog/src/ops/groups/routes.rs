@@ -65,18 +65,23 @@ pub(in crate::ops) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact
 
 /// Notes that a bucket is deleted. The ledgers of its groups still name its objects, so an erasure must find those groups.
 pub(in crate::ops) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
-    let Some(mut directory) = groups::directory(&run.draft)? else { return Ok(()) };
     let owners = row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups);
     if row.hosting.is_some() {
-        directory.changed = run.order(0);
+        touch_map(run)?;
         for group in &owners {
             let mut row = directory::load(run, *group)?;
             row.buckets = row.buckets.saturating_sub(1);
             run.draft.put_row(place::group(*group), &row);
         }
     }
+    remember_owners(run, bucket, &owners)
+}
+
+/// Adds groups to those that an erasure in a bucket of this name must reach.
+pub(super) fn remember_owners(run: &mut Run<'_>, bucket: &str, owners: &[GroupId]) -> Result<(), Stop> {
+    let Some(mut directory) = groups::directory(&run.draft)? else { return Ok(()) };
     let add = |known: &mut Vec<GroupId>| {
-        known.extend(&owners);
+        known.extend_from_slice(owners);
         known.sort_unstable();
         known.dedup();
     };

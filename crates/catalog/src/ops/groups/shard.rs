@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use types::attributes::Quota;
+use types::command::Versioning;
 use types::groups::{GroupRefusal, Item, Verdict};
 use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
@@ -91,6 +92,10 @@ fn decide(
 ) -> Result<Outcome, ReadError> {
     let checked = match (&task.kind, local) {
         (TaskKind::Close { .. }, Some(row)) => bucket::ensure_deletable(&run.draft, name, row),
+        // A restored root may not know of the lock.
+        (TaskKind::Versioning(Versioning::Suspended), Some(row)) if row.lock.is_some() => {
+            Err(Refusal::VersioningLocked.into())
+        }
         (TaskKind::Versioning(_), Some(row)) => history::ensure_no_base(name, row).map_err(Stop::from),
         (TaskKind::Close { .. } | TaskKind::Versioning(_), None) => Ok(()),
         // A restored root asks for a fork that was made before.
@@ -112,6 +117,11 @@ fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted
     let root_access = sent.access();
     sent.history = None;
     if let Some(local) = local {
+        // A restored root may predate versioning or Object Lock. With versioning off, a plain delete would destroy a version.
+        if sent.versioning == Versioning::Off || local.lock.is_some() {
+            sent.versioning = local.versioning;
+        }
+        sent.lock = sent.lock.or(local.lock);
         if local.hosting.is_some_and(|hosting| hosting.root_access == root_access) {
             sent.access_changed = local.access_changed;
         }
