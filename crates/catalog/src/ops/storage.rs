@@ -53,6 +53,11 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
     match op {
         ConfigureStorage::AddVault { vault, sealed_key } => {
             super::groups::ensure_region(run, &vault.region)?;
+            let profile = crate::groups::standing(&run.draft)?.and_then(|standing| standing.profile);
+            if let (0, Some(profile)) = (storage.lineage, profile) {
+                // A restored root can give this number to another group. With one folder, each would delete the other's pieces.
+                storage.lineage = profile.added.timestamp.0;
+            }
             add(&mut storage, vault, run)?;
             if storage.sealed_key.is_empty() {
                 storage.sealed_key = sealed_key.clone();

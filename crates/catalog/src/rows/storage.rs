@@ -11,7 +11,8 @@ pub struct StorageRow {
     /// Rises with every change of a vault or of any rule.
     #[n(0)]
     pub generation: u64,
-    /// 0, or the timestamp at which a restored or rescued cluster left the folders of its source.
+    /// The timestamp at which a restored or rescued cluster left the folders of its source. Before that, 0 in the root, and
+    /// elsewhere the timestamp at which the group was added.
     #[n(1)]
     pub lineage: u64,
     /// The key that encrypts all pieces, sealed under the cluster key; empty before the first vault.

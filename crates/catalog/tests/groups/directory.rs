@@ -87,6 +87,8 @@ fn nodes_and_vaults_stay_in_the_regions_and_numbers_of_their_group() {
         cluster.invalid(EU, op, "limited to the regions eu");
     }
     cluster.done(EU, vault("eu"));
+    let added = cluster.row(EU).profile.added.timestamp.0;
+    assert!(query::storage(cluster.state(EU)).unwrap().vaults[0].folder.ends_with(&format!("-{added:x}/vault")));
     cluster.done(ROOT, vault("anywhere"));
     cluster.invalid(EU, Op::PutNode(node(ReplicaId(5), "eu")), "outside the range");
     cluster.invalid(ROOT, Op::PutNode(node(ReplicaId(200_005), "eu")), "outside the range");
