@@ -21,6 +21,13 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
         Some("source") if is_trusted => object(query.get("bucket"), query.get("key")).into(),
         _ => by_route(&head.method, route, query),
     };
+    // One group alone would report a final erasure of an object that another group still has.
+    if plan.peek == Some(Peek::Erasure) && !is_trusted && head.headers.contains_key(GROUP_HEADER) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "An erasure runs in every group that may name the object. Leave out --group or x-entangle-group."
+        ));
+    }
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
     if !head.headers.contains_key(GROUP_HEADER) || route == "txn" {
         return Ok(plan);

@@ -123,9 +123,8 @@ pub(super) fn of(pipeline: &Pipeline, head: &Parts, is_trusted: bool) -> S3Resul
     }
     let addressed = Addressed::of(head, &pipeline.domains);
     let addressed = match addressed {
-        Some(Addressed { bucket, key, .. })
-            if !key.is_empty() && head.method != Method::OPTIONS && !path.starts_with("/minio/health/") =>
-        {
+        // A preflight needs only the bucket's settings, but its key must not reach the access log of another group.
+        Some(Addressed { bucket, key, .. }) if !key.is_empty() && !path.starts_with("/minio/health/") => {
             let need = Need::Object(bucket, key);
             return Ok(if path.contains('+') { need.peeking(Peek::Plus) } else { need.into() });
         }
@@ -162,8 +161,8 @@ fn of_bucket(head: &Parts, Addressed { bucket, key, is_alias }: Addressed, query
     let reads_setting = head.method == Method::HEAD
         || (has_any(&SETTINGS) && !has_any(&["events", "list-type", "uploads", "versions"]));
     match head.method {
-        Method::OPTIONS => Need::Settings(bucket).into(),
         _ if !key.is_empty() => Need::Object(bucket, key).into(),
+        Method::OPTIONS => Need::Settings(bucket).into(),
         Method::GET | Method::HEAD if reads_setting && !has_point => Need::Settings(bucket).into(),
         Method::POST if !has_any(&["delete"]) => Need::Bucket(bucket).peeking(Peek::Form),
         Method::PUT | Method::DELETE if !has_point => Need::Root.into(),
@@ -187,7 +186,8 @@ mod tests {
             ("DELETE", "/bkt/", &Need::Root),
             ("HEAD", "/bkt", &settings),
             ("GET", "/bkt?location", &settings),
-            ("OPTIONS", "/bkt/key", &settings),
+            ("OPTIONS", "/bkt", &settings),
+            ("OPTIONS", "/bkt/key", &Need::Object("bkt".to_owned(), "key".to_owned())),
             ("HEAD", "/bkt--v1-s3alias", &bucket),
             ("GET", "/bkt", &bucket),
             ("GET", "/bkt?versions&acl", &bucket),

@@ -140,6 +140,8 @@ async fn a_strict_location_is_served_only_from_inside() {
         for line in [
             "GET /secret/key",
             "PUT /secret/key",
+            "OPTIONS /secret/key",
+            "OPTIONS /_entangle/v1/o/secret/key",
             "GET /secret",
             "GET /secret?events=s3:ObjectCreated:*",
             "GET /_entangle/v1/o/secret/key",
