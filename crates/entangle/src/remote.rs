@@ -209,6 +209,14 @@ impl Remote {
     }
 }
 
+/// For a command that creates buckets. It would ignore `--group`, and put them in the default location.
+pub(crate) fn refuse_group(args: &RemoteArgs) -> Result<(), Failure> {
+    match args.group {
+        Some(_) => Err(Failure::usage("--group does not choose where a bucket goes; use --location")),
+        None => Ok(()),
+    }
+}
+
 fn root() -> GroupName {
     GroupName { id: GroupId::ROOT.0, name: ROOT_NAME.to_owned() }
 }

@@ -37,6 +37,7 @@ async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::R
     if name.is_empty() || name.contains('/') {
         return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
     }
+    crate::remote::refuse_group(&args.remote)?;
     let remote = Remote::open(&args.remote, environment)?;
     // In us-east-1, S3 reports success for a bucket that exists, which may be in another location.
     if remote.client.has_bucket(name).await.map_err(|error| remote.failure(&error))? {

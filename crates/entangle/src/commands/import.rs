@@ -36,6 +36,7 @@ struct Printed<'a> {
 }
 
 pub(super) async fn run(args: &ImportArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    crate::remote::refuse_group(&args.remote)?;
     let remote = Remote::open(&args.remote, environment)?;
     let credentials = source_credentials(args, environment)?;
     let source_key = credentials.as_ref().map(Credentials::access_key);

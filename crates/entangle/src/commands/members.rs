@@ -62,10 +62,15 @@ pub(super) async fn run_upgrade(
     if groups.len() < 2 {
         return upgrade(&args.remote, console, environment).await;
     }
-    let mut reports = Vec::new();
+    let (mut reports, mut has_failed) = (Vec::new(), false);
     for group in groups.into_iter().rev() {
         let remote = RemoteArgs { group: Some(group.id.to_string()), ..args.remote.clone() };
-        let report = upgrade(&remote, console, environment).await.map_err(|error| Failure::of(&error));
+        let report = if has_failed && group.id == types::GroupId::ROOT.0 {
+            Err(Failure::new(Exit::Unavailable, "the root is upgraded only after all other groups"))
+        } else {
+            upgrade(&remote, console, environment).await.map_err(|error| Failure::of(&error))
+        };
+        has_failed |= report.is_err();
         reports.insert(0, (group, report));
     }
     Ok(super::every_group::combine(reports, console))

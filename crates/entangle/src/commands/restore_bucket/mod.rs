@@ -43,6 +43,7 @@ pub(super) async fn run(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let (bucket, prefix, into) = names(args)?;
+    crate::remote::refuse_group(&args.remote)?;
     let repository = open(&args.from, &args.repository, false, console)?;
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
     let target = Target::new(&remote, &into, console);
