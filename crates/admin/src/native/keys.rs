@@ -19,7 +19,7 @@ use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
 
-use super::others::Others;
+use super::others::{Others, trouble};
 use super::rights::{describe_rights, describe_with_warnings, parse_rights};
 use super::{NativeRoutes, document, json};
 use crate::limits::{IDENTITY_REQUEST_LEN_MAX, SMALL_DOCUMENT_LEN_MAX};
@@ -60,9 +60,13 @@ impl NativeRoutes {
             Some(access_key) => checked_access_key(access_key)?,
             None => random_text(ACCESS_KEY_LEN, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?,
         };
+        let is_generated = new.secret_key.is_none();
         let secret = secret(new.secret_key)?;
         let rights = new.rights.map(|rights| parse_rights(rights, &self.node)).transpose()?;
         check_attributes(&new.description, new.expires_ms)?;
+        if is_generated && !new.if_absent {
+            self.expect_groups_for_secret(context, &id).await?;
+        }
         let sealed = self.node.seal_secret(&id, &secret);
         let change = |before: Option<PutKey>| {
             if new.if_absent && before.is_some() {
@@ -116,15 +120,42 @@ impl NativeRoutes {
 
     pub(super) async fn rotate_secret(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
         let NewSecret { secret_key, grace_s } = document(context, ("new secret", SMALL_DOCUMENT_LEN_MAX))?;
+        if secret_key.is_none() {
+            self.expect_groups_for_secret(context, id).await?;
+        }
         let secret = secret(secret_key)?;
         let (sealed, until_ms) = (self.node.seal_secret(id, &secret), dates::now_ms() + u64::from(grace_s) * 1000);
-        let change = |key: PutKey| PutKey {
-            previous: (grace_s > 0).then_some(PreviousSecret { sealed: key.sealed, until_ms }),
-            sealed: sealed.clone(),
-            ..key
+        let change = |key: PutKey| {
+            // A repeated request must not end the grace period of the secret that the first one replaced.
+            let is_repeated = self.node.open_secret(id, &key.sealed).is_ok_and(|old| old.expose() == secret.expose());
+            let previous = match key.previous {
+                Some(old) if is_repeated => PreviousSecret { until_ms: until_ms.min(old.until_ms), ..old },
+                _ => PreviousSecret { sealed: key.sealed, until_ms },
+            };
+            PutKey { previous: (grace_s > 0).then_some(previous), sealed: sealed.clone(), ..key }
         };
         self.change_key(context, id, false, |before| before.map(change).ok_or_else(no_such_key)).await?;
         json(StatusCode::OK, &self.describe_with_secret(id, &secret, None).await?)
+    }
+
+    /// Refuses to generate a secret for an existing key while a group is away. The change would take effect, but its response
+    /// would be a 503 without the secret.
+    async fn expect_groups_for_secret(&self, context: &RequestContext, id: &str) -> S3Result<()> {
+        let Some(others) = Others::of(&self.node, context, &http::HeaderMap::new()) else { return Ok(()) };
+        if self.node.access_key(id).map_err(|error| error::read(&error))?.is_none() {
+            return Ok(());
+        }
+        for (group, report) in others.read::<serde_json::Value>("members").await {
+            if let Err(error) = report {
+                let (name, reason) = (&group.name, trouble(&error));
+                return Err(s3_error!(
+                    ServiceUnavailable,
+                    "The key is unchanged: the group {name} cannot confirm a new secret ({reason}). \
+                     To change it now, choose the secret yourself (--secret-file), or disable the key."
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn remove_key(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {

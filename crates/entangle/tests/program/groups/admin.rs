@@ -74,6 +74,9 @@ async fn usage_and_the_log_span_groups_and_an_absent_group_is_named() {
     assert_eq!(cluster.json("root-1", &["status", "--group", "us"])["status"]["groups"]["name"], "us");
     assert_eq!(cluster.run("root-1", &["status", "--group", "asia"]).code, 4);
     assert_eq!(cluster.run("root-1", &["bucket", "create", "typo", "--location", "bth"]).code, 4);
+    assert_eq!(cluster.run("root-1", &["bucket", "create", "misplaced", "--group", "eu"]).code, 2);
+    let partial = cluster.run("root-1", &["erase", "s3://photos/0", "--group", "root"]);
+    assert!(partial.code == 1 && partial.sentence().contains("Leave out --group"), "{partial:?}");
     assert_ne!(cluster.run("root-1", &["group", "remove", "us"]).code, 0, "it holds a shard");
     // The first run may raise a group of one member, which has needed no cluster version so far.
     cluster.json("eu-1", &["cluster", "upgrade"]);
@@ -128,4 +131,20 @@ async fn an_import_fills_a_sharded_bucket_and_an_erasure_reaches_former_owners()
     let erased = cluster.json("root-1", &["erase", &format!("s3://people/{key}")]);
     assert_eq!(erased["others"].as_array().map(Vec::len), Some(1), "{erased}");
     assert!(!holds(&cluster, "eu-1", &key));
+}
+
+#[tokio::test]
+async fn a_rotation_loses_no_secret_while_a_group_is_down() {
+    let mut cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
+    let old = cluster.client_with("root-1", cluster.add_key("app"));
+    std::fs::write(cluster.place.path("secret"), "a-chosen-secret").unwrap();
+    for _ in 0..2 {
+        cluster.json("root-1", &["keys", "rotate", "app", "--secret-file", "secret"]);
+    }
+    old.create_bucket("grace").await.expect("the first secret keeps its grace period");
+
+    cluster.kill("eu-1");
+    let refused = cluster.run("root-1", &["keys", "rotate", "app"]);
+    assert!(refused.code == 5 && refused.sentence().contains("unchanged"), "{refused:?}");
+    old.put_object("grace", "key", "x").await.expect("the first secret is still the previous one");
 }
