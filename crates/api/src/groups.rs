@@ -110,6 +110,32 @@ pub struct Purged {
     pub done: bool,
 }
 
+/// The body of `POST groups/GROUP/remove-lost`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveLost {
+    /// Change nothing, and only report what would be lost.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Let sharded buckets continue without the objects in this group.
+    #[serde(default)]
+    pub drop_shards: bool,
+    /// The group must have left a change unconfirmed for this many seconds. The default is 300.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silent_for_s: Option<u32>,
+}
+
+/// The response of `POST groups/GROUP/remove-lost`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Losses {
+    /// The buckets that only this group holds. They are deleted.
+    pub buckets: Vec<String>,
+    /// The buckets that lose a shard, and keep those in other groups.
+    pub sharded_buckets: Vec<String>,
+    /// The locations that lose the group.
+    pub locations: Vec<String>,
+}
+
 /// The response of `GET locations`, `POST locations` and `DELETE locations/NAME`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Locations {

@@ -295,7 +295,9 @@ fn group_key(op: &GroupOp) -> String {
     match op {
         GroupOp::Add { name, .. } => format!("group/{name}"),
         GroupOp::Found(founding) => format!("group/{}", founding.group),
-        GroupOp::Remove { group, .. } | GroupOp::Resync(group) => format!("group/{group}"),
+        GroupOp::Remove { group, .. } | GroupOp::RemoveLost { group, .. } | GroupOp::Resync(group) => {
+            format!("group/{group}")
+        }
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Deliver { delivery, .. } => format!("group/{}", delivery.profile.group),
         GroupOp::SpendToken { replica, .. } => format!("group/{}", types::GroupId::of(*replica)),

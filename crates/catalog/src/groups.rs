@@ -61,6 +61,11 @@ pub fn group(state: &dyn StateRead, group: GroupId) -> Result<Option<GroupRow>, 
     row(state, &place::group(group))
 }
 
+/// Whether a restored root has given the number of the group that `added` began to another group.
+pub fn is_number_reused(state: &dyn StateRead, id: GroupId, added: OrderKey) -> Result<bool, ReadError> {
+    Ok(group(state, id)?.is_some_and(|row| row.profile.added != added))
+}
+
 /// The groups that have not reported this cluster version. The root's version must not be raised above theirs.
 pub fn groups_below(state: &dyn StateRead, logic: u32) -> Result<Vec<GroupRow>, ReadError> {
     Ok(groups(state)?.into_iter().filter(|row| row.is_following() && row.logic < logic).collect())

@@ -1,6 +1,8 @@
 //! Groups and locations.
 
-use api::groups::{BucketGroups, Group, GroupNames, Groups, Locations, NewGroup, NewLocation, Purge, Purged};
+use api::groups::{
+    BucketGroups, Group, GroupNames, Groups, Locations, Losses, NewGroup, NewLocation, Purge, Purged, RemoveLost,
+};
 use http::Method;
 
 use crate::typed::native;
@@ -27,6 +29,11 @@ impl Api<'_> {
     pub async fn remove_group(self, group: &str, force: bool) -> Result<(), Error> {
         let request = native(Method::DELETE, &format!("groups/{group}"));
         self.client.read(if force { request.query("force", "") } else { request }).await.map(drop)
+    }
+
+    /// Removes a group that is lost for good, and deletes its buckets. This cannot be undone.
+    pub async fn remove_lost_group(self, group: &str, request: &RemoveLost) -> Result<Parsed<Losses>, Error> {
+        self.send(Method::POST, &format!("groups/{group}/remove-lost"), request).await
     }
 
     /// Makes a group copy all keys and bucket settings from the root group again.

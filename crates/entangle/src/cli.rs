@@ -39,7 +39,8 @@ pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
 pub(crate) use groups::{
-    BucketCreateArgs, GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupTokenArgs, LocationCommand, TokenArgs,
+    BucketCreateArgs, GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, LocationCommand,
+    TokenArgs,
 };
 pub(crate) use identity::{
     BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,

@@ -131,6 +131,20 @@ pub enum GroupOp {
     /// Gives up the deletion of a bucket that this task began, and reopens its shards. Other tasks continue.
     #[n(7)]
     Cancel(#[n(0)] OrderKey),
+    /// Removes a group that is lost for good, deletes its buckets and takes it out of every location. Returns
+    /// [`Outcome::Progress`](crate::Outcome::Progress) while it has more buckets than one command handles.
+    #[n(8)]
+    RemoveLost {
+        /// The group.
+        #[n(0)]
+        group: GroupId,
+        /// It must have left a change unconfirmed for this many seconds.
+        #[n(1)]
+        silent_s: u32,
+        /// Whether buckets that also have shards in other groups may continue without the objects in this one.
+        #[n(2)]
+        drops_shards: bool,
+    },
     /// Marks a join token as used without admitting a node: the token of a founder or of a restore. A repetition with the same
     /// identity changes nothing.
     #[n(19)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use access::RequestContext;
 use api::groups::{
-    BucketGroups, Group, GroupHealth, GroupMember, GroupNames, GroupState as ShownState, Groups, NewGroup, Purge,
-    Purged,
+    BucketGroups, Group, GroupHealth, GroupMember, GroupNames, GroupState as ShownState, Groups, Losses, NewGroup,
+    Purge, Purged, RemoveLost,
 };
 use catalog::query;
 use http::{Method, StatusCode, Uri};
@@ -24,6 +24,8 @@ use crate::limits::{PURGE_STEPS_MAX, SMALL_DOCUMENT_LEN_MAX};
 
 /// The members that a new group waits for, unless the request names a number.
 const MEMBERS_DEFAULT: u32 = 3;
+/// How long a group must be silent to count as lost, unless the request names a time.
+const SILENT_S_DEFAULT: u32 = 300;
 
 impl NativeRoutes {
     pub(super) async fn list_groups(&self, others: Option<&Others<'_>>) -> S3Result<S3Response<Body>> {
@@ -103,7 +105,11 @@ impl NativeRoutes {
             (Method::DELETE, "") => GroupOp::Remove { group, force: has_parameter(uri, "force") },
             (Method::POST, "resync") => GroupOp::Resync(group),
             (Method::POST, "purge") => return json(StatusCode::OK, &self.purge(context, others, group).await?),
-            (_, "" | "resync" | "purge") => return Err(s3_error!(MethodNotAllowed)),
+            (Method::POST, "remove-lost") => {
+                let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
+                return json(StatusCode::OK, &losses);
+            }
+            (_, "" | "resync" | "purge" | "remove-lost") => return Err(s3_error!(MethodNotAllowed)),
             _ => return Err(no_such_route()),
         };
         self.change_groups(context, op).await?;
@@ -154,6 +160,44 @@ impl NativeRoutes {
         Ok(Purged { done: false })
     }
 
+    async fn remove_lost(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        map: &Map,
+        group: GroupId,
+    ) -> S3Result<Losses> {
+        let RemoveLost { dry_run, drop_shards, silent_for_s } = document(context, ("removal", SMALL_DOCUMENT_LEN_MAX))?;
+        if group == GroupId::ROOT {
+            return Err(s3_error!(InvalidArgument, "The root group cannot be removed."));
+        }
+        let others = others.ok_or_else(|| s3_error!(InvalidArgument, "This route takes no x-entangle-group."))?;
+        // A group can run without confirming changes, for example while it needs an upgrade.
+        let responds = others.read::<Groups>("groups").await.iter().any(|(of, read)| of.id == group && read.is_ok());
+        if responds {
+            let name = name_of(map, group).name;
+            return Err(s3_error!(InvalidArgument, "The group {name} responds, so it is not lost."));
+        }
+        let losses = losses_of(map, group);
+        if dry_run {
+            return Ok(losses);
+        }
+        // Silence is measured from the oldest unconfirmed change, so there must be one.
+        let has_node = map.group(group).is_some_and(|known| known.state != GroupState::Waiting);
+        let oldest = self.node.oldest_pending(group).map_err(|error| error::read(&error))?;
+        if has_node && oldest.is_none() {
+            self.change_groups(context, GroupOp::Resync(group)).await?;
+        }
+        let silent_s = silent_for_s.unwrap_or(SILENT_S_DEFAULT);
+        // This ends: each step takes buckets from the group, and the first takes it out of its locations.
+        loop {
+            let op = GroupOp::RemoveLost { group, silent_s, drops_shards: drop_shards };
+            if self.change_groups(context, op).await? == Outcome::Done {
+                return Ok(losses);
+            }
+        }
+    }
+
     /// What this node knows without asking: the map, the health of its own group, and in the root the groups' rows.
     fn describe_groups(&self, map: &Map) -> S3Result<Vec<Group>> {
         let (node, own) = (&self.node, self.node.group_id());
@@ -199,6 +243,16 @@ pub(super) fn holders(map: &Map, bucket: &str) -> Vec<GroupId> {
 /// The group with this name or number.
 pub(super) fn find_group(map: &Map, text: &str) -> S3Result<GroupId> {
     map.find_group(text).map(|group| group.id).ok_or_else(|| no_such_group(text))
+}
+
+fn losses_of(map: &Map, group: GroupId) -> Losses {
+    let buckets = |is_whole: bool| -> Vec<String> {
+        let held = map.buckets.iter().filter(|(_, route)| route.has(group) && (route.groups().len() == 1) == is_whole);
+        held.map(|(name, _)| name.clone()).collect()
+    };
+    let locations = map.locations.iter().filter(|location| location.groups.contains(&group));
+    let locations = locations.map(|location| location.name.clone()).collect();
+    Losses { buckets: buckets(true), sharded_buckets: buckets(false), locations }
 }
 
 fn no_such_group(text: &str) -> S3Error {

@@ -1,9 +1,10 @@
 //! `*` The commands for several groups: their checks, and what they add to other commands.
 //!
-//! The root executes `directory`, `outbox`, `routes` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
+//! The root executes `directory`, `lost`, `outbox`, `routes` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
 
 mod deliver;
 mod directory;
+mod lost;
 mod outbox;
 mod purge;
 pub(super) mod routes;
@@ -53,6 +54,7 @@ pub(crate) fn check(op: &GroupOp) -> Result<(), Refusal> {
             ensure(fits, "a location has at least one shard, and at most one for each of its groups")
         }
         GroupOp::RemoveLocation(name) if !is_name(name) => Err(GroupRefusal::NoSuchLocation.into()),
+        GroupOp::RemoveLost { silent_s, .. } => ensure(*silent_s > 0, "a lost group must be silent for at least 1 s"),
         GroupOp::Confirm(report) => check_report(report),
         GroupOp::Deliver { delivery, .. } => check_delivery(delivery),
         GroupOp::Purge(bucket) => check::bucket_name(bucket),
@@ -67,6 +69,9 @@ pub(super) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         }
         (None, GroupOp::Found(founding)) => directory::found(run, founding)?,
         (None, GroupOp::Remove { group, force }) => directory::remove(run, *group, *force)?,
+        (None, &GroupOp::RemoveLost { group, silent_s, drops_shards }) => {
+            return lost::remove(run, group, silent_s, drops_shards, fact);
+        }
         (None, GroupOp::PutLocation { location, is_default, replaces, s3_region }) => {
             directory::put_location(run, location, (*is_default, *replaces), s3_region)?;
         }

@@ -5,6 +5,7 @@ mod directory;
 mod exchange;
 mod formats;
 mod history;
+mod lost;
 mod restore;
 
 use catalog::groups::exchange::{self as steps, Local};

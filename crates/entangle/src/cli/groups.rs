@@ -16,7 +16,7 @@ pub(crate) enum GroupCommand {
     Token(GroupTokenArgs),
     /// List the groups, their health, and the changes that they have not confirmed
     List(ClusterNodesArgs),
-    /// Remove a group that has no bucket and is in no location
+    /// Remove a group that has no bucket and is in no location, or one that is lost for good
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
@@ -74,6 +74,18 @@ pub(crate) struct GroupRemoveArgs {
     /// Continue even if the group holds orphaned buckets
     #[arg(long)]
     pub(crate) force: bool,
+    /// The group is lost for good and has no backup: permanently delete its buckets, and take it out of its locations
+    #[arg(long)]
+    pub(crate) lost: bool,
+    /// Let sharded buckets continue without the objects that the lost group held
+    #[arg(long, requires = "lost")]
+    pub(crate) drop_shards: bool,
+    /// How long the lost group must have left a change unconfirmed [default: 300]
+    #[arg(long, value_name = "SECONDS", requires = "lost", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) silent_for: Option<u32>,
+    /// Do not ask for confirmation
+    #[arg(long, requires = "lost")]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

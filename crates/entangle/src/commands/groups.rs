@@ -1,11 +1,11 @@
 //! `entangle group`, and the lines about groups in `entangle status`.
 
 use api::cluster::{Token, TokenRequest, TokenRole};
-use api::groups::{Group, GroupState, GroupStatus, NewGroup, Purge};
+use api::groups::{Group, GroupState, GroupStatus, Losses, NewGroup, Purge, RemoveLost};
 use client::Parsed;
 use serde_json::json;
 
-use crate::cli::{GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupTokenArgs, TokenArgs};
+use crate::cli::{GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, TokenArgs};
 use crate::console::{Align, Console, Report, Style, count, counted, escaped, table};
 use crate::exit::Failure;
 use crate::progress::Progress;
@@ -25,6 +25,7 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
             let text = describe(&listed.groups, console.style);
             Ok(Report::done(listed.into_json(), text))
         }
+        GroupCommand::Remove(args) if args.lost => Box::pin(remove_lost(args, console, environment)).await,
         GroupCommand::Remove(args) => {
             Remote::open(&args.remote, environment)?.request(|api| api.remove_group(&args.name, args.force)).await?;
             let text = format!(
@@ -111,6 +112,48 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
     }
     let text = format!("The group {} no longer holds the orphaned bucket {bucket}.", escaped(&args.name));
     Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
+}
+
+async fn remove_lost(args: &GroupRemoveArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let (remote, name) = (Remote::open(&args.remote, environment)?, escaped(&args.name));
+    let request = RemoveLost { dry_run: false, drop_shards: args.drop_shards, silent_for_s: args.silent_for };
+    if !args.yes {
+        let preview = RemoveLost { dry_run: true, ..request };
+        let losses = remote.request(|api| api.remove_lost_group(&args.name, &preview)).await?;
+        let effect = format!("removing the group {name} cannot be undone{}", describe_losses(&losses));
+        if !args.drop_shards && !losses.sharded_buckets.is_empty() {
+            let advice =
+                "Nothing was changed. --drop-shards lets the sharded buckets continue without the lost objects";
+            return Err(Failure::usage(format!("{effect}\n{advice}")).into());
+        }
+        console.remark(&effect);
+        if !console.confirm(&format!("Remove the group {name}?")) {
+            let shown = if console.json { format!("; {effect}") } else { String::new() };
+            return Err(Failure::usage(format!("nothing was changed; confirm with --yes{shown}")).into());
+        }
+    }
+    let losses = remote.request(|api| api.remove_lost_group(&args.name, &request)).await?;
+    let text = format!(
+        "The group {name} is removed.{}\nIts disks hold the cluster's keys. Unless they are destroyed, run \
+         `entangle cluster rotate-keys`.",
+        describe_losses(&losses)
+    );
+    Ok(Report::done(json!({ "removed": args.name, "losses": losses.into_json() }), text))
+}
+
+/// One line for each kind of loss, each after a line break.
+fn describe_losses(losses: &Losses) -> String {
+    let mut text = String::new();
+    for (kind, names) in [
+        ("buckets deleted with all their objects", &losses.buckets),
+        ("buckets that lose the objects of a shard", &losses.sharded_buckets),
+        ("locations that lose the group", &losses.locations),
+    ] {
+        if !names.is_empty() {
+            text += &format!("\n  {kind}: {}", escaped(&names.join(", ")));
+        }
+    }
+    text
 }
 
 fn token_request(args: &TokenArgs, role: TokenRole) -> Result<TokenRequest, Failure> {

@@ -61,9 +61,9 @@ pub(crate) enum Call {
     /// To the root, a command that only the root executes: [`Executed`].
     #[n(1)]
     Submit(#[n(0)] Box<Submit>),
-    /// To the root, from the only member of a restored group: [`Outcome`].
+    /// To the root, from the only member of a restored group, with the command that added the group: [`Outcome`].
     #[n(2)]
-    Found(#[n(0)] Box<Founding>),
+    Found(#[n(0)] Box<Founding>, #[n(1)] Option<OrderKey>),
     /// To the root: the groups that hold or have held a bucket of this name.
     #[n(3)]
     ErasureGroups(#[n(0)] String),

@@ -215,6 +215,6 @@ fn find_bucket(run: &Run<'_>, location: &str, matches: impl Fn(&Route) -> bool) 
     Ok(found.map(|(name, _)| name))
 }
 
-fn invalid(reason: String) -> Stop {
+pub(super) fn invalid(reason: String) -> Stop {
     Refusal::Invalid(reason).into()
 }

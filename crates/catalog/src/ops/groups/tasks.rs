@@ -16,8 +16,8 @@ use crate::query;
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind, TaskRow};
 
-/// The most buckets that one report deletes. Each has a ledger entry.
-const DELETIONS_MAX: usize = 256;
+/// The most buckets that one command deletes. Each has a ledger entry.
+pub(super) const DELETIONS_MAX: usize = 256;
 
 /// The groups other than the root that hold a bucket.
 pub(in crate::ops) fn remote_groups(row: &BucketRow) -> Vec<GroupId> {
@@ -93,6 +93,14 @@ pub(super) fn cancel_closes(run: &mut Run<'_>, group: GroupId) -> Result<(), Sto
         }
     }
     Ok(())
+}
+
+/// Deletes a bucket without asking its group, and gives up its task.
+pub(super) fn discard(run: &mut Run<'_>, name: &str, row: &BucketRow, whole: &Fact) -> Result<(), Stop> {
+    if let Some(task) = row.task() {
+        run.draft.delete(Table::Catalog, place::task(task.order));
+    }
+    delete(run, name, row, false, whole)
 }
 
 fn finish(run: &mut Run<'_>, name: &str, is_accepted: bool, whole: &Fact) -> Result<(), Stop> {

@@ -4,6 +4,7 @@ mod admin;
 mod evidence;
 mod exchange;
 mod joining;
+mod lost;
 mod recovery;
 mod rollback;
 mod routing;

@@ -200,6 +200,7 @@ impl Follower<'_> {
     async fn send_founding(&mut self) -> Result<(), FollowError> {
         let (group, own) = (self.group, self.group.identity.replica);
         let standing = group.state.read(|rows| groups::standing(rows))?;
+        let added = standing.as_ref().and_then(|row| row.profile.as_ref()).map(|profile| profile.added);
         let is_restored =
             standing.is_some_and(|row| row.is_stale && row.founder == own) && !group.identity.is_founder(own);
         if self.has_sent_founding || !is_restored {
@@ -210,7 +211,7 @@ impl Follower<'_> {
         };
         let founding =
             Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
-        let call = Call::Found(Box::new(founding));
+        let call = Call::Found(Box::new(founding), added);
         if let Outcome::Refused(refusal) = group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
             return Err(FollowError::NotFounder(refusal));
         }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use catalog::groups;
 use minicbor::Encode;
-use types::groups::{Founding, GroupInfo, GroupOp, Term};
-use types::{GroupId, Outcome, ReplicaId};
+use types::groups::{Founding, GroupInfo, GroupOp, GroupRefusal, Term};
+use types::{GroupId, OrderKey, Outcome, ReplicaId};
 
 use super::{outbox, usage};
 use crate::group::cluster::failure_of;
@@ -32,8 +32,10 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             check_present(group, from).await?;
             ok(Box::pin(group.writes.write_submitted(*submit)).await.map_err(failure_of)?)
         }
-        Call::Found(founding) if at_root && founding.group == from && founding.founder.member.replica == peer => {
-            ok(Box::pin(found(group, *founding)).await?)
+        Call::Found(founding, added)
+            if at_root && founding.group == from && founding.founder.member.replica == peer =>
+        {
+            ok(Box::pin(found(group, *founding, added)).await?)
         }
         Call::ErasureGroups(bucket) if at_root => {
             group.cluster.catch_up().await.map_err(Failure::declined)?;
@@ -60,10 +62,18 @@ async fn check_present(group: &Group, sender: GroupId) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn found(group: &Group, founding: Founding) -> Result<Outcome, Failure> {
+async fn found(group: &Group, founding: Founding, added: Option<OrderKey>) -> Result<Outcome, Failure> {
     // A new group begins with a join token, not with a certificate.
     if founding.founder.member.replica == founding.group.first_replica() {
         return Err(Failure::declined("only a restored group introduces itself"));
+    }
+    // The backup of an earlier group with this number must not fence out the present one.
+    if let Some(added) = added {
+        group.cluster.catch_up().await.map_err(Failure::declined)?;
+        let is_reused = group.state.read_shared(|rows| groups::is_number_reused(rows, founding.group, added));
+        if is_reused.map_err(Failure::declined)? {
+            return Ok(Outcome::Refused(GroupRefusal::NoSuchGroup.into()));
+        }
     }
     group.writes.execute("", GroupOp::Found(founding).into()).await.map_err(Failure::declined)
 }
