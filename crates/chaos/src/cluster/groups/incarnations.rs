@@ -32,6 +32,8 @@ pub(super) struct Incarnations {
     bucket: &'static str,
     counts: Counts,
     keys: u64,
+    /// The longest delay of a write behind the deletion that it races. It adapts until each wins about half the time.
+    head_start_ms: u64,
     /// Objects whose put was acknowledged, and that no request has tried to delete.
     present: BTreeSet<String>,
     /// Objects and uploads whose request had no answer.
@@ -50,6 +52,7 @@ impl Incarnations {
             bucket,
             counts: Counts::default(),
             keys: 0,
+            head_start_ms: 100,
             present,
             uncertain,
             uploads,
@@ -145,14 +148,16 @@ impl Incarnations {
     async fn delete_during_write(&mut self) -> Option<bool> {
         let key = self.new_key("object");
         let (client, request) = (self.probe.client(), self.object(Method::PUT, &key));
-        let delay = Duration::from_millis(self.probe.random.below(80));
+        let delay = Duration::from_millis(self.probe.random.below(self.head_start_ms));
         let put = async {
             tokio::time::sleep(delay).await;
             send(&client, request, OBJECT_TIMEOUT).await
         };
         let (put, is_gone) = tokio::join!(put, self.delete_bucket());
         self.note_put(key, put.as_ref(), true)?;
-        self.counts.overtaken += u64::from(!is_gone? && !self.present.is_empty());
+        let is_overtaken = !is_gone? && !self.present.is_empty();
+        self.counts.overtaken += u64::from(is_overtaken);
+        self.head_start_ms = if is_overtaken { self.head_start_ms * 2 } else { self.head_start_ms / 2 }.clamp(2, 3_000);
         is_gone
     }
 
