@@ -59,7 +59,10 @@ impl Admission {
         }
         if let Some(replica) = introduction.restores {
             let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
-            return self.hand_keys(replica, newcomer, (Vec::new(), origin), false);
+            // Every welcome lists its recipient. The other nodes of its group are in its backup.
+            let (name, Introduction { key, region, mesh, .. }) = (newcomer.name.clone(), introduction);
+            let restored = KnownNode { replica, name, region, key, mesh, founder: false };
+            return self.hand_keys(replica, newcomer, (vec![restored], origin), false);
         }
         let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
