@@ -81,7 +81,12 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
 }
 
 fn bucket(name: Option<&str>) -> Need {
-    name.filter(|name| is_bucket_name(name)).map_or(Need::Here, |name| Need::Bucket(name.to_owned()))
+    match name {
+        None | Some("") => Need::Here,
+        Some(name) if is_bucket_name(name) => Need::Bucket(name.to_owned()),
+        // Only the root says that a bucket does not exist.
+        Some(_) => Need::Root,
+    }
 }
 
 pub(super) fn object(name: Option<&str>, key: Option<&str>) -> Need {
@@ -116,6 +121,7 @@ mod tests {
             (Method::GET, "outcome?bucket=bkt&key=a+b&id=1", object()),
             (Method::POST, "snapshots/bkt/diff", Need::Bucket("bkt".to_owned())),
             (Method::GET, "watch?bucket=other&bucket=bkt", Need::Bucket("bkt".to_owned())),
+            (Method::GET, "imports/-", Need::Root),
             (Method::GET, "log", Need::Here),
         ] {
             let uri: http::Uri = format!("/{target}").parse().unwrap();
