@@ -72,8 +72,8 @@ impl Remote {
         let mut client = self.client.clone();
         // A key or a gateway that is refused the status may still be allowed the requests themselves.
         if client.group().is_some()
+            && self.group_names().await.is_ok_and(|(started, _)| started.len() > 1)
             && let Ok(status) = self.client.api().status().await
-            && status.groups.is_some()
         {
             client = client.for_member(status.group, status.replica);
         }
