@@ -141,6 +141,12 @@ fn note(event: &Event, told: &mut Told) {
                 }
             }
         }
+        // Ordinary steps of a join or a restore that involves another group.
+        Event::Refused { address, refusal, .. }
+            if matches!(refusal.kind, RefusalKind::Elsewhere | RefusalKind::NumberUsed) =>
+        {
+            tracing::debug!(%address, %refusal, "told a joining node of another group how to continue");
+        }
         Event::Refused { peer, address, refusal }
             if told.is_news(refusal, peer.ok_or(address.ip()), Instant::now()) =>
         {

@@ -10,6 +10,7 @@ use frontend::ForwardedRequests;
 use mesh::links::RefusalKind;
 use mesh::links::gateway::{Accepted, Pass, Stream};
 use node::Node;
+use node::groups::REQUEST_LEN_MAX;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
@@ -204,7 +205,9 @@ async fn serve_stream(stream: Stream, forwarded: ForwardedRequests, node: Node, 
             None => groups::serve_addresses(&node, &request).await,
         }
     };
-    if let Err(error) = Box::pin(call::serve(stream, respond)).await {
+    // A gateway sends only the number of a group.
+    let len_max = if peer.is_some() { REQUEST_LEN_MAX } else { size_of::<u32>() };
+    if let Err(error) = Box::pin(call::serve(stream, len_max, respond)).await {
         tracing::debug!(%error, "a call from another group or a gateway broke");
     }
 }

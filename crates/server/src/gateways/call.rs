@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::groups::{CallError, REQUEST_LEN_MAX};
+use node::groups::CallError;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -28,13 +28,14 @@ pub(super) async fn send(connection: &Connection, request: &[u8], len_max: usize
     exchange.await.map_err(|error| CallError::Lost(error.to_string()))
 }
 
-/// Serves a stream that begins with [`MARK`].
+/// Serves a stream that begins with [`MARK`], and has a request of up to `len_max` bytes.
 pub(super) async fn serve<F: Future<Output = Bytes>>(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    len_max: usize,
     respond: impl FnOnce(Bytes) -> F,
 ) -> io::Result<()> {
     stream.read_u8().await?;
-    let request = timeout(TRANSFER_TIMEOUT, read(&mut stream, REQUEST_LEN_MAX)).await??;
+    let request = timeout(TRANSFER_TIMEOUT, read(&mut stream, len_max)).await??;
     let response = respond(request).await;
     timeout(TRANSFER_TIMEOUT, write(&mut stream, &response)).await??;
     timeout(TRANSFER_TIMEOUT, stream.shutdown()).await?

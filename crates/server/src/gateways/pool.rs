@@ -207,7 +207,8 @@ impl MemberPool {
         let mut is_first = true;
         loop {
             if link.transport() == Transport::Tcp {
-                tracing::warn!(member = %address, "UDP to a member does not pass; the connection uses TCP");
+                let caller = if self.token().is_some() { "gateway" } else { "node" };
+                tracing::warn!(member = %address, "UDP to a member does not pass; the {caller} uses TCP");
             }
             let mut current = None;
             let listen = async {

@@ -149,7 +149,7 @@ impl Follower<'_> {
         // A restored group is dismissed until its driver has introduced it, and refuses clients anyway.
         if (drives || !is_dismissed || !is_stale(group)?) && group.cluster.standing.set_dismissed(is_dismissed) {
             if is_dismissed {
-                tracing::error!("the root has dismissed this group: it was removed or replaced, and serves no clients");
+                tracing::error!("the root has dismissed this group: it was removed or replaced, and serves no buckets");
             } else {
                 tracing::info!("the root accepts this group again");
             }
