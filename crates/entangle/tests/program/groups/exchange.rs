@@ -2,8 +2,9 @@
 
 use client::{Client, Error, Request};
 use http::Method;
+use mesh::links::emulate::{Path, Sea};
 
-use super::{Groups, eventually, refusal};
+use super::{Groups, eventually, free_address, refusal};
 
 async fn delete_bucket(client: &Client, bucket: &str) -> Result<(), Error> {
     client.send_ok(Request::new(Method::DELETE, format!("/{bucket}"))).await.map(drop)
@@ -179,4 +180,33 @@ async fn the_exchange_continues_without_the_first_member_of_either_group() {
     // A member that was down during the revocation must not accept the key while it catches up.
     cluster.spawn("eu-1", &[]);
     is_revoked(cluster.client_with("eu-1", key)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_find_each_other_at_new_addresses_and_without_udp() {
+    let mut cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
+    cluster.location("europe", &["eu"], 1);
+    cluster.bucket("photos", "europe").await;
+    let (sea, body) = (Sea::new(1), vec![7; 500_000]);
+    sea.set(0, 1, Path { udp_len_max: Some(0), ..Path::default() });
+
+    cluster.stop("eu-1");
+    let listen = free_address();
+    let advertised = sea.shared_route(0, 1, listen.parse().unwrap()).await.unwrap().to_string();
+    cluster.nodes.get_mut("eu-1").unwrap().mesh = listen;
+    cluster.restart("eu-1", &["--mesh-advertise", &advertised]).await;
+    let root = cluster.client("root-1");
+    eventually("a write over TCP", async || root.put_object("photos", "key", body.clone()).await).await;
+    assert!(root.read_object("photos", "key", body.len()).await.unwrap() == body);
+    assert!(cluster.node("root-1").log().contains("uses TCP"));
+
+    // The group knows no address at which the root responds, so the root must call it.
+    cluster.stop("eu-1");
+    cluster.stop("root-1");
+    cluster.nodes.get_mut("root-1").unwrap().mesh = free_address();
+    cluster.restart("root-1", &[]).await;
+    cluster.restart("eu-1", &["--mesh-advertise", &advertised]).await;
+    let eu = cluster.client("eu-1");
+    eventually("a new bucket", async || eu.create_bucket_in("later", "europe").await).await;
+    eu.put_object("later", "key", "x").await.unwrap();
 }

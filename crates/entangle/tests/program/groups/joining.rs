@@ -6,12 +6,13 @@ use std::process::Command;
 use client::{Client, Request};
 use http::{HeaderName, HeaderValue, Method};
 
-use super::{Groups, eventually, free_mesh, refusal, serve};
+use super::{Groups, eventually, free_address, refusal, serve};
+use crate::gateways::raw;
 use crate::support::{Ended, Serving, client};
 
 /// The command that starts a node beside those that `cluster` keeps.
 fn newcomer(cluster: &Groups, name: &str, region: &str, token: &str) -> Command {
-    let mut command = serve(&cluster.place, name, region, &free_mesh());
+    let mut command = serve(&cluster.place, name, region, &free_address());
     command.args(["--s3", "127.0.0.1:0"]).env("ENTANGLE_JOIN", token);
     command
 }
@@ -73,7 +74,7 @@ async fn a_token_admits_one_node_to_its_group_and_only_in_its_regions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_start_together_form_one_group_which_serves_nothing_once_it_is_removed() {
+async fn nodes_that_start_together_form_one_group_which_relies_on_no_key_once_it_is_removed() {
     let mut cluster = Groups::start(&[("root", 1)]).await;
     cluster.client("root-1").create_bucket("plain").await.unwrap();
     let tokens = cluster.declare_group("eu", 3);
@@ -94,16 +95,15 @@ async fn nodes_that_start_together_form_one_group_which_serves_nothing_once_it_i
         eventually("a write", async || client.put_object("plain", "key", "x").await).await;
     }
 
-    let unused = token(&cluster, "root-1", "eu");
+    let (unused, key) = (token(&cluster, "root-1", "eu"), cluster.add_key("APP"));
     cluster.json("root-1", &["group", "remove", "eu"]);
     assert_refused(&cluster, "eu-region", &unused, "no group 2");
-    // The group gets no revocations any more, so it must not rely on its keys.
-    for client in &clients {
-        eventually("a refusal", async || match client.read_object("plain", "key", 100).await {
-            Err(client::Error::Refused(refused)) if refused.status == 503 => Ok(()),
-            other => Err(other),
-        })
-        .await;
+    // The group gets no revocations any more.
+    cluster.json("root-1", &["keys", "remove", "APP"]);
+    for node in &nodes {
+        let probe = || raw(node.text("admin"), "GET /readyz HTTP/1.0\r\n\r\n");
+        eventually("the node knows", async || probe().contains("removed").then_some(()).ok_or_else(probe)).await;
+        refusal(client(node.endpoint(), Some(key.clone())).read_object("plain", "key", 100).await);
     }
     cluster.add_group("eu", 1).await;
     assert_eq!(cluster.id("eu"), 3, "a number is not used again");

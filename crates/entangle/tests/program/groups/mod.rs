@@ -13,6 +13,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Refused};
@@ -126,7 +127,7 @@ impl Groups {
 
     fn add_node(&mut self, group: &str, flags: &[&str]) -> String {
         let name = format!("{group}-{}", self.names(group).len() + 1);
-        let node = Process { group: group.to_owned(), mesh: free_mesh(), s3: "127.0.0.1:0".to_owned(), serving: None };
+        let node = Process { group: group.to_owned(), mesh: free_address(), s3: free_address(), serving: None };
         self.nodes.insert(name.clone(), node);
         self.spawn(&name, flags);
         name
@@ -138,9 +139,7 @@ impl Groups {
         assert!(node.serving.is_none(), "{name} is running");
         let mut command = serve(&self.place, name, &format!("{}-region", node.group), &node.mesh);
         command.args(["--s3", &node.s3]).args(flags);
-        let serving = Serving::spawn(command, self.place.path(&format!("{name}.log")));
-        serving.text("s3").clone_into(&mut node.s3);
-        node.serving = Some(serving);
+        node.serving = Some(Serving::spawn(command, self.place.path(&format!("{name}.log"))));
     }
 
     /// Starts a node that is not running, and waits until it is ready.
@@ -266,12 +265,15 @@ fn serve(place: &Place, name: &str, region: &str, mesh: &str) -> Command {
     command
 }
 
-/// An address whose port is free for UDP and for TCP.
-fn free_mesh() -> String {
+/// An address whose port is free for UDP and for TCP. It is below the range from which the system assigns ports, so no
+/// connection takes it while its node restarts.
+fn free_address() -> String {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        if UdpSocket::bind(address).is_ok() {
-            return address.to_string();
+        let port = 20_000 + (std::process::id() % 40 * 300 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 12_000;
+        let address = format!("127.0.0.1:{port}");
+        if TcpListener::bind(&address).is_ok() && UdpSocket::bind(&address).is_ok() {
+            return address;
         }
     }
 }
