@@ -126,7 +126,7 @@ impl Node {
         let mut gateway = Self::new(self.make.clone(), GATEWAY, (0, 0));
         let log = File::create(gateway.log()).context("the log")?;
         let mut command = gateway.command();
-        command.args(["gateway", "--admin", "off", "--s3", &format!("127.0.0.1:{}", gateway.s3_port)]);
+        command.args(["gateway", "--allow-admin", "--admin", "off", "--s3", &format!("127.0.0.1:{}", gateway.s3_port)]);
         command.env("ENTANGLE_JOIN", token.trim_end()).stdout(log.try_clone()?).stderr(log);
         gateway.child = Some(command.spawn().context("the gateway could not be started")?);
         Ok(gateway)
