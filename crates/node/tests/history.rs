@@ -102,8 +102,10 @@ async fn bodies_that_only_a_snapshot_holds_outlive_every_member_and_are_in_backu
     sweep(node).await;
 
     // A scrub finds and rewrites a damaged file of such a body.
-    let damaged = (1..=3).flat_map(|member| chunks(&group, member)).find(|path| !shards::is_shard(path)).unwrap();
-    let intact = std::fs::read(&damaged).unwrap();
+    // The file is one of "copies": a leftover copy of a coded body would be recoded, not rewritten.
+    let [_, (_, intact), _] = objects("copies");
+    let mut files = (1..=3).flat_map(|member| chunks(&group, member));
+    let damaged = files.find(|path| std::fs::read(path).is_ok_and(|found| found == intact)).unwrap();
     rot(&damaged);
     scrub(node).await;
     within(TIMEOUT, async || std::fs::read(&damaged).ok().filter(|found| *found == intact)).await;
