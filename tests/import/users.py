@@ -73,7 +73,8 @@ def create(work, source):
     """Creates the identities, and returns the path of MinIO's export."""
 
     def mc(*arguments):
-        done = subprocess.run(["mc", "admin", *map(str, arguments)], env=mc_environment(work, old=source), cwd=work, capture_output=True)
+        command = ["mc", "admin", *map(str, arguments)]
+        done = subprocess.run(command, env=mc_environment(work, old=source), cwd=work, capture_output=True, check=False)
         assert done.returncode == 0, (arguments, done.stdout, done.stderr)
 
     def policy_file(statements):

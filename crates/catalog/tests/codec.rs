@@ -35,7 +35,7 @@ fn check_rows(state: &MemoryState) {
             b'k' => again::<AccessKeyRow>(value),
             b'Q' => again::<RetainedQuotaRow>(value),
             b'S' => again::<SnapshotRow>(value),
-            b'G' => again::<catalog::rows::SettingsRow>(value),
+            b'G' => again::<SettingsRow>(value),
             // Private to the crate; `invariants::check` and the reads through a base decode them.
             b'H' | b'M' => continue,
             b'o' | b'v' | b'h' => again::<ObjectRow>(value),

@@ -55,8 +55,8 @@ pub(super) fn proof_file(export: &Path, name: &str) -> PathBuf {
     export.join(PROOF_DIRECTORY).join(name)
 }
 
-pub(super) fn unverified(reason: impl ToString) -> anyhow::Error {
-    Failure::new(Exit::Unverified, reason.to_string()).into()
+pub(super) fn unverified(reason: impl std::fmt::Display) -> anyhow::Error {
+    Failure::new(Exit::Unverified, format!("{reason}")).into()
 }
 
 impl<'a> Objects<'a> {
