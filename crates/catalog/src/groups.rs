@@ -181,7 +181,6 @@ pub fn unconfirmed(state: &dyn StateRead, wait: &Wait) -> Result<Vec<Profile>, R
 
 /// What became of a command that returned [`Outcome::Pending`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::large_enum_variant, reason = "there is one at a time, for a moment")]
 pub enum TaskStatus {
     /// These groups have not reported on it.
     Waiting(Vec<Profile>),

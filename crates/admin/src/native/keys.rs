@@ -271,12 +271,15 @@ fn no_such_key() -> S3Error {
     error::refusal(&Refusal::NoSuchAccessKey)
 }
 
+/// The keys in a group's report, and its members that did not respond.
+type Reported = (Vec<KeySummary>, Option<Vec<u32>>);
+
 /// Takes the later uses that the other groups report at `route`. Returns their members that did not report.
 async fn add_uses<T: serde::de::DeserializeOwned>(
     others: Option<&Others<'_>>,
     route: &str,
     keys: &mut [KeySummary],
-    parts_of: fn(T) -> (Vec<KeySummary>, Option<Vec<u32>>),
+    parts_of: fn(T) -> Reported,
 ) -> Vec<u32> {
     let Some(others) = others else { return Vec::new() };
     let (mut missing, mut last_ms) = (Vec::new(), BTreeMap::<_, Option<u64>>::new());

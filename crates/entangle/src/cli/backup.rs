@@ -52,9 +52,10 @@ impl GroupRepositoryArgs {
     }
 
     /// Refuses a flag that names none of these groups: after a typo, a backup would leave its region.
-    pub(crate) fn check<'a>(&self, groups: impl Iterator<Item = (u32, &'a str)> + Clone) -> Result<(), Failure> {
+    pub(crate) fn check<'a>(&self, groups: impl Iterator<Item = (u32, &'a str)>) -> Result<(), Failure> {
+        let groups: Vec<_> = groups.collect();
         let mut named = self.group_repository.iter().chain(&self.group_credentials).map(|(group, _)| group);
-        match named.find(|named| !groups.clone().any(|(id, name)| is_group(named, id, name))) {
+        match named.find(|named| !groups.iter().any(|&(id, name)| is_group(named, id, name))) {
             Some(unknown) => Err(Failure::usage(format!(
                 "--group-repository or --group-credentials names {unknown:?}, which is not one of the other groups; \
                  see `entangle group list`"

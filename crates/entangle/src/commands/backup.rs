@@ -166,7 +166,7 @@ impl Backup {
                     json["pruned"] = json!(pruned);
                 }
                 Err(RepositoryError::Locked) => {
-                    rows.push(("deleted", "nothing, because another backup runs".to_owned()))
+                    rows.push(("deleted", "nothing, because another backup runs".to_owned()));
                 }
                 Err(error) => {
                     let Failure { exit, sentence } = Failure::from(&error);

@@ -24,6 +24,7 @@ struct Message {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "few messages are in flight")]
 enum Stage {
     Report,
     /// The reply, which the group turns into a command when it arrives.
