@@ -62,6 +62,32 @@ start_cluster() {
     done
 }
 
+# start_groups FOLDER: as start_cluster, but each node is a group, and new buckets are sharded across all three.
+start_groups() {
+    local folder=$1 ports at options
+    cluster_folder=$folder
+    read -r -a ports < <(cluster_ports 3)
+    export AWS_ACCESS_KEY_ID=CLIENTTESTKEY AWS_SECRET_ACCESS_KEY=client-test-secret-0123456789
+    mkdir -p "$folder"
+    NODES=()
+    for at in 0 1 2; do
+        options=(--bootstrap)
+        if ((at > 0)); then
+            "$cluster_binary" group add "g$at" --members 1 --endpoint "${NODES[0]}" >"$folder/token-$at"
+            options=(--join "@$folder/token-$at")
+        fi
+        ENTANGLE_ACCESS_KEY=$AWS_ACCESS_KEY_ID ENTANGLE_SECRET_KEY=$AWS_SECRET_ACCESS_KEY "$cluster_binary" serve \
+            --data "$folder/n$at" --name "n$at" --s3 "127.0.0.1:${ports[at]}" --mesh "127.0.0.1:${ports[at + 3]}" --admin off \
+            "${options[@]}" >"$folder/n$at.log" 2>&1 </dev/null &
+        cluster_pids+=($!)
+        NODES+=("http://127.0.0.1:${ports[at]}")
+        cluster_retry curl --silent --show-error --fail "${NODES[at]}/minio/health/ready"
+    done
+    "$cluster_binary" location add wide --groups root,g1,g2 --shards 3 --default --endpoint "${NODES[0]}" >/dev/null
+    # A group gets buckets once the root has heard that it is complete.
+    cluster_retry "$cluster_binary" bucket create first --endpoint "${NODES[0]}"
+}
+
 # add_vaults: stores large bodies in three directories, with a 2+1 code.
 add_vaults() {
     local name

@@ -3,6 +3,7 @@
 #
 #   http, https   one node
 #   cluster       three nodes; each request goes to the next one
+#   groups        the same with three groups of one node, and every bucket sharded across them
 #   gateway       a gateway with HTTPS in front of three nodes, whose large bodies are in three vaults
 #   nginx         deploy/nginx.conf with HTTPS, in front of a member and a gateway
 #
@@ -10,7 +11,7 @@
 #
 #   run.sh [CLIENT...]   the names in `clients_for` below; without arguments, each scheme runs its usual clients
 #   NODE_BINARY          the binary; default: target/release/entangle
-#   CLIENT_SCHEMES       default: "http https cluster gateway nginx"
+#   CLIENT_SCHEMES       default: "http https cluster groups gateway nginx"
 #   CLIENT_JOBS          clients that run at once; default: 3
 #   OTHER_SERVER=URL     runs the clients against another S3 server instead (credentials from AWS_*): tests the tests
 set -euo pipefail
@@ -35,6 +36,7 @@ clients_for() {
         case $1 in
         http) echo "$sdks mountpoint" ;;
         cluster) echo "terraform $sdks $applications mountpoint snapshots" ;;
+        groups) echo boto3 ;;
         gateway) echo "$sdks $applications mountpoint snapshots" ;;
         nginx) echo "proxied boto3 mc javascript minio-py" ;;
         *) echo "$sdks" ;;
@@ -119,6 +121,15 @@ run_at_cluster() {
     stop_cluster || failed+=("a node of the cluster")
 }
 
+run_at_groups() {
+    start_groups "$work/groups"
+    start_spread
+    export S3_ENDPOINT=$SPREAD S3_ADMIN_ENDPOINT=${NODES[0]} S3_CA=
+    run_clients groups
+    stop_spread
+    stop_cluster || failed+=("a node of the groups")
+}
+
 run_at_gateway() {
     start_cluster "$work/behind-gateway"
     add_vaults
@@ -194,7 +205,7 @@ if [[ -n "${OTHER_SERVER:-}" ]]; then
     run_clients other
 else
     export AWS_ACCESS_KEY_ID=CLIENTTESTKEY AWS_SECRET_ACCESS_KEY=client-test-secret-0123456789
-    for scheme in ${CLIENT_SCHEMES:-http https cluster gateway nginx}; do
+    for scheme in ${CLIENT_SCHEMES:-http https cluster groups gateway nginx}; do
         if [[ $scheme != http* ]]; then
             "run_at_$scheme"
             continue
