@@ -1,13 +1,16 @@
 //! The endpoint's current certificate and CA, and the TLS configurations made from them.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use rustls_pki_types::CertificateDer;
+use types::ReplicaId;
 
 use super::clock::Clock;
-use super::identity::{self, Authority, Identity};
+use super::identity::{self, Authority, Identity, PublicKey};
 use super::transport;
 
 pub(super) struct Credentials {
@@ -16,6 +19,7 @@ pub(super) struct Credentials {
     pub(super) changing: Mutex<()>,
     /// Incremented when the accepted CAs change. Each link then checks its peer again.
     pub(super) trust_version: AtomicU64,
+    pub(super) of_other_groups: LatestCertificates,
     idle_timeout: Duration,
     current: RwLock<Current>,
 }
@@ -36,7 +40,8 @@ impl Credentials {
         idle_timeout: Duration,
     ) -> Result<Self, rustls::Error> {
         let current = RwLock::new(Current::new(identity, authority, &clock, idle_timeout)?);
-        Ok(Self { clock, changing: Mutex::default(), trust_version: AtomicU64::new(0), idle_timeout, current })
+        let (trust_version, of_other_groups) = (AtomicU64::new(0), LatestCertificates::default());
+        Ok(Self { clock, changing: Mutex::default(), trust_version, of_other_groups, idle_timeout, current })
     }
 
     pub(super) fn replace(&self, identity: Identity, authority: Option<Arc<Authority>>) -> Result<(), rustls::Error> {
@@ -78,5 +83,24 @@ impl Current {
         let server = transport::server_config(identity::server(&identity, clock, authority.is_some())?, idle_timeout);
         let server_for_members = transport::for_members(server.clone(), idle_timeout);
         Ok(Self { identity, authority, client, server, server_for_members })
+    }
+}
+
+type Latest = Mutex<CertificateDer<'static>>;
+
+/// The certificate that each connected node of another group has shown last, by its replica number and key.
+#[derive(Default)]
+pub(super) struct LatestCertificates(Mutex<BTreeMap<(ReplicaId, [u8; 32]), Weak<Latest>>>);
+
+impl LatestCertificates {
+    /// Records a verified certificate. All connections of the node share the result, and its entry ends with the last of them.
+    pub(super) fn record(&self, replica: ReplicaId, key: PublicKey, shown: &CertificateDer<'static>) -> Arc<Latest> {
+        let mut all = self.0.lock();
+        all.retain(|_, latest| latest.strong_count() > 0);
+        let entry = all.entry((replica, key.0)).or_default();
+        let latest = entry.upgrade().unwrap_or_else(|| Arc::new(Mutex::new(shown.clone())));
+        *latest.lock() = shown.clone();
+        *entry = Arc::downgrade(&latest);
+        latest
     }
 }

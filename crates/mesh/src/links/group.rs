@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quinn::VarInt;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -67,14 +68,15 @@ impl GroupDialer {
                 }),
                 () = self.trust_changed(trust) => None,
             };
-            if transport.is_none() && !self.accepts(link) {
-                link.close(RefusalKind::Certificate, "the certificate is of a CA that was replaced");
-            }
             if let Ok(dialled) = Box::pin(self.dial_over(transport, group, link.address)).await {
                 if transport == Some(Transport::Tcp) {
                     link.close(RefusalKind::Duplicate, "the path's MTU is too small");
                 }
                 return dialled;
+            }
+            // Only now: a peer that has a new certificate may finish the requests that it has begun.
+            if !self.accepts(link) {
+                link.close(RefusalKind::Certificate, "the certificate is of a CA that was replaced");
             }
             tokio::time::sleep(UDP_CHECK_INTERVAL).await;
         }
@@ -125,16 +127,22 @@ impl GroupDialer {
 pub(super) struct PeerCertificate {
     pub(super) replica: ReplicaId,
     shown: CertificateDer<'static>,
+    /// What the same node has shown on its latest connection.
+    latest: Arc<Mutex<CertificateDer<'static>>>,
     /// The trust version under which it was last verified.
     verified: AtomicU64,
 }
 
 impl PeerCertificate {
-    /// Verifies the certificate again if the accepted CAs have changed.
+    /// Verifies the certificate again if the accepted CAs have changed. A node that has reconnected with a new one keeps
+    /// this connection too, or a key rotation would break the requests in flight, including the one that has started it.
     pub(super) fn check(&self, credentials: &Credentials) -> Result<(), RefusalKind> {
         let version = credentials.trust_version.load(Ordering::SeqCst);
         if self.verified.load(Ordering::Relaxed) != version {
-            identity::member_of_link(&credentials.identity(), &self.shown).map_err(|_| RefusalKind::Certificate)?;
+            let (own, latest) = (credentials.identity(), self.latest.lock().clone());
+            if [&self.shown, &latest].into_iter().all(|shown| identity::member_of_link(&own, shown).is_err()) {
+                return Err(RefusalKind::Certificate);
+            }
             self.verified.store(version, Ordering::Relaxed);
         }
         Ok(())
@@ -162,7 +170,8 @@ pub(super) async fn accept(
     if control.read_u8().await.ok() != Some(GREETING) {
         return Err(refuse(RefusalKind::Garbage));
     }
-    let proof = Proof::Certificate(PeerCertificate { replica: member.replica, shown, verified });
+    let latest = shared.credentials.of_other_groups.record(member.replica, member.key, &shown);
+    let proof = Proof::Certificate(PeerCertificate { replica: member.replica, shown, latest, verified });
     let pass = Pass { proof, credentials: Arc::downgrade(&shared.credentials) };
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(STREAMS_MAX));
     queue.try_send(Accepted { link, control, pass }).map_err(|_| refuse(RefusalKind::Busy))

@@ -206,7 +206,8 @@ impl MemberPool {
         };
         let mut is_first = true;
         loop {
-            if link.transport() == Transport::Tcp {
+            let transport = link.transport();
+            if transport == Transport::Tcp {
                 let caller = if self.token().is_some() { "gateway" } else { "node" };
                 tracing::warn!(member = %address, "UDP to a member does not pass; the {caller} uses TCP");
             }
@@ -245,7 +246,10 @@ impl MemberPool {
             if let Some(replaced) = current {
                 replaced.set_replaced();
             }
-            tracing::info!(member = %address, transport = link.transport().name(), "replaced the connection to a member");
+            // A key rotation replaces connections too.
+            if link.transport() != transport {
+                tracing::info!(member = %address, transport = link.transport().name(), "changed the transport to a member");
+            }
         }
         if !is_first {
             let mut links = self.links.lock();

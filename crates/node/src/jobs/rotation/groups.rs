@@ -1,12 +1,14 @@
 //! Key rotation across groups. The root orders the stages and delivers them like other changes. Before each next stage, it asks
 //! every group whether all its members have applied the last. Members fetch the secret from the root or from each other.
 
+use std::time::Duration;
+
 use catalog::groups;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 use types::command::Member;
 use types::groups::GroupState;
-use types::identity::Rotation;
+use types::identity::{Rotation, RotationStage};
 use types::state::ReadError;
 use types::{GroupId, ReplicaId};
 
@@ -15,6 +17,10 @@ use super::{POLL_EVERY, RECONNECT_TIMEOUT, REQUEST_TIMEOUT, RotationError, STAGE
 use crate::group::handle::Group;
 use crate::net::groups::{Call, Failure};
 use crate::net::requests::SecretRequest;
+
+/// Time for nodes to reconnect to other groups with their new certificates. The last stage closes the connections of those
+/// that have not.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(3);
 
 /// Another group that has nodes, with its members as the root has recorded them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +62,9 @@ pub(super) async fn confirm(group: &Group, expected: &[Other], rotation: Rotatio
         confirmations.push(confirm_group(group, other, rotation));
     }
     try_join_all(confirmations).await?;
+    if rotation.stage == RotationStage::Active && !expected.is_empty() {
+        sleep(RECONNECT_PAUSE).await;
+    }
     // Members get the secret by the root's record, and the operator is shown that record. A certificate suffices to change it.
     if others(group)? == expected { Ok(()) } else { Err(RotationError::MembersChanged) }
 }
