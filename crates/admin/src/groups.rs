@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use api::groups::{GroupName, GroupStatus, Outbox};
+use catalog::rows::BucketRow;
 use node::Node;
 use s3wire::request::dates;
-use types::GroupId;
-use types::groups::{GroupState, Map, ROOT_NAME};
+use types::groups::{GroupRefusal, GroupState, Map, ROOT_NAME};
+use types::{GroupId, Refusal};
 
 /// `None` in a cluster of one group. What cannot be read is left out, because the rest of a status matters most then.
 pub(crate) fn status(node: &Node, started_ms: u64) -> Option<GroupStatus> {
@@ -30,6 +31,12 @@ pub(crate) fn status(node: &Node, started_ms: u64) -> Option<GroupStatus> {
 pub(crate) fn name_of(map: &Map, id: GroupId) -> GroupName {
     let unnamed = || if id == GroupId::ROOT { ROOT_NAME.to_owned() } else { id.0.to_string() };
     GroupName { id: id.0, name: map.group(id).map_or_else(unnamed, |group| group.name.clone()) }
+}
+
+/// Whether a row is what a restore has left of a bucket that the root does not know. Its name may belong to a new bucket.
+pub(crate) fn is_orphan(node: &Node, row: &BucketRow) -> bool {
+    node.group_id() != GroupId::ROOT
+        && matches!(row.admits(None), Err(Refusal::WrongGroup | Refusal::Group(GroupRefusal::Orphaned)))
 }
 
 pub(crate) fn milliseconds(age: Duration) -> u64 {

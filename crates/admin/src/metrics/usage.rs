@@ -47,6 +47,7 @@ impl Collector for UsageCollector {
         let mut buckets = query::buckets(&self.0.read()).unwrap_or_default();
         // The root also has the rows of the buckets in other groups.
         buckets.retain(|(_, row)| row.route().is_none_or(|route| route.has(self.0.group_id())));
+        buckets.retain(|(_, row)| !crate::groups::is_orphan(&self.0, row));
         for (name, help, value) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (bucket, row) in &buckets {

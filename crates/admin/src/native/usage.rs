@@ -10,15 +10,14 @@ use http::StatusCode;
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Response, S3Result};
 use s3wire::{error, reads};
+use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket, Quota};
-use types::groups::GroupRefusal;
 use types::identity::ClusterRight;
-use types::{Op, Refusal};
 
 use super::keys::accept;
 use super::others::Others;
 use super::{NativeRoutes, document, json};
-use crate::groups::name_of;
+use crate::groups::{is_orphan, name_of};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
@@ -48,7 +47,7 @@ impl NativeRoutes {
         let retained_quotas = retained.map(|quotas| quotas.into_iter().map(describe).collect());
         let visible = rows
             .iter()
-            .filter(|(_, row)| row.admits(None) != Err(Refusal::Group(GroupRefusal::Orphaned)))
+            .filter(|(_, row)| !is_orphan(&self.node, row))
             .filter(|(name, _)| sees_all || self.authorizer.still_grants(&base.to_bucket(Action::ListBucket, name)));
         let buckets = visible.map(|(name, row)| self.describe_bucket(name, row)).collect::<S3Result<_>>()?;
         Ok(Usage { buckets, retained_quotas, missing_groups: None })

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use catalog::rows::BucketRow;
 use http::StatusCode;
-use node::Node;
+use node::{Node, WriteError};
 use parking_lot::RwLock;
 use s3s::{S3Error, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
@@ -122,7 +122,11 @@ impl Locator {
         match self.row(bucket)? {
             Some(row) => Ok(Located::Row(row)),
             None if has_map => self.node.refresh_map().await.map(Located::Map).map_err(|error| error::write(&error)),
-            None => caught_up.map(|()| Located::Unknown),
+            None => match self.node.admits(bucket, None) {
+                // The sender's route is right, and trying again would not help.
+                Err(blocked @ WriteError::Orphaned) => Err(error::write(&blocked)),
+                _ => caught_up.map(|()| Located::Unknown),
+            },
         }
     }
 
@@ -287,6 +291,7 @@ impl Locator {
     }
 }
 
+/// Outside the root, a group refuses its part of a bucket only if that is an orphan, with or without a successor here.
 fn is_orphan(row: &BucketRow) -> bool {
-    matches!(row.admits(None), Err(Refusal::Group(GroupRefusal::Orphaned)))
+    matches!(row.admits(None), Err(Refusal::WrongGroup | Refusal::Group(GroupRefusal::Orphaned)))
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::UdpSocket;
 
 use client::{Client, Credentials};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Groups, eventually};
 use crate::support::{Ended, Serving, client};
@@ -158,15 +158,20 @@ async fn one_command_backs_up_all_groups_and_the_cluster_is_restored_from_that()
 async fn a_restored_group_follows_what_the_root_has_decided_since_its_backup() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     let admin = cluster.client("root-1");
-    cluster.bucket("reused", "europe").await;
-    admin.put_object("reused", "key-0", "old").await.unwrap();
+    for bucket in ["blocked", "reused"] {
+        cluster.bucket(bucket, "europe").await;
+        admin.put_object(bucket, "key-0", "old").await.unwrap();
+    }
     let added = cluster.json("root-1", &["keys", "add", "REVOKED"]);
     let revoked = Credentials::new("REVOKED", added["secret_key"].as_str().unwrap());
     cluster.json("root-1", &["ledger", "policy", "--out-dir", "policies"]);
     done(&back_up(&cluster, ""));
     cluster.json("root-1", &["keys", "remove", "REVOKED"]);
-    admin.delete_object("reused", "key-0").await.unwrap();
-    admin.send_ok(client::Request::new(http::Method::DELETE, "/reused")).await.unwrap();
+    for bucket in ["blocked", "reused"] {
+        admin.delete_object(bucket, "key-0").await.unwrap();
+        admin.send_ok(client::Request::new(http::Method::DELETE, format!("/{bucket}"))).await.unwrap();
+    }
+    cluster.bucket("blocked", "europe").await;
     admin.create_bucket("reused").await.unwrap();
     cluster.bucket("later", "europe").await;
     cluster.kill("eu-1");
@@ -179,6 +184,13 @@ async fn a_restored_group_follows_what_the_root_has_decided_since_its_backup() {
     is_refused(&client_of(&eu, &cluster.credentials()), "reused", "NoSuchKey").await;
     check(&admin, "placed", "placed").await;
     fill(&admin, "later").await;
+    is_refused(&admin, "blocked", "BucketOrphaned").await;
+    let usage = cluster.json("root-1", &["bucket", "list", "--group", "eu"]);
+    let names: Vec<&Value> = usage["buckets"].as_array().unwrap().iter().map(|bucket| &bucket["name"]).collect();
+    assert_eq!(names, ["later", "placed"]);
+    assert_eq!(cluster.json("root-1", &["group", "list"])["groups"][1]["orphans"], json!(["blocked", "reused"]));
+    cluster.json("root-1", &["group", "purge", "eu", "blocked"]);
+    is_refused(&admin, "blocked", "NoSuchKey").await;
     let spent = try_restore(&cluster, "other-eu", "--group eu --region eu-region --join @token");
     assert!(spent.code == 1 && spent.out.contains("--join was used before"), "{spent:?}");
 
@@ -231,7 +243,7 @@ async fn the_offline_tools_work_on_a_member_of_any_group() {
     let new = cluster.place.serve(&["--data", "new", "--mesh", &mesh]);
     check(&cluster.client("root-1"), "placed", "placed").await;
     let salvaged = cluster.json("root-1", &["cluster", "salvage", "--from", "eu-1"]);
-    assert_eq!(salvaged["writes"], serde_json::json!([]), "it is compared with its own group's ledger");
+    assert_eq!(salvaged["writes"], json!([]), "it is compared with its own group's ledger");
 
     // The rescued node is lost too, and the root knows its number.
     new.kill();
