@@ -5,6 +5,7 @@ groups three writes in four are forwarded.
 """
 
 import argparse
+import concurrent.futures
 import contextlib
 import functools
 import json
@@ -126,25 +127,28 @@ class Cluster:
             raise SystemExit(f"`entangle {words[0]}` exited with code {done.returncode}: {done.stdout[-500:]}{done.stderr[-500:]}")
         return json.loads(done.stdout)
 
-    def write(self, seconds: float, rate: float | None) -> Any:
+    def load(self, rate: float | None = None) -> rounds.Figures:
+        """Measures writes in the steady state: the first and the last writes of many clients would distort a short run."""
         self.runs += 1
-        load = ["--op", "put", "--size", "1KiB", "--clients", self.options.clients, "--warm-up", 0, "--seconds", seconds]
+        warm_up, seconds, processes = self.options.warm_up, self.options.seconds, [node.process for node in self.nodes]
+        load = ["--op", "put", "--size", "1KiB", "--clients", self.options.clients, "--warm-up", warm_up, "--seconds", seconds]
         load += ["--rate", rate] if rate else []
         targets = [f"--at=here=http://{node.s3}" for node in self.nodes]
-        return self.run("bench", "--bucket", BUCKET, "--run", self.runs, *load, *targets)["bench"]
-
-    def load(self, rate: float | None = None) -> rounds.Figures:
-        """Warms up, and then measures writes."""
-        self.write(self.options.warm_up, rate)
-        processes = [node.process for node in self.nodes]
-        began, before = time.monotonic(), rounds.cpu_us(processes)
-        report = self.write(self.options.seconds, rate)
-        used, elapsed_us = rounds.cpu_us_since(before, processes), (time.monotonic() - began) * 1e6
-        if not report["requests"]:
-            raise SystemExit(f"no write succeeded: {report['errors']}")
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            running = pool.submit(self.run, "bench", "--bucket", BUCKET, "--run", self.runs, *load, *targets)
+            time.sleep(warm_up)
+            began, before = time.monotonic(), rounds.cpu_us(processes)
+            time.sleep(seconds)
+            used, elapsed = rounds.cpu_us_since(before, processes), time.monotonic() - began
+            report = running.result()["bench"]
+        if report["errors"]:
+            wan.say(f"  failed writes: {report['errors']}")
+        writes = report["per_second"] * elapsed
+        if not writes:
+            raise SystemExit("no write succeeded")
         figures = {"per_second": report["per_second"], "p50_ms": report["p50_us"] / 1000, "failed": sum(report["errors"].values())}
-        figures |= {"busiest_us": max(used) / report["requests"], "all_us": sum(used) / report["requests"]}
-        return figures | {"busiest_cores": max(used) / elapsed_us, "all_cores": sum(used) / elapsed_us}
+        figures |= {"busiest_us": max(used) / writes, "all_us": sum(used) / writes}
+        return figures | {"busiest_cores": max(used) / elapsed / 1e6, "all_cores": sum(used) / elapsed / 1e6}
 
     def shares(self) -> rounds.Figures:
         """The smallest and the largest number of objects at a node, relative to an equal share."""
