@@ -1,12 +1,11 @@
 //! Backups of a cluster of several groups, and recovery from the loss of one group or of all.
 
 use std::fs;
-use std::net::UdpSocket;
 
 use client::{Client, Credentials};
 use serde_json::{Value, json};
 
-use super::{Groups, eventually};
+use super::{Groups, eventually, free_address};
 use crate::support::{Ended, Serving, client};
 
 const KEYS: usize = 24;
@@ -55,10 +54,6 @@ fn back_up(cluster: &Groups, flags: &str) -> Ended {
 fn done(ended: &Ended) -> Value {
     assert_eq!(ended.code, 0, "{ended:?}");
     ended.json()
-}
-
-fn free_address() -> String {
-    UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 /// Saves a join token of a node in the file `token`.
