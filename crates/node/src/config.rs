@@ -47,6 +47,15 @@ pub enum Engine {
     },
 }
 
+/// Who cosigns the log outside the cluster. It is the same at all members.
+#[derive(Clone, Debug, Default)]
+pub struct Cosigning {
+    /// At most [`types::limits::WITNESSES_MAX`].
+    pub witnesses: Vec<WitnessConfig>,
+    /// How many of them must cosign, from one to all.
+    pub quorum: usize,
+}
+
 /// A witness that is asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WitnessConfig {
@@ -144,10 +153,8 @@ pub struct NodeConfig {
     pub vault_credentials: Option<PathBuf>,
     /// The region that this node says it is in.
     pub region: String,
-    /// Witnesses outside the cluster that are to cosign the log, at most [`types::limits::WITNESSES_MAX`]; alike at all members.
-    pub witnesses: Vec<WitnessConfig>,
-    /// How many of them have to: one to all of them.
-    pub witness_quorum: usize,
+    /// The witnesses that cosign the log.
+    pub cosigning: Cosigning,
     /// The group, if there is more than this node, or will be. Its keys folder must be there: all nodes share the cluster
     /// key.
     pub group: Option<GroupConfig>,
@@ -185,8 +192,7 @@ impl NodeConfig {
             autopilot_model: None,
             vault_credentials: None,
             region: "us-east-1".to_owned(),
-            witnesses: Vec::new(),
-            witness_quorum: 0,
+            cosigning: Cosigning::default(),
             group: None,
             root_age_max: None,
             engine: Engine::Dace,

@@ -82,7 +82,7 @@ pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;
 pub use blobs::vaults::VaultTraffic;
 pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
-pub use config::{Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
+pub use config::{Cosigning, Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, HistoryError, ProofError, StartError, StopReason, WriteError};
 pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;

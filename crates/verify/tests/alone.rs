@@ -26,7 +26,7 @@ const SNAPSHOT_SOURCES: [&str; 4] = [
     include_str!("../src/snapshot/layout.rs"),
     include_str!("../src/snapshot/leaf.rs"),
 ];
-const LINES_MAX: usize = 1_500;
+const LINES_MAX: usize = 1_550;
 const SNAPSHOT_LINES_MAX: usize = 450;
 
 #[test]

@@ -110,9 +110,10 @@ fn merge(mut results: Vec<(GroupName, Result<Found, Failure>)>, limit: usize) ->
         json["group"] = json!(group.id);
         entries.push(json);
     }
-    let (mut exit, mut groups) = (Exit::Done, Vec::new());
+    let (mut exit, mut groups, mut first_next) = (Exit::Done, Vec::new(), None);
     for (GroupName { id, name }, found) in results {
         let next = found.as_ref().ok().and_then(Found::continuation);
+        first_next = first_next.or(next);
         if let Some(next) = next {
             text += &format!("There may be more; continue with --group {} --from {next}.\n", escaped(&name));
         }
@@ -127,8 +128,7 @@ fn merge(mut results: Vec<(GroupName, Result<Found, Failure>)>, limit: usize) ->
         text += "No entry matches.";
     }
     // A script that follows `next` must not take a cut list for the whole. Its next call is told to name a group.
-    let next = groups.iter().map(|group| &group["next"]).find(|next| !next.is_null()).cloned();
-    Report { exit, json: json!({ "entries": entries, "next": next, "groups": groups }), text }
+    Report { exit, json: json!({ "entries": entries, "next": first_next, "groups": groups }), text }
 }
 
 fn line(entry: &LogEntry, group: &str) -> String {

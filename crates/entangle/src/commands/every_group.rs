@@ -36,7 +36,8 @@ pub(super) fn combine(reports: Vec<(GroupName, Result<Report, Failure>)>, consol
         });
         first.get_or_insert_with(|| report.json.clone());
         sections.push(format!("{}\n{}\n", console.style.bold(&format!("Group {name}")), report.text.trim_end()));
-        (report.json["id"], report.json["name"]) = (json!(id), json!(name));
+        report.json["id"] = json!(id);
+        report.json["name"] = json!(name);
         report.json["ok"] = json!(report.exit == Exit::Done);
         documents.push(report.json);
         exit = exit.or_worse(report.exit);

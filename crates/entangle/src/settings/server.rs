@@ -47,8 +47,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.hold_leases = settings.hold_leases;
     config.autopilot_model.clone_from(&settings.autopilot_model);
     config.vault_credentials.clone_from(&settings.vault_credentials);
-    config.witnesses.clone_from(&settings.witnesses);
-    config.witness_quorum = settings.witness_quorum;
+    config.cosigning.witnesses.clone_from(&settings.witnesses);
+    config.cosigning.quorum = settings.witness_quorum;
     config.region.clone_from(&settings.region);
     config.flush_delay = settings.bench.flush_delay;
     config.ledger = !settings.bench.without_ledger;

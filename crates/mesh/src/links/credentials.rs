@@ -1,7 +1,7 @@
 //! The endpoint's current certificate and CA, and the TLS configurations made from them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use types::ReplicaId;
 
 use super::clock::Clock;
 use super::identity::{self, Authority, Identity, PublicKey};
+use super::refusal::RefusalKind;
 use super::transport;
 
 pub(super) struct Credentials {
@@ -87,6 +88,32 @@ impl Current {
 }
 
 type Latest = Mutex<CertificateDer<'static>>;
+
+/// The certificate of a node that has connected from another group.
+pub(super) struct PeerCertificate {
+    pub(super) replica: ReplicaId,
+    pub(super) shown: CertificateDer<'static>,
+    /// What the same node has shown on its latest connection.
+    pub(super) latest: Arc<Latest>,
+    /// The trust version under which it was last verified.
+    pub(super) verified: AtomicU64,
+}
+
+impl PeerCertificate {
+    /// Verifies the certificate again if the accepted CAs have changed. A node that has reconnected with a new one keeps
+    /// this connection too, or a key rotation would break the requests in flight, including the one that has started it.
+    pub(super) fn check(&self, credentials: &Credentials) -> Result<(), RefusalKind> {
+        let version = credentials.trust_version.load(Ordering::SeqCst);
+        if self.verified.load(Ordering::Relaxed) != version {
+            let (own, latest) = (credentials.identity(), self.latest.lock().clone());
+            if [&self.shown, &latest].into_iter().all(|shown| identity::member_of_link(&own, shown).is_err()) {
+                return Err(RefusalKind::Certificate);
+            }
+            self.verified.store(version, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
 
 /// The certificate that each connected node of another group has shown last, by its replica number and key.
 #[derive(Default)]

@@ -16,8 +16,7 @@ use zeroize::Zeroizing;
 
 use super::clock::Clock;
 use super::connect::{ConnectError, Connector, Target, transport_of};
-use super::credentials::Credentials;
-use super::group::PeerCertificate;
+use super::credentials::{Credentials, PeerCertificate};
 use super::identity::{self, Ticket, Token};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::transport;

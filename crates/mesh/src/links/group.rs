@@ -6,14 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quinn::VarInt;
-use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use types::{GroupId, ReplicaId};
+use types::GroupId;
 
 use super::connect::{Connector, Target};
-use super::credentials::Credentials;
+use super::credentials::PeerCertificate;
 use super::gateway::{
     Accepted, GatewayLink, IDLE_TIMEOUT, LinkError, Pass, Proof, STREAMS_MAX, Stream, UDP_CHECK_INTERVAL, unreachable,
 };
@@ -120,32 +118,6 @@ impl GroupDialer {
     fn accepts(&self, link: &GatewayLink) -> bool {
         let shown = transport::peer_certificate(&link.connection).zip(self.shared.upgrade());
         shown.is_some_and(|(shown, shared)| identity::member_of_link(&shared.credentials.identity(), &shown).is_ok())
-    }
-}
-
-/// The certificate of a node that has connected from another group.
-pub(super) struct PeerCertificate {
-    pub(super) replica: ReplicaId,
-    shown: CertificateDer<'static>,
-    /// What the same node has shown on its latest connection.
-    latest: Arc<Mutex<CertificateDer<'static>>>,
-    /// The trust version under which it was last verified.
-    verified: AtomicU64,
-}
-
-impl PeerCertificate {
-    /// Verifies the certificate again if the accepted CAs have changed. A node that has reconnected with a new one keeps
-    /// this connection too, or a key rotation would break the requests in flight, including the one that has started it.
-    pub(super) fn check(&self, credentials: &Credentials) -> Result<(), RefusalKind> {
-        let version = credentials.trust_version.load(Ordering::SeqCst);
-        if self.verified.load(Ordering::Relaxed) != version {
-            let (own, latest) = (credentials.identity(), self.latest.lock().clone());
-            if [&self.shown, &latest].into_iter().all(|shown| identity::member_of_link(&own, shown).is_err()) {
-                return Err(RefusalKind::Certificate);
-            }
-            self.verified.store(version, Ordering::Relaxed);
-        }
-        Ok(())
     }
 }
 

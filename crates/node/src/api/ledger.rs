@@ -64,7 +64,7 @@ impl Node {
     /// The witnesses that are to be asked.
     #[must_use]
     pub fn witnesses(&self) -> &[WitnessConfig] {
-        &self.group().host.config.witnesses
+        &self.group().host.config.cosigning.witnesses
     }
 
     /// Entries under the newest head that a quorum of the members has signed.

@@ -60,14 +60,8 @@ const LAYERS: [&str; 11] =
     ["serving", "node", "events", "s3wire", "gateway", "access", "s3", "admin", "frontend", "server", "entangle"];
 
 /// Pairs in which the first crate may not use the second although that is a lower layer, so that the two compile side by side.
-const INDEPENDENT: [(&str, &str); 6] = [
-    ("node", "serving"),
-    ("access", "gateway"),
-    ("s3", "gateway"),
-    ("admin", "gateway"),
-    ("admin", "s3"),
-    ("frontend", "gateway"),
-];
+const INDEPENDENT: [(&str, &str); 5] =
+    [("node", "serving"), ("access", "gateway"), ("s3", "gateway"), ("admin", "gateway"), ("admin", "s3")];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

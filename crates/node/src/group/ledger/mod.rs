@@ -72,13 +72,13 @@ impl Ledger {
         let key = VerifierKey::new(&name, KeyKind::Cosignature, &host.keys.node.public_key())
             .map_err(|error| StartError::Ledger(error.to_string()))?;
         let mut heads = Heads::new(&genesis.origin, *replica, key);
-        heads.rounds = (!host.config.witnesses.is_empty()).then(Rounds::default);
+        heads.rounds = (!host.config.cosigning.witnesses.is_empty()).then(Rounds::default);
         Ok(Self {
             published: watch::Sender::new(Head::default()),
             heads: Mutex::new(heads),
             certified: watch::Sender::new(Certified::default()),
             writing_handover: Mutex::default(),
-            witnesses: Witnesses::new(&host.config.witnesses),
+            witnesses: Witnesses::new(&host.config.cosigning.witnesses),
             host,
             identity,
             members,
@@ -186,7 +186,7 @@ impl Ledger {
         let mut known = self.members.known();
         // Nodes that left long ago give way where there are too many: receipts of today are verified most.
         known.sort_by_key(|member| (membership.has(member.replica), member.replica));
-        let witnesses = &self.host.config.witnesses;
+        let witnesses = &self.host.config.cosigning.witnesses;
         known.drain(..known.len().saturating_sub(POLICY_ITEMS_MAX - witnesses.len().min(WITNESSES_MAX)));
         known.sort_by_key(|member| member.replica);
         let quorum = Quorum::of(&membership, genesis.quorum).needed();
@@ -196,6 +196,6 @@ impl Ledger {
         let policy = policy.expect("the founders' was made at the start");
         let witnesses: Vec<_> = witnesses.iter().map(|witness| (witness.key.clone(), witness.url.clone())).collect();
         // A witness with the key of a member is none.
-        with_witnesses(&policy, &witnesses, self.host.config.witness_quorum).unwrap_or(policy).to_string()
+        with_witnesses(&policy, &witnesses, self.host.config.cosigning.quorum).unwrap_or(policy).to_string()
     }
 }

@@ -145,14 +145,16 @@ impl Ledger {
         }
         let mut cosigned = round.cosigned.lock();
         cosigned.insert(witness, signature);
-        if cosigned.len() < self.host.config.witness_quorum {
+        if cosigned.len() < self.host.config.cosigning.quorum {
             return;
         }
         let mut checkpoint = round.checkpoint.clone();
         let mut len = checkpoint.to_string().len();
         // The shortest first: of ML-DSA-44 three or four fit, and the settings ask for no more than do.
-        let mut lines: Vec<_> =
-            cosigned.iter().map(|(number, line)| (self.host.config.witnesses[*number].line_len(), line)).collect();
+        let mut lines: Vec<_> = cosigned
+            .iter()
+            .map(|(number, line)| (self.host.config.cosigning.witnesses[*number].line_len(), line))
+            .collect();
         lines.sort_by_key(|(len, _)| *len);
         for (_, line) in lines.into_iter().take_while(|(more, _)| {
             len += more;

@@ -78,7 +78,9 @@ fn frees_space(op: &Op) -> bool {
 impl Writes {
     pub(super) fn accept(&self, request: WriteRequest) -> Result<Accepted, WriteError> {
         self.readiness.check()?;
-        if request.wait == Wait::Witnessed && (!self.host.config.ledger || self.host.config.witnesses.is_empty()) {
+        if request.wait == Wait::Witnessed
+            && (!self.host.config.ledger || self.host.config.cosigning.witnesses.is_empty())
+        {
             return Err(WriteError::NoWitnesses);
         }
         if matches!(request.op, Op::Erase(_)) && self.host.config.engine != Engine::Dace {
