@@ -63,7 +63,8 @@ def count(server: "subprocess.Popen[str]", work: Path, endpoint: str, kinds: dic
 
 
 def serve(binary: str, work: Path, flags: list[str]) -> "contextlib.AbstractContextManager[tuple[subprocess.Popen[str], str]]":
-    callgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes", "--demangle=no"]
+    # Without fair scheduling, a polling thread of the storage engine can starve the thread that it waits for.
+    callgrind = ["valgrind", "-q", "--fair-sched=try", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes", "--demangle=no"]
     output = ["--compress-strings=no", "--compress-pos=no", f"--callgrind-out-file={work}/counted"]
     return running([*callgrind, *output, binary, "--json", "serve", "--data", str(work / "data"), *flags], work / "log")
 
