@@ -49,6 +49,7 @@ async fn groups_serve_and_restart_without_the_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_maximum_age_ends_the_service_without_the_root() {
     let mut cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
     cluster.location("europe", &["eu"], 1);
@@ -148,6 +149,7 @@ async fn a_bucket_is_deleted_in_all_its_groups_or_in_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn the_exchange_continues_without_the_first_member_of_either_group() {
     let mut cluster = Groups::start(&[("root", 3), ("eu", 3)]).await;
     cluster.location("europe", &["eu"], 1);
@@ -183,6 +185,7 @@ async fn the_exchange_continues_without_the_first_member_of_either_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn groups_find_each_other_at_new_addresses_and_without_udp() {
     let mut cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
     cluster.location("europe", &["eu"], 1);

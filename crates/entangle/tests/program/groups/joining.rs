@@ -74,6 +74,7 @@ async fn a_token_admits_one_node_to_its_group_and_only_in_its_regions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn nodes_that_start_together_form_one_group_which_relies_on_no_key_once_it_is_removed() {
     let mut cluster = Groups::start(&[("root", 1)]).await;
     cluster.client("root-1").create_bucket("plain").await.unwrap();
@@ -110,6 +111,7 @@ async fn nodes_that_start_together_form_one_group_which_relies_on_no_key_once_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_key_rotation_needs_and_reaches_every_group() {
     let mut cluster = Groups::start(&[("root", 1), ("eu", 2)]).await;
     cluster.location("europe", &["eu"], 1);
@@ -148,6 +150,7 @@ async fn a_key_rotation_needs_and_reaches_every_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_gateway_of_any_group_finds_later_groups_and_is_revoked_everywhere() {
     let mut cluster = Groups::start(&[("root", 1), ("eu", 1)]).await;
     let gateway = cluster.gateway("eu-1");

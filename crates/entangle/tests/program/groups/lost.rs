@@ -8,6 +8,7 @@ use types::groups::Route;
 use super::{Groups, eventually, refusal};
 
 #[tokio::test]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_lost_group_is_removed_and_dismissed_when_it_returns() {
     let mut cluster = Groups::start(&[("root", 1), ("eu", 1), ("us", 1)]).await;
     cluster.location("europe", &["eu"], 1);

@@ -150,6 +150,7 @@ async fn one_command_backs_up_all_groups_and_the_cluster_is_restored_from_that()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_restored_group_follows_what_the_root_has_decided_since_its_backup() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     let admin = cluster.client("root-1");
@@ -197,6 +198,7 @@ async fn a_restored_group_follows_what_the_root_has_decided_since_its_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_lost_root_is_restored_beside_a_running_group() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     let credentials = cluster.credentials();
@@ -218,6 +220,7 @@ async fn a_lost_root_is_restored_beside_a_running_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn the_offline_tools_work_on_a_member_of_any_group() {
     let mut cluster = filled(&[("root", 1), ("eu", 3)]).await;
     check(&cluster.client("eu-3"), "placed", "placed").await;

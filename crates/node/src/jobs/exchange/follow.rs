@@ -146,8 +146,9 @@ impl Follower<'_> {
             Some(reply) => reply,
             None => return Ok(None),
         };
-        // A restored group is dismissed until its driver has introduced it, and refuses clients anyway.
-        if (drives || !is_dismissed || !is_stale(group)?) && group.cluster.standing.set_dismissed(is_dismissed) {
+        // A restored group is dismissed until its only member has introduced it, and refuses clients anyway.
+        let may_be_restored = is_dismissed && !drives && group.members.current().members.len() == 1 && is_stale(group)?;
+        if !may_be_restored && group.cluster.standing.set_dismissed(is_dismissed) {
             if is_dismissed {
                 tracing::error!("the root has dismissed this group: it was removed or replaced, and serves no buckets");
             } else {
