@@ -1,6 +1,6 @@
 //! Applies a bucket's CORS rules, or else the server's default: responds to preflight requests, and adds CORS headers to other responses.
 
-use access::{Authorizer, Cors, RequestContext, Rules, vary};
+use access::{Authorizer, Cors, Rules, vary};
 use http::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN,
 };
@@ -46,16 +46,16 @@ impl CorsHandler {
         CorsRequest { origin_and_bucket: origin.map(|origin| (origin.to_owned(), self.bucket(head))), method }
     }
 
-    /// Adds the CORS headers that the bucket's rules allow, also to errors.
+    /// Adds the CORS headers that the bucket's rules allow, also to errors. `bucket` is that of the operation, if one has begun.
     pub(crate) fn complete(
         &self,
         request: &CorsRequest,
         method: &Method,
-        context: &RequestContext,
+        bucket: Option<&str>,
         response: &mut HeaderMap,
     ) {
         let origin_and_bucket = request.origin_and_bucket.as_ref();
-        let bucket = origin_and_bucket.and_then(|(_, bucket)| bucket.as_deref()).or_else(|| context.bucket());
+        let bucket = origin_and_bucket.and_then(|(_, bucket)| bucket.as_deref()).or(bucket);
         let Ok(rules) = bucket.map_or(Ok(None), |bucket| self.authorizer.rules(bucket)) else { return };
         let own = own_rules(rules.as_deref());
         let Some(cors) = own.or(self.default.as_ref()) else { return };

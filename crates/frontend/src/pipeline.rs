@@ -125,7 +125,7 @@ impl PipelineService {
         };
         let mut response = pipeline.complete(response, &target, &context);
         if target.method != Method::OPTIONS {
-            pipeline.cors.complete(&cors_request, &target.method, &context, response.headers_mut());
+            pipeline.cors.complete(&cors_request, &target.method, context.bucket(), response.headers_mut());
         }
         drop(context.take_form_file());
         finish_request_body(&context.inbound, version, &mut response);

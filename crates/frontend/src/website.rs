@@ -143,7 +143,7 @@ async fn visit(
         return pipeline.cors.preflight(&inner).await;
     }
     let mut response = visit.serve().await?;
-    pipeline.cors.complete(&pipeline.cors.note(&inner), &head.method, context, response.headers_mut());
+    pipeline.cors.complete(&pipeline.cors.note(&inner), &head.method, context.bucket(), response.headers_mut());
     Ok(response)
 }
 

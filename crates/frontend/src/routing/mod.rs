@@ -39,6 +39,7 @@ use tokio::sync::Semaphore;
 use types::GroupId;
 use types::groups::Route;
 
+use crate::cors::CorsRequest;
 use crate::limits::{FORWARDED_LEN_MAX, REROUTE_TIMEOUT};
 use crate::pipeline::PipelineService;
 use crate::response::CountedBody;
@@ -141,8 +142,8 @@ impl Router {
             head.headers.remove(WEBSITE);
         }
         arrival.is_visit = head.headers.contains_key(WEBSITE);
-        let (method, uri) = (head.method.clone(), head.uri.clone());
-        let refuse = |error, unread| self.refuse(error, (&method, &uri), unread, &arrival);
+        let (method, uri, cors) = (head.method.clone(), head.uri.clone(), self.pipeline.0.cors.note(&head));
+        let refuse = |error, unread| self.refuse(error, (&method, &uri, &cors), unread, &arrival);
         let plan = match self.plan(&head, &mut body, &arrival).await {
             Ok(plan) => plan,
             Err(error) => return refuse(error, Some(Request::from_parts(head, body))),
@@ -291,7 +292,7 @@ impl Router {
     fn refuse(
         &self,
         error: S3Error,
-        (method, uri): (&http::Method, &http::Uri),
+        (method, uri, cors): (&http::Method, &http::Uri, &CorsRequest),
         unread: Option<Request<RequestBody>>,
         arrival: &Arrival,
     ) -> Response<CountedBody> {
@@ -306,6 +307,9 @@ impl Router {
         };
         if !is_returned {
             response.headers_mut().remove(MISROUTED);
+            if !arrival.is_visit && method != http::Method::OPTIONS {
+                pipeline.cors.complete(cors, method, None, response.headers_mut());
+            }
             in_flight.ended("Routing", response.status().as_u16(), Duration::ZERO, 0, 0);
         }
         if let Some((head, body)) = unread.map(Request::into_parts) {

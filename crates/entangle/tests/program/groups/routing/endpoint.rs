@@ -126,7 +126,7 @@ async fn an_unknown_location_constraint_is_refused_once_a_location_exists() {
 
 #[tokio::test]
 async fn a_strict_location_is_served_only_from_inside() {
-    let cluster = cluster().await;
+    let mut cluster = cluster().await;
     cluster.json("root-1", &["location", "add", "closed", "--groups", "eu", "--strict"]);
     cluster.bucket("secret", "closed").await;
     let [near, far] = ["eu-1", "root-1"].map(|node| cluster.gateway(node));
@@ -157,6 +157,15 @@ async fn a_strict_location_is_served_only_from_inside() {
         // The name and the settings are global.
         call(&outside, "HEAD /secret").await.ok();
         call(&outside, "GET /secret?versioning").await.ok();
+    }
+
+    // A browser shows a page an error only if it has CORS headers.
+    cluster.stop("us-1");
+    cluster.restart("us-1", &["--s3-cors-origin", "https://app.example"]).await;
+    for (origin, allowed) in [("https://app.example", "https://app.example"), ("https://other.example", "")] {
+        let refused = send(&cluster.client("us-1"), request("GET /secret/key", &[("origin", origin)])).await;
+        refused.fails(403, "OutsideLocation");
+        assert_eq!(refused.header("access-control-allow-origin"), allowed);
     }
 }
 
