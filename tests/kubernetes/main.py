@@ -10,6 +10,7 @@ from scenarios import (
     autoscaling,
     changes,
     compose,
+    groups,
     machines,
     platforms,
     settings,
@@ -56,6 +57,7 @@ SCENARIOS = {
             settings.vaults,
             settings.disks,
             settings.backup,
+            groups.second_group,
             platforms.pod_settings,
             platforms.certificate_names,
             platforms.openshift,
@@ -111,11 +113,11 @@ def passes(scenario, workload=None):
 
 
 def main(*names):
-    groups = SCENARIOS[os.environ["CLUSTER"]]
-    known = [scenario.__name__ for group in groups for scenario in group]
+    suites = SCENARIOS[os.environ["CLUSTER"]]
+    known = [scenario.__name__ for suite in suites for scenario in suite]
     if unknown := set(names) - set(known):
         sys.exit(f"no such scenario: {', '.join(unknown)} (scenarios of this cluster: {', '.join(known)})")
-    under_load, alone = ([one for one in group if one.__name__ in (names or known)] for group in groups)
+    under_load, alone = ([one for one in suite if one.__name__ in (names or known)] for suite in suites)
     namespace("entangle")
     namespace("default")
     helm("externalMetrics=auto")
