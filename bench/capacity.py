@@ -169,6 +169,7 @@ def main() -> None:
     minio.isolate_environment()
     with tempfile.TemporaryDirectory(prefix="entangle-capacity-", dir=options.folder) as folder:
         command = " ".join(["bench/capacity.sh", *sys.argv[2:]])
+        print("# One node as its objects grow\n")
         print(wan.heading(wan.machine() | {"command": command, "peers": [wan.file_system(folder)]}))
         node = Node(pathlib.Path(folder), options.memory_mib)
         with node:

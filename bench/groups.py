@@ -97,7 +97,8 @@ class Cluster:
 
     def serve(self, name: str, *flags: str, token: str | None = None) -> None:
         s3, admin, mesh = (self.free_address() for _ in range(3))
-        command = [self.options.binary, "serve", "--data", name, "--name", name, "--memory", self.options.memory, *flags]
+        # At equal priority, the threads of twelve nodes leave the load generator too little time to keep its requests in flight.
+        command = ["nice", "-n", "15", self.options.binary, "serve", "--data", name, "--name", name, "--memory", self.options.memory, *flags]
         command += ["--s3", s3, "--admin", admin, "--mesh", mesh]
         environment = ENVIRONMENT | ({"ENTANGLE_JOIN": token} if token else {})
         with (self.folder / f"{name}.log").open("wb") as log:
@@ -194,7 +195,8 @@ def capped(node: Node, cores: float) -> Iterator[None]:
 
 def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
     def loads(cluster: Cluster) -> rounds.Figures:
-        figures = cluster.load(options.rate) | cluster.shares()
+        figures = {f"paced {figure}": value for figure, value in cluster.load(options.rate).items()}
+        figures |= cluster.load() | cluster.shares()
         if not options.cap:
             return figures
         with contextlib.ExitStack() as stack:
@@ -222,17 +224,19 @@ def show_loads(title: str, prefix: str, found: dict[str, rounds.Runs]) -> None:
 
 def show(found: dict[str, rounds.Runs], options: argparse.Namespace) -> bool:
     """Prints the results, and returns whether all requirements hold."""
+    show_loads(f"{options.rate:g} writes a second", "paced ", found)
     show_loads("No cap", "", found)
     if options.cap:
         show_loads(f"{options.cap:g} cores per node", "capped ", found)
     one, four = found[ONE], found[FOUR]
-    ratio = statistics.median(four[number]["busiest_us"] / one[number]["busiest_us"] for number in four)
+    paced, ratio = (statistics.median(four[number][figure] / one[number][figure] for number in four) for figure in ("paced busiest_us", "busiest_us"))
     least, most = min(run["least_share"] for run in four.values()), max(run["most_share"] for run in four.values())
     shares = f"Each node holds {least:.1%} to {most:.1%} of an equal share of {rounds.median(four, 'objects')} objects"
     checks = {
-        f"The busiest node needs {ratio:.2f} of one group's CPU time per write; the limit is {CPU_RATIO_MAX}": ratio <= CPU_RATIO_MAX,
+        f"At the same rate, the busiest node needs {paced:.2f} of one group's CPU time per write; the limit is {CPU_RATIO_MAX}": paced <= CPU_RATIO_MAX,
+        f"At full load without a cap, it needs {ratio:.2f}; the limit is the same": ratio <= CPU_RATIO_MAX,
         f"{shares}; the limit is {SHARE_ERROR_MAX:.0%} either way": max(1 - least, most - 1) <= SHARE_ERROR_MAX,
-        "No write fails without a cap": not any(run["failed"] for runs in found.values() for run in runs.values()),
+        "No write fails without a cap": not any(run["failed"] or run["paced failed"] for runs in found.values() for run in runs.values()),
     }
     for text, holds in checks.items():
         print(f"- {text}: {'pass' if holds else 'FAIL'}")
@@ -246,13 +250,13 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=6, help="of each measurement")
     parser.add_argument("--warm-up", type=float, default=2, help="seconds of load before each measurement")
     parser.add_argument("--clients", type=int, default=768, help="in total, for either cluster")
-    parser.add_argument("--rate", type=float, help="writes a second without a cap; default: as many as the clients get through")
+    parser.add_argument("--rate", type=float, default=1000, help="writes a second in the first part, which both clusters must sustain")
     parser.add_argument("--cap", type=float, default=0.125, help="cores for each node, from 0.1; 0 leaves the capped part out")
     parser.add_argument("--memory", default="1GiB", help="the budget of each node")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default="/dev/shm", help="for the data; the default is in memory")
     options = parser.parse_args()
-    if min(options.rounds, options.seconds, options.warm_up, options.clients) <= 0:
-        parser.error("--rounds, --seconds, --warm-up and --clients must be positive")
+    if min(options.rounds, options.seconds, options.warm_up, options.clients, options.rate) <= 0:
+        parser.error("--rounds, --seconds, --warm-up, --clients and --rate must be positive")
     if options.cap and not 0.1 <= options.cap < len(os.sched_getaffinity(0)) / (GROUPS[FOUR] * MEMBERS):
         parser.error("--cap must be at least 0.1, and twelve capped nodes must leave time for the load generator")
     if options.cap and not os.access(cpu_controller()[0], os.W_OK):
