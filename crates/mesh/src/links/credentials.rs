@@ -117,7 +117,10 @@ impl PeerCertificate {
 
 /// The certificate that each connected node of another group has shown last, by its replica number and key.
 #[derive(Default)]
-pub(super) struct LatestCertificates(Mutex<BTreeMap<(ReplicaId, [u8; 32]), Weak<Latest>>>);
+pub(super) struct LatestCertificates(Mutex<BTreeMap<Holder, Weak<Latest>>>);
+
+/// A node's number and its identity.
+type Holder = (ReplicaId, [u8; 32]);
 
 impl LatestCertificates {
     /// Records a verified certificate. All connections of the node share the result, and its entry ends with the last of them.
