@@ -10,7 +10,7 @@ if ! command -v go >/dev/null || ! go mod download 2>/dev/null; then
 fi
 folder=$(mktemp -d -t entangle-witness-XXXXXX)
 started=()
-trap 'kill "${started[@]}" 2>/dev/null || true; rm -rf "$folder"' EXIT
+trap 'kill "${started[@]}" 2>/dev/null || true; wait "${started[@]}" 2>/dev/null || true; rm -rf "$folder"' EXIT
 go build -o "$folder/log" .
 go build -o "$folder" filippo.io/torchwood/cmd/litewitness filippo.io/torchwood/cmd/witnessctl
 cd "$folder"
