@@ -79,6 +79,7 @@ test("creates a bucket by keyboard", async () => {
   await press("Enter");
   await expect(page.getByText("No buckets yet")).toBeVisible();
   await press("Tab", "Enter");
+  await expect(dialog().getByLabel("Name", { exact: true })).toBeFocused();
   await page.keyboard.type("photos");
   await press("Tab", "Space");
   await expectAccessible(page);
@@ -387,7 +388,8 @@ test("a limited key sees its limits, and loses its session with the key", async 
   expectRefusals(403);
 
   await cluster.native("DELETE", "keys/viewer");
-  await link("Buckets").first().click();
+  // No click: a request that follows the upload may already have ended the session, and removed the links.
+  await page.evaluate(() => (location.hash = "#/buckets"));
   await expect(page.getByText("Your session has ended")).toBeVisible();
   expectRefusals(401);
 });
