@@ -8,7 +8,8 @@ if [[ -n "$S3_CA" ]]; then export CURL_CA_BUNDLE=$S3_CA; fi
 mkdir mounted
 
 attach() {
-    s3fs s3fs mounted -f -o "url=$S3_ENDPOINT,use_path_request_style,passwd_file=$PWD/password,tmpdir=$PWD,multipart_size=5" >log 2>&1 &
+    # By default s3fs does not start unless a tenth of the disk is free.
+    s3fs s3fs mounted -f -o ensure_diskfree=100 -o "url=$S3_ENDPOINT,use_path_request_style,passwd_file=$PWD/password,tmpdir=$PWD,multipart_size=5" >log 2>&1 &
     daemon=$!
     for _ in $(seq 600); do
         if mountpoint --quiet mounted; then return; fi
