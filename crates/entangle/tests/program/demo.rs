@@ -45,6 +45,7 @@ fn it_tells_its_story_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "takes a minute; .ci/long runs it"]
 fn in_json_it_is_one_document_also_of_five_regions() {
     let regions = "us-west1,us-east4,northamerica-northeast1,europe-west2,europe-north1";
     let ended = Place::new().run(&["demo", "--json", "--regions", regions]);
