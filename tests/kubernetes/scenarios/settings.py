@@ -94,6 +94,8 @@ def disks():
         events = "/apis/events.k8s.io/v1/namespaces/default/events"
         uid = wait("one member", lambda: settled(1, "solo") and pods("solo")[0]["metadata"]["ownerReferences"][0]["uid"])
         wait("the code", lambda: any((event.get("note"), event["regarding"].get("uid")) == ("Set the default placement", uid) for event in items(events)))
+        # The Service is routed a moment after its pod is ready.
+        wait("three disks, through the Service", lambda: online() == 3)
         member = pods("solo")[0]["metadata"]["name"]
         s3 = s3_client(credentials, ca="ca.crt")
         s3.create_bucket(Bucket="large")
