@@ -12,6 +12,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # The nodes are of a build with test hooks (docs/testing.md), which is kept apart: nobody takes it for the usual one.
 release=${CARGO_TARGET_DIR:-target}/release
 cargo build --release -p entangle -p chaos --bin entangle --bin cluster --features entangle/faults >&2
+# Cargo hard-links an unchanged binary again, and mv refuses two names of one file.
+rm -f "$release/entangle-with-faults"
 mv "$release/entangle" "$release/entangle-with-faults"
 given=" $* "
 if [[ "$given" != *" --binary"[\ =]* ]]; then set -- --binary "$release/entangle-with-faults" "$@"; fi
