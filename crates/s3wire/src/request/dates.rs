@@ -59,7 +59,7 @@ pub(crate) fn format_http(secs: i64) -> String {
     String::from_utf8_lossy(&http_bytes(secs)).into_owned()
 }
 
-/// [`format_http`] without an allocation.
+/// Writes the preferred form of RFC 9110, without an allocation.
 pub fn http_bytes(secs: i64) -> [u8; 29] {
     let at = moment(secs);
     let (year, month, day) = at.to_calendar_date();
