@@ -22,7 +22,8 @@ use types::transaction::Operation;
 /// | 4 | `Erase`; a copy that is refused does not tell its source |
 /// | 5 | `Batch`, `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
 /// | 6 | the rules and messages of release 0.3.0 (docs/cluster.md lists them) |
-pub const LOGIC_VERSION: u32 = 6;
+/// | 7 | the rules and messages of release 0.4.0 (docs/cluster.md lists them) |
+pub const LOGIC_VERSION: u32 = 7;
 /// The version whose members drain before they are removed.
 pub const LOGIC_WITH_DRAINS: u32 = 6;
 /// The version that executes only one copy of a forwarded command ([`types::command::ForwardId`]).
