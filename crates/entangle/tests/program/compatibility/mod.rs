@@ -2,6 +2,7 @@
 //!
 //! `tests/releases/README.md` describes the data.
 
+mod groups;
 mod stored;
 mod surface;
 
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// The releases in `tests/releases`.
-const VERSIONS: [&str; 2] = ["0.1.0", "0.2.0"];
+const VERSIONS: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 
 /// A file of a release. Cargo runs tests in the crate's directory.
 fn release_file(version: &str, name: &str) -> PathBuf {

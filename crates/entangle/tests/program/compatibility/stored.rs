@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::{eventually, list, release_file, release_json, text};
 use crate::support::{Place, Serving, client};
 
-const BODY_LEN_MAX: usize = 32 << 20;
+pub(super) const BODY_LEN_MAX: usize = 32 << 20;
 
 #[tokio::test]
 async fn a_single_node_of_0_1_0_opens_with_every_object() {
@@ -24,6 +24,11 @@ async fn a_single_node_of_0_1_0_opens_with_every_object() {
 #[tokio::test]
 async fn a_single_node_of_0_2_0_opens_with_every_object() {
     open_single_node(&Release::unpack("0.2.0", "single")).await;
+}
+
+#[tokio::test]
+async fn a_single_node_of_0_3_0_opens_with_every_object() {
+    open_single_node(&Release::unpack("0.3.0", "single")).await;
 }
 
 async fn open_single_node(release: &Release) {
@@ -60,9 +65,9 @@ async fn the_bodies_of_a_single_node_move_to_vaults() {
 }
 
 #[tokio::test]
-#[ignore = "recodes every body of both releases"]
+#[ignore = "recodes every body of every release"]
 async fn the_bodies_of_a_single_node_are_recoded_and_survive_the_loss_of_a_disk() {
-    for version in ["0.1.0", "0.2.0"] {
+    for version in super::VERSIONS {
         let (release, disks) = (Release::unpack(version, "single"), ["a", "b", "c", "d"]);
         let flags = disks.map(|disk| ["--disk", disk]).concat();
         let node = release.place.serve(&[&flags[..], &["--repair-interval", "1s", "--repair-grace", "1s"]].concat());
@@ -96,7 +101,15 @@ async fn a_backup_file_of_0_1_0_restores_with_every_object() {
 
 #[tokio::test]
 async fn a_backup_repository_of_0_2_0_restores_with_every_object() {
-    let mut release = Release::unpack("0.2.0", "single");
+    restore_repository(Release::unpack("0.2.0", "single")).await;
+}
+
+#[tokio::test]
+async fn a_backup_repository_of_0_3_0_restores_with_every_object() {
+    restore_repository(Release::unpack("0.3.0", "single")).await;
+}
+
+async fn restore_repository(mut release: Release) {
     // The repository and its key must be enough.
     for directory in ["data", "data-keys"] {
         fs::remove_dir_all(release.place.path(directory)).unwrap();
@@ -153,6 +166,11 @@ async fn a_killed_cluster_of_0_2_0_recovers_with_every_object_at_every_member() 
     recover_cluster(&Release::unpack("0.2.0", "cluster")).await;
 }
 
+#[tokio::test]
+async fn a_killed_cluster_of_0_3_0_recovers_with_every_object_at_every_member() {
+    recover_cluster(&Release::unpack("0.3.0", "cluster")).await;
+}
+
 async fn recover_cluster(release: &Release) {
     // The members' addresses are part of the stored data, so test runs on one machine take turns.
     let _lock = lock("ports");
@@ -197,22 +215,11 @@ impl Release {
             }
             lock
         });
-        let file = File::open(release_file(version, "stored.tar.xz")).unwrap();
-        let mut archive = tar::Archive::new(liblzma::read::XzDecoder::new(file));
-        for mut entry in archive.entries().unwrap().map(Result::unwrap) {
-            let name = entry.path().unwrap().to_str().unwrap().to_owned();
-            let path = match name.split_once('/') {
-                Some((top, rest)) if top == part => place.path(rest),
-                Some(("vaults", rest)) if rest.starts_with(part) => vaults.unwrap().join(rest),
-                _ => continue,
-            };
-            if entry.header().entry_type().is_dir() {
-                fs::create_dir_all(&path).unwrap();
-            } else {
-                write_sparse(&mut entry, &File::create(&path).unwrap());
-            }
-            fs::set_permissions(&path, Permissions::from_mode(entry.header().mode().unwrap())).unwrap();
-        }
+        unpack(&release_file(version, "stored.tar.xz"), |name| match name.split_once('/') {
+            Some((top, rest)) if top == part => Some(place.path(rest)),
+            Some(("vaults", rest)) if rest.starts_with(part) => Some(vaults.unwrap().join(rest)),
+            _ => None,
+        });
         Self { place, stored, part, _vaults_lock: vaults_lock }
     }
 
@@ -310,19 +317,33 @@ impl Release {
     }
 }
 
+/// Unpacks each entry of an archive for which `destination` returns a path.
+pub(super) fn unpack(archive: &Path, destination: impl Fn(&str) -> Option<PathBuf>) {
+    let mut archive = tar::Archive::new(liblzma::read::XzDecoder::new(File::open(archive).unwrap()));
+    for mut entry in archive.entries().unwrap().map(Result::unwrap) {
+        let Some(path) = destination(entry.path().unwrap().to_str().unwrap()) else { continue };
+        if entry.header().entry_type().is_dir() {
+            fs::create_dir_all(&path).unwrap();
+        } else {
+            write_sparse(&mut entry, &File::create(&path).unwrap());
+        }
+        fs::set_permissions(&path, Permissions::from_mode(entry.header().mode().unwrap())).unwrap();
+    }
+}
+
 /// Makes the tests on this machine take turns at something that the stored data names.
-fn lock(name: &str) -> File {
+pub(super) fn lock(name: &str) -> File {
     let file = File::create(std::env::temp_dir().join(format!("entangle-release-{name}.lock"))).unwrap();
     file.lock().unwrap();
     file
 }
 
-fn client_with(node: &Serving, pair: &Value) -> Client {
+pub(super) fn client_with(node: &Serving, pair: &Value) -> Client {
     client(node.endpoint(), Some(Credentials::new(text(&pair[0]), text(&pair[1]))))
 }
 
 /// Sends a request again while the node responds with 503, as it does until it has reached its peers.
-async fn send(client: &Client, request: impl Fn() -> Request) -> Response {
+pub(super) async fn send(client: &Client, request: impl Fn() -> Request) -> Response {
     eventually(async || {
         let response = client.send(request()).await.unwrap();
         if response.status == 503 { Err(response.bytes(BODY_LEN_MAX).await) } else { Ok(response) }

@@ -7,7 +7,7 @@ mod joining;
 mod lost;
 mod recovery;
 mod rollback;
-mod routing;
+pub(crate) mod routing;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

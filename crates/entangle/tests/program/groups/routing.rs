@@ -2,7 +2,7 @@
 
 mod copies;
 mod endpoint;
-mod events;
+pub(crate) mod events;
 mod listings;
 mod objects;
 mod snapshots;

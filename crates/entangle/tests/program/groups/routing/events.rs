@@ -14,7 +14,7 @@ use crate::gateways::raw;
 use crate::groups::{DEADLINE, refusal};
 
 /// Starts a webhook that confirms every event. Returns its URL and the events.
-fn webhook() -> (String, UnboundedReceiver<Value>) {
+pub(crate) fn webhook() -> (String, UnboundedReceiver<Value>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (url, (sender, events)) = (format!("http://{}/", listener.local_addr().unwrap()), unbounded_channel());
     std::thread::spawn(move || {
@@ -23,7 +23,7 @@ fn webhook() -> (String, UnboundedReceiver<Value>) {
     (url, events)
 }
 
-fn confirm(stream: TcpStream) -> Option<Value> {
+pub(crate) fn confirm(stream: TcpStream) -> Option<Value> {
     let mut stream = BufReader::new(stream);
     let head: Vec<String> = (&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let len = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok())?;
@@ -34,7 +34,7 @@ fn confirm(stream: TcpStream) -> Option<Value> {
 }
 
 /// `bucket/key` of an S3 event.
-fn object_of(event: &Value) -> String {
+pub(crate) fn object_of(event: &Value) -> String {
     let s3 = &event["Records"][0]["s3"];
     format!("{}/{}", s3["bucket"]["name"].as_str().unwrap(), s3["object"]["key"].as_str().unwrap())
 }
