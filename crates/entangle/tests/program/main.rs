@@ -5,6 +5,7 @@ mod relay;
 mod support;
 
 mod access_check;
+mod addresses;
 mod autopilot;
 mod backup;
 mod backup_faults;

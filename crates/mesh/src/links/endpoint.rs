@@ -1,7 +1,7 @@
 //! The endpoint: one port, for UDP and TCP, and the links over it.
 
 use core::fmt;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -142,6 +142,12 @@ impl Endpoint {
         for (peer, signals) in shared.peers.set(peers) {
             shared.tasks.spawn_on(dial::run(shared.clone(), peer, signals), &self.handle.runtime);
         }
+    }
+
+    /// The nodes of this group that have called with a valid certificate, and were refused because they were not peers.
+    #[must_use]
+    pub fn unknown_callers(&self) -> BTreeSet<ReplicaId> {
+        self.shared().peers.unknown_callers()
     }
 
     /// Replaces the cluster's QKD policies. Links whose policy changes are closed and dialled again.

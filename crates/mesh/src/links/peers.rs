@@ -1,6 +1,6 @@
 //! The peer table: each peer's addresses, its current link, and why the last attempt to connect failed.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -17,6 +17,9 @@ use super::refusal::{Refusal, RefusalKind};
 use super::registry::{Greeting, Pair, Verdict};
 use super::router::Router;
 use crate::routing::{Route, UdpFault};
+
+/// The refused callers that are remembered. Those with the lowest replica numbers are dropped first.
+const UNKNOWN_CALLERS_MAX: usize = 64;
 
 /// The state of one peer of [`super::Endpoint::set_peers`].
 #[derive(Debug, Clone)]
@@ -59,6 +62,7 @@ pub(super) struct PeerTable {
     own: ReplicaId,
     router: Arc<Router>,
     peers: Mutex<BTreeMap<ReplicaId, Peer>>,
+    unknown_callers: Mutex<BTreeSet<ReplicaId>>,
 }
 
 struct Peer {
@@ -83,7 +87,7 @@ struct Failure {
 
 impl PeerTable {
     pub(super) fn new(own: ReplicaId, router: Arc<Router>) -> Self {
-        Self { own, router, peers: Mutex::default() }
+        Self { own, router, unknown_callers: Mutex::default(), peers: Mutex::default() }
     }
 
     /// Replaces the set of peers, and closes the links of removed ones. Returns the new peers, which need a dial task.
@@ -188,7 +192,19 @@ impl PeerTable {
 
     /// Installs a link that the peer dialled. Returns the `finished` token of the previous link.
     pub(super) fn greeted(&self, link: &Link, greeting: Greeting) -> Result<Option<CancellationToken>, NoLink> {
-        self.install(link, |pair| pair.greeted(greeting))
+        let installed = self.install(link, |pair| pair.greeted(greeting));
+        if matches!(installed, Err(NoLink::NotAPeer)) {
+            let mut callers = self.unknown_callers.lock();
+            callers.insert(link.peer());
+            if callers.len() > UNKNOWN_CALLERS_MAX {
+                callers.pop_first();
+            }
+        }
+        installed
+    }
+
+    pub(super) fn unknown_callers(&self) -> BTreeSet<ReplicaId> {
+        self.unknown_callers.lock().clone()
     }
 
     fn install(

@@ -1,7 +1,7 @@
 //! The directory of nodes, which the group replicates: every node learns from it whom to link with, and who has taken a
 //! newcomer in writes it down there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,22 +33,29 @@ impl Directory {
     /// Until the node has ended. `heard` tells of newcomers.
     pub(super) async fn follow(self, mut heard: watch::Receiver<()>) {
         let (mut policies, mut has_caught_up) = (None, false);
+        let mut later_nodes = BTreeSet::new();
+        // These rows can be older than the addresses in `cluster.toml`, which an operator edits when all nodes move.
+        let mut at_start: Vec<PutNode> =
+            self.node.nodes().unwrap_or_default().into_iter().map(|row| row.node).collect();
+        at_start.retain(|row| self.record.lock().node(row.member.replica).is_some());
         loop {
             match tokio::time::timeout(LOOK_EVERY, heard.changed()).await {
-                Ok(Ok(())) => self.endpoint.set_peers(peers(&self.record.lock())),
+                Ok(Ok(())) => self.set_peers(&mut later_nodes),
                 Ok(Err(_)) => return,
                 Err(_) => {}
             }
             let own = self.endpoint.identity().replica();
             // A node that is no member has no state: others tell it.
             let said = if self.node.membership().has(own) {
-                self.node.nodes().map(|rows| rows.into_iter().map(|row| row.node).collect())
+                let is_current = |row: &PutNode| has_caught_up || !at_start.contains(row);
+                self.node.nodes().map(|rows| rows.into_iter().map(|row| row.node).filter(is_current).collect())
             } else {
                 Ok(self.node.ask_for_nodes().await)
             };
             if let Err(reason) = said.map_err(ClusterError::from).and_then(|said| self.learn(said)) {
                 tracing::warn!(%reason, "cannot apply the cluster's list of nodes; trying again");
             }
+            self.set_peers(&mut later_nodes);
             // Until the node has been ready once, its state can be older than the stored policies. It need not be ready
             // now: a peer that applies `require` first can take the quorum away.
             has_caught_up = has_caught_up || self.node.ready_in_group().is_ok();
@@ -57,6 +64,19 @@ impl Directory {
             }
             self.tell().await;
         }
+    }
+
+    /// Links with the known nodes, and accepts callers that joined after all of those. A node whose peers were all replaced
+    /// while it was away can learn the new directory only from such callers.
+    fn set_peers(&self, later_nodes: &mut BTreeSet<ReplicaId>) {
+        let mut peers = peers(&self.record.lock());
+        if self.node.ready_in_group().is_err() {
+            *later_nodes = self.endpoint.unknown_callers();
+        }
+        // Replica numbers only rise, so an unknown node with a lower number has left.
+        later_nodes.retain(|node| peers.keys().all(|known| known < node));
+        peers.extend(later_nodes.iter().map(|node| (*node, Vec::new())));
+        self.endpoint.set_peers(peers);
     }
 
     /// Stores and applies the replicated policies, if they differ from those that were `applied` last.
@@ -91,7 +111,6 @@ impl Directory {
         }
         updated.write(&self.keys)?;
         *record = updated;
-        self.endpoint.set_peers(peers(&record));
         Ok(())
     }
 
