@@ -23,6 +23,8 @@ const BUFFER_MAX: Duration = Duration::from_millis(100);
 const DATAGRAM_LEN_MAX: usize = 65_535;
 /// Chunks in flight in one direction of a TCP connection.
 const STREAM_CHUNKS_MAX: usize = 256;
+/// The receive buffer of a TCP connection that begins at a bounded rate. It stands for the queues along the path.
+const NARROW_BUFFER_LEN: usize = 32 * 1024;
 /// Diallers of one shared route.
 const SOURCES_MAX: usize = 256;
 const CUT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -39,7 +41,7 @@ pub struct Path {
     /// Bytes per second that get through; `None` for as many as the machine carries. What would wait longer than a tenth
     /// of a second is lost, as in a router.
     pub rate: Option<u64>,
-    /// Longer UDP datagrams are lost; 0 blocks UDP. TCP is subject only to `delay` and `cut`.
+    /// Longer UDP datagrams are lost; 0 blocks UDP. TCP is subject only to `delay`, `cut` and `rate`.
     pub udp_len_max: Option<usize>,
 }
 
@@ -259,7 +261,15 @@ impl Current {
         let (sender, mut afloat) = mpsc::channel(STREAM_CHUNKS_MAX);
         let read = async move {
             let mut buffer = vec![0; DATAGRAM_LEN_MAX];
+            if self.path().rate.is_some() {
+                let stream: &TcpStream = reader.as_ref();
+                let _ = socket2::SockRef::from(stream).set_recv_buffer_size(NARROW_BUFFER_LEN);
+                buffer.truncate(NARROW_BUFFER_LEN / 8);
+            }
             while let Ok(len @ 1..) = reader.read(&mut buffer).await {
+                if let Some(rate) = self.path().rate {
+                    tokio::time::sleep(Duration::from_secs_f64(len as f64 / rate.max(1) as f64)).await;
+                }
                 let tap = self.shared.state.lock().tap.clone();
                 tap.inspect(|tap| tap(self.from, self.to, &buffer[..len]));
                 let chunk = Afloat { due: Instant::now() + self.path().delay, bytes: buffer[..len].to_vec() };

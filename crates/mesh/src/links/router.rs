@@ -259,7 +259,8 @@ impl Routed {
     /// Sends a probe if one is due, and returns the measurement of the direct path if that path works.
     fn measure(&self, socket: &RelaySocket, is_direct: bool, now: Duration) -> Option<Measurement> {
         let inner = &self.link.inner;
-        let stats = inner.connection().ok().filter(|_| !inner.is_virtual)?.stats();
+        let connection = inner.connection().ok().filter(|_| !inner.is_virtual)?;
+        let stats = connection.stats();
         let path = stats.path;
         let Some(hop) = &self.hop else {
             // A link of version 1 is always direct, so its own probes measure the direct path.
@@ -273,6 +274,9 @@ impl Routed {
         };
         hop.packet_len_max.fetch_max(path.current_mtu.into(), Ordering::Relaxed);
         hop.monitor.lock().observe_acks(stats.frame_rx.acks, is_direct, now);
+        if let Some(received) = socket.inner.tunnels.received(connection.remote_address()) {
+            hop.monitor.lock().observe_tunnel(received, now);
+        }
         let is_due = hop.monitor.lock().is_probe_due(stats.udp_tx.bytes + stats.udp_rx.bytes, now);
         if is_due {
             hop.probe(socket, now);

@@ -62,6 +62,8 @@ pub(crate) struct PathMonitor {
     /// The acknowledgements that the link had received one interval ago, and when it last received one on this path.
     acks: u64,
     last_ack: Option<Duration>,
+    /// If the path is a TCP tunnel: the datagrams that have arrived through it, and when the last one did.
+    tunnel: Option<(u64, Duration)>,
 }
 
 impl PathMonitor {
@@ -84,6 +86,7 @@ impl PathMonitor {
             is_direct: true,
             acks: 0,
             last_ack: None,
+            tunnel: None,
         }
     }
 
@@ -92,6 +95,14 @@ impl PathMonitor {
         self.is_direct = is_direct;
         if std::mem::replace(&mut self.acks, acks) != acks && is_direct {
             self.last_ack = Some(now);
+        }
+    }
+
+    /// Records how many datagrams have arrived on a path that is a TCP tunnel. Echoes and acknowledgements wait there behind
+    /// all earlier bytes, but TCP keeps delivering only while both directions work.
+    pub(crate) fn observe_tunnel(&mut self, received: u64, now: Duration) {
+        if self.tunnel.is_none_or(|(before, _)| before != received) {
+            self.tunnel = Some((received, now));
         }
     }
 
@@ -160,7 +171,8 @@ impl PathMonitor {
     /// Whether no echo has arrived for the failure timeout. A burst that overflows a router's queue also drops the probes,
     /// so a path that delivers the link's own packets gets more time.
     pub(crate) fn is_silent(&self, now: Duration) -> bool {
-        let is_delivering = self.last_ack.is_some_and(|at| now < at + self.timeout / 2);
+        let is_delivering = self.last_ack.is_some_and(|at| now < at + self.timeout / 2)
+            || self.tunnel.is_some_and(|(_, at)| now < at + self.timeout);
         self.silence(now).is_some_and(|silence| !is_delivering || silence >= self.timeout * ACKNOWLEDGED_TIMEOUTS)
     }
 
@@ -175,7 +187,12 @@ impl PathMonitor {
             return None;
         }
         let round_trip = self.round_trip();
-        let count = self.probes.partition_point(|probe| probe.sent + 2 * round_trip + self.timeout <= self.last_echo);
+        let mut count =
+            self.probes.partition_point(|probe| probe.sent + 2 * round_trip + self.timeout <= self.last_echo);
+        if self.tunnel.is_some() {
+            // TCP keeps the order, so the probes after the newest echoed one are only late.
+            count = count.min(self.probes.iter().rposition(|probe| probe.round_trip.is_some()).unwrap_or(0));
+        }
         let lost = || (0..count).filter(|at| self.probes[*at].round_trip.is_none());
         let permille = |lost: usize| lost * 1000 / count.max(LOSS_SAMPLES_MIN);
         let loss_permille = permille(lost().filter(|at| !self.met_own_queue(*at, round_trip)).count());
@@ -252,6 +269,20 @@ mod tests {
         assert_eq!(monitor.measurement(ms(7000)), None);
         probe(&mut monitor, 140..180, |_| Some(20));
         assert_eq!(monitor.measurement(ms(9000)).unwrap().loss_permille, 0);
+    }
+
+    #[test]
+    fn late_echoes_fail_a_tunnel_only_if_nothing_else_arrives() {
+        let mut monitor = monitor();
+        probe(&mut monitor, 0..10, |_| Some(20));
+        probe(&mut monitor, 10..40, |_| None);
+        monitor.observe_tunnel(100, ms(1950));
+        assert!(!monitor.is_silent(ms(1950)));
+        monitor.echoed(10, ms(1950));
+        assert_eq!(monitor.measurement(ms(1950)).unwrap().loss_permille, 0);
+        probe(&mut monitor, 40..48, |_| None);
+        monitor.observe_tunnel(100, ms(2350));
+        assert!(monitor.is_silent(ms(2350)));
     }
 
     /// Probes when due, over intervals of 50 ms in which the link carries `len` bytes each. Returns the number of probes.

@@ -115,6 +115,28 @@ async fn the_dialler_notices_that_the_other_end_has_stalled() {
 }
 
 #[tokio::test]
+#[ignore = "a pause of the process looks like a failed path"]
+async fn a_burst_in_both_directions_leaves_a_narrow_tunnel_in_use() {
+    let mut mesh = Mesh::new(3, |_, config| config.routing = Routing::default());
+    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
+        mesh.set(one, other, Path { delay: Duration::from_millis(25), rate: Some(250_000), ..NO_UDP });
+    }
+    mesh.connect().await;
+    direct_on(&mesh, Transport::Tcp).await;
+    let changes = |mesh: &Mesh| {
+        [1, 2].map(|node| mesh.node(node).endpoint.peers().remove(0)).map(|peer| (peer.route_changes, peer.links_lost))
+    };
+    let (before, frame) = (changes(&mesh), Bytes::from(vec![7; 1 << 20]));
+    for (from, to) in [(1, 2), (2, 1)] {
+        mesh.link(from, to).send_journal(frame.clone()).await.unwrap();
+    }
+    for node in [1, 2] {
+        assert!(mesh.node_mut(node).journal().await == frame);
+    }
+    assert_eq!(changes(&mesh), before);
+}
+
+#[tokio::test]
 async fn tunnels_carry_relayed_links() {
     let mut mesh = Mesh::new(3, use_tcp);
     mesh.set(1, 3, NO_UDP);

@@ -16,20 +16,20 @@ use tokio::time::Instant;
 use super::envelope::is_envelope;
 use super::hop::{Hop, Wire};
 use super::switch::Switch;
-use crate::links::socket::remove_datagrams;
+use crate::links::socket::{Socket, remove_datagrams};
 
 /// A UDP socket with a [`Switch`] in front of it.
 #[derive(Debug)]
 pub(in crate::links) struct RelaySocket {
     pub(in crate::links) switch: Switch,
-    inner: Arc<dyn AsyncUdpSocket>,
+    pub(in crate::links) inner: Arc<Socket>,
     began: Instant,
     /// Relayed packets from the last batch of datagrams. The next batch is read only when these have been handed over.
     unpacked: Mutex<VecDeque<(SocketAddr, Vec<u8>)>>,
 }
 
 impl RelaySocket {
-    pub(in crate::links) fn new(inner: Arc<dyn AsyncUdpSocket>, relay_rate: u64) -> io::Result<Self> {
+    pub(in crate::links) fn new(inner: Arc<Socket>, relay_rate: u64) -> io::Result<Self> {
         let switch = Switch::new(inner.local_addr()?.is_ipv6(), relay_rate);
         Ok(Self { switch, inner, began: Instant::now(), unpacked: Mutex::default() })
     }

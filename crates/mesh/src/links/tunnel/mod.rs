@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -62,6 +62,8 @@ struct Tunnel {
     id: u32,
     remote: SocketAddr,
     queue: SendQueue,
+    /// The datagrams that have arrived.
+    received: AtomicU64,
     /// Cancelled once the other end has authenticated, and from the start if this end dialled.
     trusted: CancellationToken,
     closing: CancellationToken,
@@ -127,6 +129,11 @@ impl Tunnels {
         self.get(address).map_or(address, |tunnel| tunnel.remote)
     }
 
+    /// The number of datagrams that have arrived through the tunnel at `address`, if that is an open one.
+    pub(super) fn received(&self, address: SocketAddr) -> Option<u64> {
+        self.get(address).map(|tunnel| tunnel.received.load(Ordering::Relaxed))
+    }
+
     /// Lifts the limits of the tunnel at `address`, if it is one, because its client has authenticated.
     pub(super) fn trust(&self, address: SocketAddr) {
         self.get(address).inspect(|tunnel| tunnel.trusted.cancel());
@@ -150,7 +157,8 @@ impl Tunnels {
     fn add(&self, remote: SocketAddr) -> Arc<Tunnel> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (trusted, closing) = (CancellationToken::new(), self.closing.child_token());
-        let tunnel = Arc::new(Tunnel { id, remote, queue: SendQueue::default(), trusted, closing });
+        let tunnel =
+            Arc::new(Tunnel { id, remote, queue: SendQueue::default(), received: AtomicU64::new(0), trusted, closing });
         self.open.write().insert(id, tunnel.clone());
         tunnel
     }
@@ -182,6 +190,7 @@ impl Tunnels {
             if received_len > UNAUTHENTICATED_LEN_MAX && !tunnel.trusted.is_cancelled() {
                 return Err(io::Error::other("too many bytes before authentication"));
             }
+            tunnel.received.fetch_add(1, Ordering::Relaxed);
             // If the socket is gone, the tunnel is closing and only has its queue left to write.
             let _ = self.inbox.send((source, datagram)).await;
         }

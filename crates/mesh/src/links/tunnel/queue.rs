@@ -9,11 +9,14 @@ use tokio::time::Instant;
 
 use super::wire::append_frame;
 
-/// New datagrams are dropped while the oldest has waited this long. A limit in bytes alone would let a slow link build up
-/// seconds of delay.
-const DELAY_MAX: Duration = Duration::from_millis(100);
-/// Datagrams up to this length are exempt from [`DELAY_MAX`]. Losing probes would make a busy path look down.
+/// A datagram that has waited this long is dropped instead of sent. A check on entry would let a burst in, because the queue
+/// is still young then, and a slow link would need seconds for it.
+const DELAY_MAX: Duration = Duration::from_millis(200);
+/// Datagrams up to this length are exempt from [`DELAY_MAX`]. Losing probes would make a busy path look down. They keep their
+/// place in the queue, because QUIC takes a packet that others have overtaken for lost.
 const SMALL_LEN_MAX: usize = 128;
+/// The part of the queue that only small datagrams may fill is one in this many bytes.
+const SMALL_SHARE: usize = 16;
 /// A batch is written with one system call, and takes no further datagram once it is this long.
 const BATCH_LEN: usize = 16 * 1024;
 
@@ -25,49 +28,47 @@ pub(super) struct SendQueue {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Encoded frames, with the time at which the first of them was queued.
-    batches: VecDeque<(Instant, Vec<u8>)>,
+    /// Each with the time at which it was queued.
+    datagrams: VecDeque<(Instant, Vec<u8>)>,
     len: usize,
 }
 
 impl SendQueue {
     /// Queues the datagrams that fit within `len_max` bytes, and drops the others.
     pub(super) fn push<'a>(&self, datagrams: impl Iterator<Item = &'a [u8]>, len_max: usize) {
-        let (now, mut guard) = (Instant::now(), self.state.lock());
-        let State { batches, len } = &mut *guard;
-        let is_late = batches.front().is_some_and(|(queued, _)| now.saturating_duration_since(*queued) > DELAY_MAX);
+        let (now, mut state) = (Instant::now(), self.state.lock());
         for datagram in datagrams {
-            if *len + datagram.len() > len_max || (is_late && datagram.len() > SMALL_LEN_MAX) {
-                continue;
-            }
-            if batches.back().is_none_or(|(_, batch)| batch.len() >= BATCH_LEN) {
-                batches.push_back((now, Vec::new()));
-            }
-            if let Some((_, batch)) = batches.back_mut() {
-                let before = batch.len();
-                append_frame(batch, datagram);
-                *len += batch.len() - before;
+            let reserved_len = if datagram.len() > SMALL_LEN_MAX { len_max / SMALL_SHARE } else { 0 };
+            if state.len + datagram.len() + reserved_len <= len_max {
+                state.len += datagram.len();
+                state.datagrams.push_back((now, datagram.to_vec()));
             }
         }
-        drop(guard);
+        drop(state);
         self.filled.notify_one();
     }
 
     /// Waits for the next batch of frames.
     pub(super) async fn pop(&self) -> Vec<u8> {
         loop {
-            if let Some(batch) = self.try_pop() {
+            if let Some(batch) = self.try_pop(Instant::now()) {
                 return batch;
             }
             self.filled.notified().await;
         }
     }
 
-    fn try_pop(&self) -> Option<Vec<u8>> {
-        let mut state = self.state.lock();
-        let (_, batch) = state.batches.pop_front()?;
-        state.len -= batch.len();
-        Some(batch)
+    fn try_pop(&self, now: Instant) -> Option<Vec<u8>> {
+        let (mut state, mut batch) = (self.state.lock(), Vec::new());
+        while batch.len() < BATCH_LEN
+            && let Some((queued, datagram)) = state.datagrams.pop_front()
+        {
+            state.len -= datagram.len();
+            if datagram.len() <= SMALL_LEN_MAX || now.saturating_duration_since(queued) <= DELAY_MAX {
+                append_frame(&mut batch, &datagram);
+            }
+        }
+        (!batch.is_empty()).then_some(batch)
     }
 }
 
@@ -75,25 +76,23 @@ impl SendQueue {
 mod tests {
     use super::*;
 
-    fn drain(queue: &SendQueue) -> usize {
-        std::iter::from_fn(|| queue.try_pop()).map(|batch| batch.len()).sum()
+    fn drain(queue: &SendQueue, now: Instant) -> usize {
+        std::iter::from_fn(|| queue.try_pop(now)).map(|batch| batch.len()).sum()
     }
 
     #[test]
-    fn the_queue_is_bounded_in_bytes() {
-        let queue = SendQueue::default();
-        queue.push([0; 100_000].chunks(998), 50_000);
-        assert_eq!(drain(&queue), 50_000);
+    fn a_full_queue_still_takes_probes() {
+        let (queue, start) = (SendQueue::default(), Instant::now());
+        queue.push([0; 100_000 + 48].chunks(1000), 16_000);
+        assert_eq!(drain(&queue, start), 15 * 1002 + 50);
     }
 
     #[test]
-    fn a_late_queue_takes_only_small_datagrams() {
-        let queue = SendQueue::default();
-        queue.push([0; 998].chunks(998), usize::MAX);
-        queue.state.lock().batches[0].0 -= 2 * DELAY_MAX;
-        queue.push([0; 998 + 48].chunks(998), usize::MAX);
-        assert_eq!(drain(&queue), 1000 + 50);
-        queue.push([0; 998].chunks(998), usize::MAX);
-        assert_eq!(drain(&queue), 1000);
+    fn the_rest_of_a_burst_is_dropped_once_it_is_late() {
+        let (queue, start) = (SendQueue::default(), Instant::now());
+        queue.push([0; 100_000 + 48].chunks(1000), 1 << 20);
+        assert_eq!(queue.try_pop(start).map(|batch| batch.len()), Some(17 * 1002));
+        assert_eq!(drain(&queue, Instant::now() + 2 * DELAY_MAX), 50);
+        assert_eq!(queue.state.lock().len, 0);
     }
 }

@@ -47,5 +47,5 @@ pub(super) fn configure(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     // Otherwise megabytes wait in the kernel, where the send queue cannot limit their delay.
     #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(32 * 1024);
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(16 * 1024);
 }
