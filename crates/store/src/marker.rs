@@ -54,6 +54,14 @@ impl Marker {
         Ok(self.check(&found))
     }
 
+    /// The marker in a directory, if it differs from this one only in the last part of its identity. Blocks.
+    pub(crate) fn sibling_in(&self, directory: &Path) -> Option<Self> {
+        let file = File::open(directory.join(Self::NAME)).ok()?;
+        let found = io::read_to_string(file.take(self.0.len() as u64 + 1)).ok()?;
+        let is_sibling = found.len() == self.0.len() && found.rsplit_once('/')?.0 == self.0.rsplit_once('/')?.0;
+        is_sibling.then_some(Self(found))
+    }
+
     /// Marks an existing directory, atomically and durably. Several machines may do so at once. Blocks.
     pub fn write_directory(&self, directory: &Path) -> io::Result<()> {
         let mut staged =

@@ -379,3 +379,33 @@ async fn a_tagged_chunk_that_was_changed_is_refused() {
     fs::write(&files(&node.data())[0], contents(8)).unwrap();
     assert!(matches!(node.vault.get_tagged(chunk(7), 100).await, Err(VaultError::Damaged(_))));
 }
+
+#[tokio::test]
+async fn disks_that_changed_mount_points_keep_their_files_and_their_drain() {
+    let mut node = Node::new(3);
+    node.put(0..30).await;
+    node.vault.drain_disk(&node.disk(0)).unwrap();
+    for (from, to) in [(2, 9), (1, 2), (0, 1), (9, 0)] {
+        fs::rename(node.disk(from), node.disk(to)).unwrap();
+    }
+    node.await_condition(0, DiskCondition::Foreign).await;
+    assert!(node.vault.disks()[0].problem.as_ref().unwrap().contains("disk of this node"));
+    node.reopen(Duration::from_secs(600));
+    assert_eq!((node.vault.outage(), node.readable(0..30).await), (None, 30));
+    assert_eq!(node.vault.disks().iter().map(|disk| disk.drain.is_some()).collect::<Vec<_>>(), [false, true, false]);
+
+    fs::remove_dir_all(node.disk(2)).unwrap();
+    std::os::unix::fs::symlink(node.disk(0), node.disk(2)).unwrap();
+    node.reopen(Duration::from_secs(600));
+    assert_eq!(node.vault.healthy_disks(), 1, "a disk that is mounted twice counts once");
+}
+
+/// `flock` refuses an `O_PATH` handle with the error that NFS returns for a read-only one.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_lock_that_needs_a_writable_handle_is_taken() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let open = || rustix::fs::open(file.path(), rustix::fs::OFlags::PATH, Mode::empty()).unwrap();
+    let _locked = store::disk::try_lock(open().into(), file.path()).unwrap();
+    assert_eq!(store::disk::try_lock(open().into(), file.path()).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}

@@ -5,7 +5,6 @@ use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
 use types::GroupId;
 
 use super::keys::NODE_KEY;
@@ -389,11 +388,10 @@ fn lock(root: &Path) -> Result<File, StartError> {
 }
 
 fn locked(file: File, path: &Path) -> Result<File, StartError> {
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::InUse { path: path.to_owned() }),
-        Err(errno) => Err(io(path, errno.into())),
-    }
+    store::disk::try_lock(file, path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => StartError::InUse { path: path.to_owned() },
+        _ => io(path, error),
+    })
 }
 
 /// Writes a small file so that it is there, whole, after a crash.

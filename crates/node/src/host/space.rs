@@ -22,12 +22,12 @@ impl Space {
 
     /// Asks the file system. An error leaves the last figure: the writes themselves will tell.
     pub(crate) fn measure(&self) {
-        if let Ok(stat) = rustix::fs::statvfs(&self.folder) {
-            self.free.store(stat.f_bavail.saturating_mul(stat.f_frsize), Ordering::Relaxed);
+        if let Ok(free) = store::disk::usable_len(&self.folder) {
+            self.free.store(free, Ordering::Relaxed);
         }
     }
 
-    /// Free bytes at the last measurement.
+    /// Free bytes at the last measurement; 0 if the inodes are running out.
     pub(crate) fn free(&self) -> u64 {
         self.free.load(Ordering::Relaxed)
     }

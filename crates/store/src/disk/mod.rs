@@ -11,8 +11,8 @@ pub mod mem;
 mod real;
 
 pub use mem::MemDisk;
-pub use real::RealDisk;
 pub(crate) use real::free_len;
+pub use real::{RealDisk, try_lock, usable_len};
 
 /// Bytes that a disk writes in one piece, as far as this crate relies on it.
 pub const SECTOR_LEN: usize = 512;

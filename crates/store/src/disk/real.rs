@@ -6,9 +6,12 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, FlockOperation, flock};
 
 use super::{Disk, DiskFile};
+
+/// Inodes that bodies leave free for the journal, the state and the ledger.
+const RESERVE_INODES: u64 = 256;
 
 /// A folder on the local file system. Files are made with mode 0600.
 #[derive(Debug, Clone)]
@@ -88,6 +91,30 @@ impl Disk for RealDisk {
 pub(crate) fn free_len(path: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(path)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// The free bytes of a data directory, or 0 if it is about to run out of inodes.
+pub fn usable_len(directory: &Path) -> io::Result<u64> {
+    let stat = rustix::fs::statvfs(directory)?;
+    let lacks_inodes = match (stat.f_files, stat.f_favail) {
+        (0, _) => false,
+        // Some network file systems count their files, and always report no free inodes.
+        (_, 0) => tempfile::tempfile_in(directory).is_err_and(|error| super::is_full(&error)),
+        (_, free) => free < RESERVE_INODES,
+    };
+    Ok(if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) })
+}
+
+/// Locks the open file at `path` exclusively, and returns the handle that holds the lock. Fails with
+/// [`io::ErrorKind::WouldBlock`] if it is locked already.
+///
+/// NFS needs a handle that is open for writing. Elsewhere such a handle would rule out read-only mounts.
+pub fn try_lock(file: File, path: &Path) -> io::Result<File> {
+    let lock = |file: File| flock(&file, FlockOperation::NonBlockingLockExclusive).map(|()| file);
+    match lock(file) {
+        Err(rustix::io::Errno::BADF) => Ok(lock(OpenOptions::new().write(true).open(path)?)?),
+        locked => Ok(locked?),
+    }
 }
 
 /// A file of a [`RealDisk`].

@@ -21,10 +21,15 @@ use crate::marker::{Marker, MarkerError};
 pub(super) const VAULT: &str = "vault";
 /// Why a marker is locked.
 pub(super) const IN_USE: &str = "it is in use by another process, or by this node under another path";
+/// Why a disk with a marker of this node is not used.
+const MISPLACED: &str =
+    "it is another or an earlier disk of this node; mount the right one, or run `entangle disk replace`";
 /// The file that test writes go to.
 const PROBE: &str = "probe";
 /// Between two test writes on a healthy disk. Reading the marker is served from memory, and does not notice a dead device.
 const PROBE_EVERY: Duration = Duration::from_secs(30);
+/// A disk counts as full for this long after it refused a file. The next test write comes earlier.
+const REFUSAL_HOLD: Duration = Duration::from_secs(45);
 /// A disk stays out for this long after its first fault, and twice as long after each further one.
 const HOLD_MIN: Duration = Duration::from_millis(500);
 /// The longest hold. A disk without a fault for twice this time starts again with the shortest.
@@ -51,12 +56,16 @@ struct Health {
     /// When the last fault began, and for how long it keeps the disk out at least.
     hold: Option<(Instant, Duration)>,
     probed_at: Option<Instant>,
+    /// The marker of another disk of this node that was last found at this path.
+    found: Option<Marker>,
 }
 
 /// Space and traffic.
 pub(super) struct Usage {
     pub(super) free_len: u64,
     total_len: u64,
+    /// When the file system last refused a file. Without inodes or over a quota, it still reports free bytes.
+    refused_at: Option<Instant>,
     device: Option<u64>,
     /// Files and bytes under each prefix, from its last listing and the changes since.
     stored: Vec<Option<(u64, u64)>>,
@@ -66,6 +75,14 @@ pub(super) struct Usage {
 }
 
 impl Usage {
+    pub(super) fn usable_len(&self) -> u64 {
+        if self.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_HOLD) { 0 } else { self.free_len }
+    }
+
+    pub(super) fn refused(&mut self) {
+        self.refused_at = Some(Instant::now());
+    }
+
     pub(super) fn listed(&mut self, prefix: u8, files: u64, len: u64) {
         self.stored[usize::from(prefix)] = Some((files, len));
     }
@@ -78,6 +95,7 @@ impl Usage {
     }
 
     pub(super) fn removed(&mut self, prefix: u8, len: u64) {
+        self.refused_at = None;
         if let Some(stored) = &mut self.stored[usize::from(prefix)] {
             *stored = (stored.0.saturating_sub(1), stored.1.saturating_sub(len));
         }
@@ -87,7 +105,16 @@ impl Usage {
 impl Disk {
     pub(super) fn new(path: PathBuf, marker: Marker, calls: Calls, is_served: bool) -> Arc<Self> {
         let stored = vec![None; 256];
-        let usage = Usage { free_len: 0, total_len: 0, device: None, stored, read_len: 0, written_len: 0, errors: 0 };
+        let usage = Usage {
+            free_len: 0,
+            total_len: 0,
+            refused_at: None,
+            device: None,
+            stored,
+            read_len: 0,
+            written_len: 0,
+            errors: 0,
+        };
         let fault = Some((DiskCondition::Failed, "it has not been checked yet".to_owned()));
         Arc::new(Self {
             path,
@@ -192,7 +219,7 @@ impl Disk {
     /// The status, without what only the set of disks knows.
     pub(super) fn status(&self, needed_len: u64) -> DiskStatus {
         let (fault, usage) = (self.fault(), self.usage.lock());
-        let healthy = if usage.free_len < needed_len { DiskCondition::Full } else { DiskCondition::Online };
+        let healthy = if usage.usable_len() < needed_len { DiskCondition::Full } else { DiskCondition::Online };
         let stored =
             usage.stored.iter().try_fold((0, 0), |sum, part| part.map(|part| (sum.0 + part.0, sum.1 + part.1)));
         DiskStatus {
@@ -202,13 +229,18 @@ impl Disk {
             drain: None,
             shares_file_system_with: None,
             total_len: usage.total_len,
-            free_len: usage.free_len,
+            free_len: usage.usable_len(),
             files: stored.map(|stored| stored.0),
             stored_len: stored.map(|stored| stored.1),
             read_len: usage.read_len,
             written_len: usage.written_len,
             errors: usage.errors,
         }
+    }
+
+    /// The marker of another disk of this node, if a check has found one in place of its own.
+    pub(super) fn found_marker(&self) -> Option<Marker> {
+        self.health.lock().found.clone()
     }
 
     pub(super) fn device(&self) -> Option<u64> {
@@ -241,8 +273,10 @@ impl Disk {
                 Err(error) if !crate::disk::is_full(&error) => {
                     return Err((DiskCondition::Failing, format!("a test write failed: {error}")));
                 }
-                _ => self.health.lock().probed_at = Some(Instant::now()),
+                Err(_) => self.usage.lock().refused(),
+                Ok(()) => {}
             }
+            self.health.lock().probed_at = Some(Instant::now());
         }
         Ok(())
     }
@@ -251,7 +285,12 @@ impl Disk {
         match self.marker.check_directory(&self.path) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error @ MarkerError::Missing)) => Err((DiskCondition::Missing, error.to_string())),
-            Ok(Err(error @ MarkerError::Foreign)) => Err((DiskCondition::Foreign, error.to_string())),
+            Ok(Err(error @ MarkerError::Foreign)) => {
+                let found = self.marker.sibling_in(&self.path);
+                let reason = if found.is_some() { MISPLACED.to_owned() } else { error.to_string() };
+                self.health.lock().found = found;
+                Err((DiskCondition::Foreign, reason))
+            }
             Err(error) => Err((DiskCondition::Failed, format!("its marker cannot be read: {error}"))),
         }
     }
@@ -260,12 +299,12 @@ impl Disk {
         if self.lock.lock().as_ref().is_some_and(|(_, locked)| *locked == identity) {
             return Ok(());
         }
-        let failed = |error: io::Error| (DiskCondition::Failed, format!("its marker cannot be locked: {error}"));
-        let file = File::open(self.path.join(Marker::NAME)).map_err(failed)?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(rustix::io::Errno::WOULDBLOCK) => return Err((DiskCondition::Foreign, IN_USE.to_owned())),
-            locked => locked.map_err(|errno| failed(errno.into()))?,
-        }
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::WouldBlock => (DiskCondition::Foreign, IN_USE.to_owned()),
+            _ => (DiskCondition::Failed, format!("its marker cannot be locked: {error}")),
+        };
+        let path = self.path.join(Marker::NAME);
+        let file = File::open(&path).and_then(|file| crate::disk::try_lock(file, &path)).map_err(failed)?;
         let mut lock = self.lock.lock();
         let earlier = if self.is_closed.load(Ordering::SeqCst) { None } else { lock.replace((file, identity)) };
         drop(lock);

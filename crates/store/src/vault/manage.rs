@@ -290,7 +290,7 @@ fn initialize(disk: &Disk, registry: &Registry, data_vault: &Path, call: &Call) 
                               not needed";
                 return Err(unusable(path, &reason));
             }
-            if marker.try_lock().is_err() {
+            if crate::disk::try_lock(marker, &path.join(Marker::NAME)).is_err() {
                 return Err(unusable(path, &IN_USE));
             }
         }

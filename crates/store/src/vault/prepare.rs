@@ -73,7 +73,12 @@ pub(super) fn replace_file(folder: &Path, name: &str, text: &str) -> io::Result<
 
 /// Removes half-written chunks: names with `#` and a number behind it.
 fn sweep(shard: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(shard)? {
+    let entries = match fs::read_dir(shard) {
+        // Cleaners and some copy tools drop empty directories. The next write creates it again.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
         let is_half_written = name

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub enum DiskCondition {
     /// It works.
     Online,
-    /// It works, and has no space for another chunk.
+    /// It works, and has no space, inode or quota for another chunk.
     Full,
     /// A write, listing or removal failed. It is still read, and its files are copied to the other disks.
     Failing,

@@ -52,7 +52,7 @@ impl Volume {
 
     /// The free bytes of a disk at its last write or check.
     pub(super) fn free_len(&self) -> Option<u64> {
-        self.disk.as_ref().map(|disk| disk.usage.lock().free_len)
+        self.disk.as_ref().map(|disk| disk.usage.lock().usable_len())
     }
 
     pub(super) async fn write(
@@ -66,9 +66,12 @@ impl Volume {
         let borrowed = Arc::downgrade(&bytes);
         let written = self.run(Kind::Write(len), move |folder, disk, _| {
             check_mounted(folder, disk)?;
-            let free = disk.map_or_else(|| crate::disk::free_len(folder), Disk::measure);
+            let free = disk.map_or_else(|| crate::disk::usable_len(folder), Disk::measure);
             check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
             let written = directory::write(folder, name, &borrowed, key.as_deref());
+            if let (Some(disk), Err(VaultError::Full(_))) = (disk, &written) {
+                disk.usage.lock().refused();
+            }
             // The disk may have gone since the first check, and the file then lies under its mount point.
             check_mounted(folder, disk).and(written)
         });

@@ -51,13 +51,13 @@ pub(super) struct Volumes {
 }
 
 impl Volumes {
-    /// Checks all disks at once. Blocks for at most the timeout of one system call.
+    /// Checks all disks at once. Blocks for at most the timeout of one system call, or of two if disks have moved.
     pub(super) fn open(folder: &Path, mode: Mode, timeout: Duration) -> Result<Self, VaultError> {
         let registry = Registry::load(folder)?;
         let volumes = Self {
             data_directory: Volume::data_directory(folder),
             disks: RwLock::default(),
-            registry: Mutex::new(registry.clone()),
+            registry: Mutex::default(),
             moving: tokio::sync::RwLock::default(),
             changes: AtomicU64::new(0),
             moves: AtomicU64::new(0),
@@ -68,21 +68,33 @@ impl Volumes {
             mode,
             timeout,
         };
-        let Some(registry) = registry else { return Ok(volumes) };
+        let Some(mut registry) = registry else { return Ok(volumes) };
         if mode == Mode::Serve {
             registry.save_version(folder)?;
         }
-        let mut checks = Vec::new();
-        for entry in registry.disks.iter().filter(|entry| entry.role != Role::Removed) {
-            let disk = volumes.new_disk(&entry.path, registry.marker(entry.id));
-            checks.push((disk.start_check(), disk.clone()));
-            volumes.disks.write().push(Volume::on_disk(disk, entry.role == Role::Draining));
+        let disks = volumes.open_disks(&registry);
+        if follow_markers(&mut registry, &disks) {
+            disks.iter().for_each(|disk| disk.close());
+            volumes.open_disks(&registry);
         }
-        for (check, disk) in checks {
-            // The disk records the outcome.
-            let _ = disk.calls.wait(&check);
-        }
+        *volumes.registry.lock() = Some(registry);
         Ok(volumes)
+    }
+
+    fn open_disks(&self, registry: &Registry) -> Vec<Arc<Disk>> {
+        let (mut disks, mut volumes, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+        for entry in registry.disks.iter().filter(|entry| entry.role != Role::Removed) {
+            let disk = self.new_disk(&entry.path, registry.marker(entry.id));
+            checks.push(disk.start_check());
+            volumes.push(Volume::on_disk(disk.clone(), entry.role == Role::Draining));
+            disks.push(disk);
+        }
+        for (check, disk) in checks.iter().zip(&disks) {
+            // The disk records the outcome.
+            let _ = disk.calls.wait(check);
+        }
+        *self.disks.write() = volumes;
+        disks
     }
 
     pub(super) fn new_disk(&self, path: &Path, marker: Marker) -> Arc<Disk> {
@@ -158,6 +170,27 @@ impl Volumes {
             std::cmp::Reverse((damaged == Some(volume.seed), score.to_bits()))
         });
     }
+}
+
+/// Gives each disk the path at which its marker was found, as after a reboot that swapped mount points. Returns whether any
+/// has moved. The list is not saved, since the next start finds the same.
+fn follow_markers(registry: &mut Registry, disks: &[Arc<Disk>]) -> bool {
+    // A disk that is mounted twice keeps its first path.
+    let is_in_place = |disk: &&Arc<Disk>| disk.fault().is_none_or(|(condition, _)| condition.is_readable());
+    let mut placed: Vec<Marker> = disks.iter().filter(is_in_place).map(|disk| disk.marker.clone()).collect();
+    let count = placed.len();
+    for disk in disks {
+        let Some(found) = disk.found_marker().filter(|found| !placed.contains(found)) else { continue };
+        let entries = || registry.disks.iter().filter(|entry| entry.role != Role::Removed);
+        let moved = entries().find(|entry| registry.marker(entry.id) == found).cloned();
+        let expected = entries().find(|entry| entry.path == disk.path).cloned();
+        if let Some((moved, expected)) = moved.zip(expected) {
+            registry.set(&expected.path, moved.role, Some(moved.id));
+            registry.set(&moved.path, expected.role, Some(expected.id));
+            placed.push(found);
+        }
+    }
+    placed.len() > count
 }
 
 fn score(hash: u64, weight: u64) -> f64 {

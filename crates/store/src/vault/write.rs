@@ -81,7 +81,7 @@ pub(super) async fn check_stripe(volumes: &Volumes, name: PieceName, may_share: 
 
 pub(super) fn check_data_directory(volumes: &Volumes, len: u64, reserve_len: u64) -> Result<(), VaultError> {
     let folder = volumes.folder();
-    check_free(folder, crate::disk::free_len(folder).map_err(|error| io_failed(folder, &error))?, len, reserve_len)
+    check_free(folder, crate::disk::usable_len(folder).map_err(|error| io_failed(folder, &error))?, len, reserve_len)
 }
 
 /// Fails unless the writable volumes have this many bytes above their reserves.
