@@ -34,6 +34,28 @@ async fn start(disks: usize) -> Group {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_a_working_disk_leaves_no_shards_beside_the_full_copies() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.storage = StorageConfig { grace: Duration::ZERO, ..StorageConfig::default() };
+    group.disks = 1;
+    (1..=3).for_each(|node| group.start_node(node));
+    create_bucket(group.node(1), "photos").await;
+    crate::storage::change(&group, Change::Upgrade).await;
+    crate::shards::set_code(group.node(1), "photos", 2, 1).await;
+    within(TIMEOUT, async || group.node(2).catch_up("photos", "o0").await.ok()).await;
+    within(TIMEOUT, async || (1..=3).all(|node| group.node(node).disks().len() == 1).then_some(())).await;
+    fs::rename(disk(&group, 3, 0), group.folder().join("lost")).unwrap();
+    within(TIMEOUT, async || (group.node(3).disks()[0].state == "missing").then_some(())).await;
+    for seed in 0..4 {
+        put(group.node(1), "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    crate::storage::scrub(group.node(1)).await;
+    assert_eq!([1, 2].map(|node| files(&group, node)), [4, 4]);
+    reads_all(group.node(3), 4).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_copies_of_an_emptied_disk_are_rebuilt_and_its_replacement_is_used() {
     let group = start(2).await;
     // Members report their disks to each other only at the present cluster version.

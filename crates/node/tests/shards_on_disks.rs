@@ -103,3 +103,23 @@ async fn verification_and_backup_of_a_stopped_node_read_shards() {
     bodies(&disks(&folder)[1]).iter().for_each(|path| rot(path));
     assert!(backup(&data, &keys, &folder.path().join("second"), &mut |_| {}).is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_without_enough_disks_survive_a_further_loss_in_twice_their_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, disks) = (start(&folder, eager()), disks(&folder));
+    create_bucket(&node, "photos").await;
+    set_code(&node, "photos", 3, 1).await;
+    fs::rename(&disks[0], folder.path().join("first")).unwrap();
+    for seed in 0..8 {
+        put(&node, "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    scrub(&node).await;
+    assert_eq!(disks.iter().map(|disk| bodies(disk).len()).sum::<usize>(), 16);
+    fs::rename(&disks[1], folder.path().join("second")).unwrap();
+    reads_all(&node, 8).await;
+    fs::rename(folder.path().join("first"), &disks[0]).unwrap();
+    fs::rename(folder.path().join("second"), &disks[1]).unwrap();
+    within(TIMEOUT, async || is_coded(&folder, 8)).await;
+    node.shutdown().await;
+}

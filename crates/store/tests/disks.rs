@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use rustix::fs::{CWD, FileType, Mode};
 use store::external::{PieceName, Shape};
-use store::vault::{ChunkName, DiskCondition, DiskError, Vault, VaultError};
+use store::vault::{ChunkName, DiskCondition, DiskError, FailureDomain, Vault, VaultError};
 use types::Timestamp;
 use types::object::PlacementId;
 
@@ -77,7 +77,7 @@ impl Node {
     }
 
     async fn move_files(&self) -> store::vault::Moved {
-        self.vault.move_files(u64::MAX, false).await.unwrap()
+        self.vault.move_files(u64::MAX, FailureDomain::Disk).await.unwrap()
     }
 }
 
@@ -142,7 +142,7 @@ async fn an_unmounted_disk_takes_only_itself_out_and_its_duplicates_go_when_it_r
     assert!(node.vault.sweep(Timestamp(0), |_| Ok(true)).await.unwrap().is_partial);
     node.mount(1);
     node.await_condition(1, DiskCondition::Online).await;
-    node.move_files().await;
+    node.vault.move_files(u64::MAX, FailureDomain::Member).await.unwrap();
     assert_eq!((0..3).map(|disk| files(&node.disk(disk)).len()).sum::<usize>(), 60);
     assert_eq!(node.readable(0..60).await, 60);
 }
@@ -272,6 +272,22 @@ async fn the_shards_of_a_stripe_never_share_a_disk() {
     assert_eq!(node.vault.list_shards(3).await.unwrap(), [0, 1, 2, 3].map(|index| (shard(3, index), 100)));
     assert_eq!([1, 2, 3, 4].map(|disk| distinct_stripes(&node.disk(disk))), [16, 1, 16, 16]);
     assert_eq!(node.vault.get_shard(shard(3, 2)).await.unwrap(), contents(2));
+}
+
+#[tokio::test]
+async fn a_pair_stays_on_two_disks_through_a_drain() {
+    let node = Node::new(3);
+    for id in 0..12 {
+        node.vault.put_pair(chunk(id), contents(id)).await.unwrap();
+    }
+    assert_eq!(node.move_files().await.files, 0);
+    node.vault.drain_disk(&node.disk(0)).unwrap();
+    assert_eq!(node.move_files().await.stuck, 0);
+    assert_eq!([0, 1, 2].map(|disk| files(&node.disk(disk)).len()), [0, 12, 12]);
+    node.unmount(1);
+    node.await_condition(1, DiskCondition::Missing).await;
+    assert!(matches!(node.vault.put_pair(chunk(99), contents(99)).await, Err(VaultError::NoDisk(_))));
+    assert_eq!((node.readable(0..12).await, files(&node.disk(2)).len()), (12, 12));
 }
 
 #[tokio::test]

@@ -51,9 +51,16 @@ impl Blobs {
                 }
             }
             (None, Some((layout, hashes))) => {
-                if !Box::pin(self.store_shards(&layout, chunk, &bytes, hashes)).await? {
-                    // Repair codes the chunk once all its members work.
-                    self.store_on_members(chunk, bytes).await?;
+                let stored = Box::pin(self.store_shards(&layout, chunk, &bytes, hashes)).await?;
+                if !layout.is_safe(&[], &stored) {
+                    // Repair codes the chunk once all its members and disks work.
+                    if layout.is_single_node() {
+                        let pair = Box::pin(self.vault.put_pair(chunk.name(), bytes)).await;
+                        pair.map_err(|error| WriteError::Copies(error.to_string()))?;
+                    } else {
+                        self.store_on_members(chunk, bytes).await?;
+                    }
+                    Box::pin(self.withdraw_shards(chunk, &stored)).await;
                     self.health.count(|counters| counters.uncoded_chunks += 1);
                 }
             }

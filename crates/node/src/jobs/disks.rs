@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use store::vault::{DiskCondition, Vault};
+use store::vault::{DiskCondition, FailureDomain, Vault};
 
 use super::background::Background;
 use crate::group::handle::Group;
@@ -93,9 +93,10 @@ async fn move_files(background: Background) -> Option<()> {
         if vault.disks().is_empty() || (situation == known && began < due) {
             continue;
         }
-        // On a single node the disks are the failure domains; in a cluster the members are.
-        let may_share = group.members.current().members.len() > 1;
-        let pass = Box::pin(vault.move_files(group.host.config.storage.rate, may_share));
+        let has_codes = !group.blobs.vaults().is_ok_and(|vaults| vaults.row.codes().is_empty());
+        let is_single_node = group.members.current().members.len() == 1;
+        let domain = if is_single_node && has_codes { FailureDomain::Disk } else { FailureDomain::Member };
+        let pass = Box::pin(vault.move_files(group.host.config.storage.rate, domain));
         let is_finished = match while_running(&group.host, pass).await.ok()? {
             Ok(moved) => {
                 moved.damaged.iter().for_each(|chunk| group.blobs.health.suspect_index(*chunk));

@@ -157,6 +157,9 @@ pub(crate) struct Located {
     /// Why the node may have more than it can see.
     #[n(1)]
     pub(crate) outage: Option<String>,
+    /// Its disks that can take a shard now; absent in the responses of earlier releases.
+    #[n(2)]
+    pub(crate) disks_with_space: Option<u64>,
 }
 
 /// Shards, and full copies of coded chunks, that a member is to remove unless it is fenced or the order is stale.

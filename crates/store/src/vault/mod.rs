@@ -23,6 +23,7 @@ mod listing;
 mod manage;
 mod moves;
 mod name;
+mod pairs;
 mod prepare;
 mod read;
 mod registry;
@@ -34,7 +35,7 @@ mod write;
 
 pub use collect::{Swept, collectable};
 pub use manage::{DISKS_MAX, DiskError};
-pub use moves::Moved;
+pub use moves::{FailureDomain, Moved};
 pub use name::ChunkName;
 pub use status::{DiskCondition, DiskStatus, DrainStatus};
 

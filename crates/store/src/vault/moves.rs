@@ -9,6 +9,7 @@ use bytes::Bytes;
 use types::object::PlacementId;
 
 use super::name::Name;
+use super::pairs::PAIR;
 use super::status::DrainStatus;
 use super::volume::Volume;
 use super::{Vault, VaultError, write};
@@ -17,6 +18,15 @@ use super::{Vault, VaultError, write};
 const DAMAGED_MAX: usize = 1000;
 /// Files that are moved into the data directory leave this many times the reserve free. At the reserve, all writes stop.
 const DATA_DIRECTORY_RESERVES: u64 = 4;
+
+/// The failures that the files of a vault are placed to survive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailureDomain {
+    /// Those of members, or none. Shards may share a disk, and a second copy of a chunk is a duplicate.
+    Member,
+    /// Those of disks. Each shard has its own, and the two copies of [`Vault::put_pair`] stay two.
+    Disk,
+}
 
 /// What a pass did.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,9 +44,9 @@ pub struct Moved {
 }
 
 impl Vault {
-    /// Runs one pass over all files, at no more than `rate` bytes per second. Only one pass may run at a time. `may_share` is as
-    /// in [`Vault::put_shards`].
-    pub async fn move_files(&self, rate: u64, may_share: bool) -> Result<Moved, VaultError> {
+    /// Runs one pass over all files, at no more than `rate` bytes per second. Only one pass may run at a time.
+    pub async fn move_files(&self, rate: u64, domain: FailureDomain) -> Result<Moved, VaultError> {
+        let may_share = domain == FailureDomain::Member;
         let mut drains: Vec<(Arc<Volume>, Option<String>)> =
             self.volumes.all().into_iter().filter(|volume| volume.is_draining()).map(|disk| (disk, None)).collect();
         let mut moved = Moved::default();
@@ -49,15 +59,19 @@ impl Vault {
             }
             let writable = self.volumes.writable();
             let is_writable = |volume: &Arc<Volume>| writable.iter().any(|known| Arc::ptr_eq(known, volume));
+            let keeps_pairs = domain == FailureDomain::Disk && self.configured_disks() >= PAIR;
             for (name, file) in listing.files {
                 let holders = (0..).zip(&listing.volumes).filter(|(index, _)| file.holders >> index & 1 == 1);
                 let (staying, leaving): (Vec<_>, Vec<_>) =
                     holders.map(|(_, volume)| volume.clone()).partition(is_writable);
                 let is_only_on_failing = leaving.iter().all(|volume| !volume.is_healthy() && !volume.is_draining());
-                if staying.len() == 1 && is_only_on_failing {
+                // The copy that was taken from a failing disk does not make a pair with its original.
+                let on_disks = staying.iter().chain(&leaving).filter(|it| it.disk.is_some() && it.is_healthy()).count();
+                let count = if keeps_pairs && matches!(name, Name::Chunk(_)) { on_disks.clamp(1, PAIR) } else { 1 };
+                if staying.len() == count && is_only_on_failing {
                     continue;
                 }
-                match Box::pin(self.move_file(name, &staying, &leaving, may_share, &mut moved)).await {
+                match Box::pin(self.move_file(name, &staying, &leaving, (count, may_share), &mut moved)).await {
                     Ok(()) => tokio::time::sleep(Duration::from_secs_f64(file.len as f64 / rate.max(1) as f64)).await,
                     Err(error) => {
                         let held = drains.iter_mut().filter(|(disk, _)| leaving.iter().any(|it| Arc::ptr_eq(it, disk)));
@@ -81,12 +95,15 @@ impl Vault {
         name: Name,
         staying: &[Arc<Volume>],
         leaving: &[Arc<Volume>],
-        may_share: bool,
+        (count, may_share): (usize, bool),
         moved: &mut Moved,
     ) -> Result<(), VaultError> {
         let _moving = self.volumes.moving.write().await;
-        let kept = match first_good(name, staying).await {
-            Ok(Some((volume, _))) => volume,
+        if count == PAIR && staying.len() < PAIR {
+            self.check_pair()?;
+        }
+        let (first, bytes) = match first_good(name, staying).await {
+            Ok(Some(good)) => good,
             unusable => {
                 // Checked first, so that a drain that cannot proceed does not read the whole disk on every pass.
                 self.check_target(name, may_share).await?;
@@ -96,17 +113,29 @@ impl Vault {
                 (moved.files, moved.len) = (moved.files + 1, moved.len + len);
                 // The write may have replaced a damaged copy on one of `staying`, which must then be kept.
                 let written = first_good(name, &self.volumes.writable()).await?;
-                written.ok_or_else(|| VaultError::Missing(format!("the new copy of {}", name.path())))?.0
+                written.ok_or_else(|| VaultError::Missing(format!("the new copy of {}", name.path())))?
             }
         };
+        let mut kept = vec![first];
+        if count == PAIR {
+            let others: Vec<_> = staying.iter().filter(|volume| !write::contains(&kept, volume)).cloned().collect();
+            kept.extend(first_good(name, &others).await.ok().flatten().map(|(volume, _)| volume));
+        }
+        if kept.len() < count {
+            let len = bytes.len() as u64;
+            kept = write::copies(&self.volumes, name, bytes, (kept, count), self.reserve_len).await?;
+            (moved.files, moved.len) = (moved.files + 1, moved.len + len);
+        }
         self.volumes.moves.fetch_add(1, Ordering::SeqCst);
         // By path: a disk whose drain was ended during this pass has a new `Volume`, and may have taken the copy itself.
-        let others = staying.iter().chain(leaving).filter(|volume| volume.folder != kept.folder);
+        let others = staying.iter().chain(leaving).filter(|volume| !write::contains(&kept, volume));
         for volume in others.cloned().collect::<Vec<_>>() {
             if volume.is_healthy() {
-                if volume.identity().await? == kept.identity().await? {
-                    let reason = format!("it is the same directory as {}", kept.folder.display());
-                    return Err(VaultError::Io { file: volume.folder.display().to_string(), reason });
+                for kept in &kept {
+                    if volume.identity().await? == kept.identity().await? {
+                        let reason = format!("it is the same directory as {}", kept.folder.display());
+                        return Err(VaultError::Io { file: volume.folder.display().to_string(), reason });
+                    }
                 }
                 volume.remove([name].into()).await?;
             }

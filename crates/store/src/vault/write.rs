@@ -22,18 +22,30 @@ pub(super) async fn chunk(
     bytes: Bytes,
     reserve_len: u64,
 ) -> Result<(), VaultError> {
-    let (name, mut tried, mut failure) = (Name::Chunk(name), Vec::new(), None);
-    loop {
+    copies(volumes, Name::Chunk(name), bytes, (Vec::new(), 1), reserve_len).await.map(drop)
+}
+
+/// Writes a file to further volumes until `count` of them hold it, including the `holders` so far. Returns all holders.
+pub(super) async fn copies(
+    volumes: &Volumes,
+    name: Name,
+    bytes: Bytes,
+    (mut holders, count): (Vec<Arc<Volume>>, usize),
+    reserve_len: u64,
+) -> Result<Vec<Arc<Volume>>, VaultError> {
+    let (mut tried, mut failure) = (holders.clone(), None);
+    while holders.len() < count {
         let mut untried = volumes.writable();
         untried.retain(|volume| !contains(&tried, volume));
         volumes.rank(&mut untried, name, reserve_len);
         let Some(volume) = untried.into_iter().next() else { return Err(failure.unwrap_or_else(|| no_disk(volumes))) };
         match write(volumes, &volume, name, bytes.clone(), reserve_len).await {
-            Ok(()) => return Ok(()),
+            Ok(()) => holders.push(volume.clone()),
             Err(error) => failure = Some(error),
         }
         tried.push(volume);
     }
+    Ok(holders)
 }
 
 pub(super) async fn shards(
@@ -165,14 +177,15 @@ fn take_best(
     Some(best.clone())
 }
 
-fn contains(volumes: &[Arc<Volume>], volume: &Arc<Volume>) -> bool {
-    volumes.iter().any(|known| Arc::ptr_eq(known, volume))
+/// By path, because a disk whose drain has ended gets a new `Volume`.
+pub(super) fn contains(volumes: &[Arc<Volume>], volume: &Arc<Volume>) -> bool {
+    volumes.iter().any(|known| known.folder == volume.folder)
 }
 
 fn no_disk(volumes: &Volumes) -> VaultError {
     let reason = match volumes.writable().len() {
         0 => "none is healthy".to_owned(),
-        1 => "the only usable one holds another shard of the stripe".to_owned(),
+        1 => "the only usable one holds another shard or copy of the chunk".to_owned(),
         count => format!("each of the {count} usable ones holds another shard of the stripe"),
     };
     VaultError::NoDisk(volumes.outage().map_or_else(|| reason.clone(), |outage| format!("{reason}; {outage}")))

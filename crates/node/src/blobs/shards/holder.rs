@@ -100,6 +100,7 @@ impl Blobs {
             let found = self.vault.find_shards(shapes(code).map(|shape| chunk.piece(shape)).collect()).await;
             shapes_found.extend(found.into_iter().map(|name| WireShape::from(name.shape)));
         }
-        Located { shapes: shapes_found, outage: self.vault.outage() }
+        let disks = if self.host.has_space().is_ok() { self.vault.disks_with_space() as u64 } else { 0 };
+        Located { shapes: shapes_found, outage: self.vault.outage(), disks_with_space: Some(disks) }
     }
 }

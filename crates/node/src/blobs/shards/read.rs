@@ -21,7 +21,7 @@ use crate::net::requests::{AskError, WireChunk, decode};
 
 /// Round trips count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;
-const LOCATED_LEN_MAX: usize = 64 * 1024;
+pub(super) const LOCATED_LEN_MAX: usize = 64 * 1024;
 
 impl Blobs {
     /// Reads from the shards of these that are on reachable members.

@@ -4,27 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use store::external::Shape;
 use tokio::time::Instant;
-use types::ReplicaId;
+use types::{ReplicaId, Timestamp};
 
 use super::layout::Layout;
+use super::read::LOCATED_LEN_MAX;
 use super::{Shard, format};
 use crate::blobs::Blobs;
 use crate::blobs::range::BlockHashes;
 use crate::error::WriteError;
+use crate::host::clock;
 use crate::host::lifetime::blocking;
-use crate::net::repair::ShardRequest;
-use crate::net::requests::WireChunk;
+use crate::net::repair::{DiscardOrder, Located, ShardRequest};
+use crate::net::requests::{WireChunk, decode};
 
 /// Once another member has stored its shard, an upload waits this long for the rest, plus three times what that took.
 const STRAGGLER_WAIT: Duration = Duration::from_secs(10);
-/// For this long afterwards, uploads do without a member that was too slow.
+/// For this long afterwards, uploads do without a member that was too slow or did not store its shard.
 const AVOID_FOR: Duration = Duration::from_secs(30);
+/// An order to remove the shards of an incomplete write expires after this time.
+const WITHDRAW_WITHIN_NS: u64 = 5_000_000_000;
 
-/// When each member last kept an upload waiting. Full copies need only the nearest members, so without this a member with
+/// When each member last delayed or failed an upload. Full copies need only the nearest members, so without this a member with
 /// a hung disk would delay every coded upload and no other.
 #[derive(Default)]
 pub(in crate::blobs) struct SlowMembers(Mutex<BTreeMap<ReplicaId, Instant>>);
@@ -49,40 +54,84 @@ impl SlowMembers {
 }
 
 impl Blobs {
-    /// Stores a new chunk as shards. Returns `false` if the members or disks that work cannot make it safe that way.
+    /// Stores a new chunk as shards. Returns those that were stored, which may be too few to make it safe.
     pub(in crate::blobs) async fn store_shards(
         &self,
         layout: &Layout,
         chunk: WireChunk,
         bytes: &Bytes,
         hashes: BlockHashes,
-    ) -> Result<bool, WriteError> {
+    ) -> Result<Vec<Shard>, WriteError> {
         let mut avoided = self.slow_members.current();
+        let disks = self.vault.disks_with_space();
+        if disks == 0 {
+            avoided.insert(self.replica);
+        }
         let plan = |avoided: &BTreeSet<ReplicaId>| {
             layout.plan(chunk.placement, |member| self.is_up(member) && !avoided.contains(&member))
         };
         let mut round = plan(&avoided);
         if layout.is_single_node() {
-            round.truncate(self.vault.healthy_disks());
+            round.truncate(disks);
         }
         if !layout.is_safe(&[], &round) {
-            return Ok(false);
+            return Ok(Vec::new());
         }
         let (encoded, mut stored) = (encode(bytes.clone(), Some(hashes), layout.code).await?, Vec::new());
         loop {
             let written = self.put_shards(chunk, &round, &encoded, false).await;
             stored.extend(written.stored);
             if written.failures.is_empty() {
-                return Ok(layout.is_safe(&[], &stored));
+                return Ok(stored);
             }
             tracing::debug!(failures = ?written.failures, "some members did not store their shards");
+            for member in written.failures.keys().filter(|member| **member != self.replica && self.is_up(**member)) {
+                self.slow_members.note(*member);
+            }
             avoided.extend(written.failures.into_keys());
             round = plan(&avoided);
             round.retain(|shard| !stored.contains(shard));
             if !layout.is_safe(&[], &[&stored[..], &round].concat()) {
-                return Ok(false);
+                return Ok(stored);
             }
         }
+    }
+
+    /// Removes the shards of an incomplete write, after full copies have replaced them. A fenced member keeps its shard.
+    pub(in crate::blobs) async fn withdraw_shards(&self, chunk: WireChunk, shards: &[Shard]) {
+        // Once the catalog refers to the body, repair may complete these shards and remove the copies.
+        let is_referenced = self.with_rows(|rows| catalog::query::body_referenced(rows, chunk.placement));
+        let (Ok(false), Ok(vaults)) = (is_referenced, self.vaults()) else { return };
+        let (epoch, generation) = (self.membership().epoch, vaults.row.generation);
+        let deadline = Timestamp(clock::now().wall_ns).plus_ns(WITHDRAW_WITHIN_NS);
+        let expiry = Instant::now() + Duration::from_nanos(WITHDRAW_WITHIN_NS);
+        let withdraw = |(member, shape): Shard| async move {
+            if member == self.replica {
+                // A shard that stays only takes space.
+                let _ = self.vault.remove_shards(vec![chunk.piece(shape)]).await;
+                return;
+            }
+            let order = DiscardOrder { pieces: vec![(chunk, shape.into())], epoch, generation, deadline };
+            let asked = tokio::time::timeout_at(expiry, self.ask_holder(member, ShardRequest::Discard(order), 16));
+            if !matches!(asked.await, Ok(Ok(_))) {
+                // The order may still arrive, so it must expire before the write is committed.
+                tokio::time::sleep_until(expiry).await;
+            }
+        };
+        let withdrawals: Vec<_> = shards.iter().copied().map(withdraw).collect();
+        join_all(withdrawals).await;
+    }
+
+    /// A holder of these shards that says that it lacks the space or the disks for them.
+    pub(crate) async fn full_holder(&self, layout: &Layout, chunk: WireChunk, shards: &[Shard]) -> Option<ReplicaId> {
+        let needed = if layout.is_single_node() { layout.width() as u64 } else { 1 };
+        let ask = |member: ReplicaId| async move {
+            let response = self.ask_holder(member, ShardRequest::Locate(chunk, Vec::new()), LOCATED_LEN_MAX).await;
+            (decode::<Located>(&response.ok()?).ok()?.disks_with_space? < needed).then_some(member)
+        };
+        let members: BTreeSet<ReplicaId> = shards.iter().map(|(member, _)| *member).collect();
+        let asked: Vec<_> = members.into_iter().map(ask).collect();
+        join_all(asked).await.into_iter().flatten().next()
     }
 
     /// Encodes a verified chunk again, and writes these shards of one code unless its body was erased.

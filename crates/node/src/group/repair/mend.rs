@@ -314,6 +314,13 @@ impl<'a> Mender<'a> {
                 if missing.is_empty() || !self.is_referenced(chunk) {
                     break;
                 }
+                // Full copies stay until all shards exist, so a part of the shards would only take space.
+                if !found.members.is_empty()
+                    && let Some(member) = self.group.blobs.full_holder(layout, chunk, &missing).await
+                {
+                    self.findings.lock().problem(&format_args!("member {member}: too few disks have space for shards"));
+                    break;
+                }
                 self.pace(chunk).await;
                 let Ok(written) = self.shards.write(chunk, &missing, found).await else {
                     return self.keep_suspect(chunk);
