@@ -45,7 +45,8 @@ impl Pace {
 
 /// Whether it came to its end.
 pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: Pace) -> bool {
-    advance_time(group, erasure).await;
+    let oldest = erasure.lock().unused_since;
+    advance_time(group, oldest).await;
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
     let vaults = sweep_vaults(&group.blobs.health.sweeping, erasure, |known| collect_vaults::sweep(group, known));
@@ -59,10 +60,6 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
     };
     match &swept {
         Ok(swept) => {
-            group.host.metrics.collected(swept.removed);
-            if swept.removed > 0 {
-                tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
-            }
             // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
             let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
             note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min());
@@ -88,7 +85,16 @@ async fn sweep_vaults<F: Future<Output = Result<Left, SweepError>>>(
     Ok(oldest)
 }
 
-async fn sweep_disks(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
+/// Removes the garbage on this node's disks.
+pub(super) async fn sweep_disks(group: &Arc<Group>, pace: Pace) -> Result<Swept, VaultError> {
+    let swept = sweep_prefixes(group, pace).await?;
+    if advance_time(group, swept.oldest_waiting.unwrap_or(Timestamp::ZERO)).await {
+        return sweep_prefixes(group, pace).await;
+    }
+    Ok(swept)
+}
+
+async fn sweep_prefixes(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
     let (mut swept, began) = (Swept::default(), Instant::now());
     for prefix in 0..=u8::MAX {
         sweep_prefix(group, prefix, &mut swept).await?;
@@ -97,6 +103,10 @@ async fn sweep_disks(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
             let paused = while_running(&group.host, tokio::time::sleep(pause)).await;
             paused.map_err(|error| VaultError::Reference(error.to_string()))?;
         }
+    }
+    group.host.metrics.collected(swept.removed);
+    if swept.removed > 0 {
+        tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
     }
     Ok(swept)
 }
@@ -133,17 +143,17 @@ fn note_oldest(progress: &mut Progress, began: Instant, oldest: Option<Timestamp
     }
 }
 
-/// Executed time stands still where nothing is written. Then something is, once a body has waited for long enough.
-async fn advance_time(group: &Arc<Group>, erasure: &Mutex<Progress>) {
-    let oldest = erasure.lock().unused_since;
+/// Executed time stands still while nothing is written. Writes a barrier if only that keeps the `oldest` unreferenced body,
+/// and returns whether it did.
+async fn advance_time(group: &Arc<Group>, oldest: Timestamp) -> bool {
     let due = oldest.plus_ns(COLLECT_AFTER_NS);
     if oldest == Timestamp::ZERO || group.host.cluster_clock.now() <= due || group.ledger.head().cut > due {
-        return;
+        return false;
     }
     let (principal, request, judged) = (String::new(), None, Vec::new());
     let barrier = WriteRequest { principal, request, op: Op::Barrier, wait: Wait::Included, judged };
     // Where it fails, the next sweep tries again.
-    let _ = tokio::time::timeout(BARRIER_TIMEOUT, group.writes.write(barrier)).await;
+    matches!(tokio::time::timeout(BARRIER_TIMEOUT, Box::pin(group.writes.write(barrier))).await, Ok(Ok(_)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Periodic tasks: measuring free space, expiring served snapshots, and garbage collection of the vault.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -14,6 +14,10 @@ use crate::group::handle::Group;
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// How often the vault is swept. The first sweep begins at once, because erasures need its result.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);
+/// The shortest pause between the additional sweeps of a full node.
+const FULL_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// That pause as a multiple of the last sweep's duration.
+const FULL_PAUSE_FACTOR: u32 = 10;
 
 /// Starts the housekeeping tasks; they end with the node.
 pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
@@ -21,10 +25,26 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
         group.host.space.measure();
         group.transfer.snapshots.expire();
     }));
+    tokio::spawn(sweep_while_full(Background::of(group)));
     let erasure = erasure.clone();
     tokio::spawn(every(SWEEP_EVERY, Background::of(group), async move |group| {
         collect::sweep(&group, &erasure, collect::Pace::Background).await;
     }));
+}
+
+/// Writes are refused or stored without their code meanwhile, so garbage does not wait for the regular sweep.
+async fn sweep_while_full(background: Background) -> Option<()> {
+    let mut pause = FULL_PAUSE_MIN;
+    loop {
+        tokio::time::sleep(pause).await;
+        let (group, began) = (background.begin()?, Instant::now());
+        let vault = &group.blobs.vault;
+        if group.host.has_space().is_err() || vault.disks_with_space() < vault.healthy_disks() {
+            // The regular sweep reports errors.
+            let _ = collect::sweep_disks(&group, collect::Pace::Background).await;
+        }
+        pause = (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY);
+    }
 }
 
 async fn every(period: Duration, background: Background, work: impl AsyncFn(AtWork)) {

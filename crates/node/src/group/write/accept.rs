@@ -1,6 +1,7 @@
 //! Step *accept*: checks that the node can take the write, and turns it into a command within the limits.
 
 use tokio::sync::oneshot;
+use types::attributes::BucketChange;
 use types::command::{AccessVersion, RequestToken};
 use types::groups::GroupOp;
 use types::history::Change;
@@ -54,11 +55,17 @@ fn frees_space(op: &Op) -> bool {
     match op {
         Op::DeleteObjects(_) | Op::DeleteBucket(_) | Op::AbortUpload(_) | Op::DeleteAccessKey(_) | Op::Erase(_) => true,
         Op::ChangeIdentity(_) => true,
+        // Garbage collection and erasures wait for executed time, which only a command advances.
+        Op::Barrier => true,
+        // So that bodies can move to a vault, and events are not delivered again and again.
+        Op::ConfigureStorage(_) | Op::Notify(_) => true,
         // So that a node with a larger disk can become a member, and the full one can leave.
         Op::PutNode(_) | Op::AdmitNode(_) | Op::Operate(_) => true,
         // A group with a full disk must still learn of revocations and deletions.
         Op::Group(op) => !matches!(**op, GroupOp::Add { .. } | GroupOp::PutLocation { .. }),
-        Op::ConfigureBucket(configure) => configure.change.is_about_access(),
+        Op::ConfigureBucket(configure) => {
+            configure.change.is_about_access() || matches!(configure.change, BucketChange::Lifecycle(_))
+        }
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
         Op::History(history) => matches!(
             history.change,
