@@ -45,7 +45,8 @@ END
 curl --silent --show-error --fail-early --config "$work/keys" >/dev/null
 stop_cluster
 
-serve valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file="$work/counted"
+# Without this setting, the program may restart itself outside valgrind.
+MIMALLOC_ALLOW_THP=0 serve valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file="$work/counted"
 urls=()
 for _ in $(seq "$gets"); do urls+=("$endpoint/bench/app/object"); done
 signed app-1 "${unsigned[@]}" "${urls[0]}"

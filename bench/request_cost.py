@@ -74,6 +74,7 @@ def running(command: list[str], log: Path) -> Iterator[tuple["subprocess.Popen[s
     """Starts a node or a gateway, and yields it with its S3 address."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ENTANGLE_")}
     environment |= {"ENTANGLE_ACCESS_KEY": ACCESS_KEY, "ENTANGLE_SECRET_KEY": SECRET_KEY, "TOKIO_WORKER_THREADS": "1"}
+    environment["MIMALLOC_ALLOW_THP"] = "0"  # Otherwise the program may restart itself outside valgrind.
     command = [*command, "--s3", "127.0.0.1:0", "--admin", "off"]
     with (
         log.open("w") as errors,

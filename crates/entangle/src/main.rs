@@ -11,13 +11,13 @@ mod logs;
 mod printable;
 mod progress;
 mod remote;
+mod runtime;
 mod settings;
 mod signals;
 mod when;
 
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use clap::Parser as _;
 use clap::error::ErrorKind;
 
@@ -42,9 +42,6 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return refuse_usage(&error),
     };
-    if matches!(cli.command, cli::Command::Gateway(_)) {
-        restart_without_huge_pages();
-    }
     let console = Console::detect(cli.json);
     let exit = match run(cli, console) {
         Ok(exit) => exit,
@@ -57,27 +54,9 @@ fn main() -> ExitCode {
     ExitCode::from(exit as u8)
 }
 
-/// Gateways are scaled by their memory use. With transparent huge pages every thread keeps several megabytes, and freed
-/// buffers stay resident. The allocator reads this setting before `main` runs, so the process must start again.
-fn restart_without_huge_pages() {
-    use std::os::unix::process::CommandExt as _;
-    const SETTING: &str = "MIMALLOC_ALLOW_THP";
-    let mut arguments = std::env::args_os();
-    if cfg!(target_os = "linux")
-        && std::env::var_os(SETTING).is_none()
-        && let (Ok(program), Some(name)) = (std::env::current_exe(), arguments.next())
-    {
-        // Returns only if it fails, and the gateway then runs as it is.
-        let _ = std::process::Command::new(program).arg0(name).args(arguments).env(SETTING, "0").exec();
-    }
-}
-
 fn run(cli: Cli, console: Console) -> anyhow::Result<Exit> {
     let environment = Environment::new(std::env::vars_os())?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .context("the process cannot start its threads; raise the limit on processes (ulimit -u)")?;
+    let runtime = runtime::start(&cli.command, &environment)?;
     let report = runtime.block_on(commands::run(cli.command, console, &environment))?;
     let exit = report.exit;
     console.report(report);

@@ -16,7 +16,7 @@ use s3s::Body;
 use s3wire::body::RequestBody;
 use s3wire::host::Domains;
 use s3wire::request::RequestIds;
-use serving::limits::ADMIN_CONNECTIONS_MAX;
+use serving::limits::{admin_connections, client_connections};
 use serving::{BindError, Certificates, Metrics, Port, Tls, listen};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -165,7 +165,7 @@ impl Ports {
         let s3 = Port {
             name: "s3",
             listener: self.s3,
-            connections_max: self.config.connections_max.min(self.node.memory().plan().connections),
+            connections_max: client_connections(self.config.connections_max.min(self.node.memory().plan().connections)),
             tls: self.tls,
             drain: self.config.drain_timeout,
             idle: self.config.idle_timeout,
@@ -176,7 +176,7 @@ impl Ports {
             let port = Port {
                 name: "admin",
                 listener,
-                connections_max: ADMIN_CONNECTIONS_MAX,
+                connections_max: admin_connections(),
                 tls: self.admin_tls,
                 drain: self.config.drain_timeout,
                 idle: self.config.idle_timeout,

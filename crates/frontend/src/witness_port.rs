@@ -45,7 +45,7 @@ impl WitnessPort {
         let port = Port {
             name: "witness",
             listener: self.listener,
-            connections_max: WITNESS_CONNECTIONS_MAX,
+            connections_max: serving::limits::client_connections(WITNESS_CONNECTIONS_MAX),
             tls: None,
             drain: DRAIN_TIMEOUT,
             idle: IDLE_TIMEOUT,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use node::grant::DirectVaults;
 use s3wire::request::RequestIds;
-use serving::limits::{ADMIN_CONNECTIONS_MAX, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
+use serving::limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT, admin_connections, client_connections};
 use serving::{BindError, Certificates, Metrics, Port, Tls, listen};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -83,7 +83,11 @@ impl Gateway {
             idle: IDLE_TIMEOUT,
             metrics: None,
         };
-        let s3 = Port { tls: self.tls, metrics: Some(Arc::clone(&metrics)), ..port("s3", self.s3.0, CONNECTIONS_MAX) };
+        let s3 = Port {
+            tls: self.tls,
+            metrics: Some(Arc::clone(&metrics)),
+            ..port("s3", self.s3.0, client_connections(CONNECTIONS_MAX))
+        };
         let ids = RequestIds::new(RandomState::new().hash_one(self.s3.1));
         let state = Arc::new(State {
             config: self.config,
@@ -101,7 +105,7 @@ impl Gateway {
         let admin = async {
             if let Some((listener, _)) = self.admin {
                 let service = admin::Admin(Arc::clone(&state));
-                let port = Port { tls: self.admin_tls, ..port("admin", listener, ADMIN_CONNECTIONS_MAX) };
+                let port = Port { tls: self.admin_tls, ..port("admin", listener, admin_connections()) };
                 port.serve(service, admin_stopped).await;
             }
         };

@@ -23,3 +23,21 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 pub const LINGER: Duration = Duration::from_millis(250);
 /// Time after which changed TLS files are noticed.
 pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+
+/// As many of `planned` client connections as the limit on open files allows. Logs a warning if that is fewer.
+#[must_use]
+pub fn client_connections(planned: usize) -> usize {
+    let allowed = files::Descriptors::of_process().clients;
+    if allowed < planned {
+        tracing::warn!(
+            "the limit on open files allows {allowed} client connections, not {planned}; raise `ulimit -Hn`"
+        );
+    }
+    allowed.min(planned)
+}
+
+/// [`ADMIN_CONNECTIONS_MAX`], or fewer under a low limit on open files.
+#[must_use]
+pub fn admin_connections() -> usize {
+    ADMIN_CONNECTIONS_MAX.min(files::Descriptors::of_process().admin)
+}

@@ -26,7 +26,6 @@ pub(super) async fn run(args: &BenchArgs, console: Console, environment: &Enviro
     if let Some(BenchCommand::Race(args)) = &args.command {
         return super::race::run(args, console, environment).await;
     }
-    super::serve::raise_open_files();
     let options = options(args, environment).await?;
     let mut progress = Progress::new(&console);
     let measuring = tokio::task::spawn_blocking(move || {

@@ -10,7 +10,7 @@ use server::cluster::Role;
 use server::gateways::{GroupPools, MemberPool};
 
 use super::join::read_token;
-use super::serve::{endpoint, raise_open_files};
+use super::serve::endpoint;
 use crate::cli::GatewayArgs;
 use crate::console::{Console, Report};
 use crate::exit::Failure;
@@ -30,7 +30,6 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         return Err(Failure::usage(format!("{} is not a gateway token; {NEW_TOKEN}", given.origin)).into());
     }
     logs::start(&settings.log_filter, settings.log_format)?;
-    raise_open_files();
     let mut shutdown = Shutdown::listen()?;
     let config = GatewayConfig {
         s3: settings.s3,

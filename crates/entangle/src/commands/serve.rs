@@ -19,7 +19,6 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     let mut settings = Settings::load(args.layer(), environment, file.as_deref())?;
     let given = root_key::from_environment(environment)?;
     logs::start(&settings.log_filter, settings.log_format)?;
-    raise_open_files();
     warn_of_measurements(&settings);
     #[cfg(feature = "faults")]
     faults(environment)?;
@@ -80,17 +79,6 @@ async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
         settings.region = region;
     }
     Ok(requests_membership)
-}
-
-/// Each connection and each open segment takes a file descriptor; the usual soft limit of 1,024 is soon reached.
-pub(super) fn raise_open_files() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
-    {
-        tracing::warn!("the limit on open files stays at {:?}: {error}", limit.current);
-    }
 }
 
 fn warn_of_measurements(settings: &Settings) {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use node::memory::{BUDGET_LEN_MIN, MemoryPlan};
 
-use super::{Layers, parse};
+use super::{Environment, Layer, Layers, file, parse};
 use crate::exit::Failure;
 
 /// The budget where the machine's memory is unknown, and the largest default without a cgroup limit.
@@ -17,6 +17,13 @@ pub(crate) struct Memory {
     pub(crate) budget_len: u64,
     pub(crate) state_len: u64,
     pub(crate) objects_len: u64,
+}
+
+/// Only the budget, in bytes. `None` if the settings are invalid, which the command reports when it loads them.
+pub(crate) fn memory_budget(flags: Layer, environment: &Environment, path: Option<&Path>) -> Option<u64> {
+    let file = path.map(file::read).transpose().ok()?.unwrap_or_default();
+    let layers = Layers { flags, environment, file, path: path.unwrap_or(Path::new("")) };
+    Some(load(&layers).ok()?.budget_len)
 }
 
 pub(super) fn load(layers: &Layers<'_>) -> Result<Memory, Failure> {
@@ -71,16 +78,17 @@ fn cgroup_limit(root: &Path) -> Option<u64> {
     let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+        let (mount, names): (&str, &[&str]) = match controllers {
+            // Above `memory.high`, the kernel throttles the process.
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
-        let read =
-            |group: &Path| read_to_string(root.join(mount).join(group).join(file)).ok()?.trim().parse::<u64>().ok();
-        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
+        let groups = Path::new(group.trim_start_matches('/')).ancestors();
+        let paths = groups.flat_map(|group| names.iter().map(move |name| root.join(mount).join(group).join(name)));
+        paths.filter_map(|path| read_to_string(path).ok()?.trim().parse::<u64>().ok()).min()
     });
     limits.min()
 }
@@ -104,6 +112,7 @@ mod tests {
         assert_eq!(budget_after("sys/fs/cgroup/pods/one/memory.max", "max\n"), 2048);
         assert_eq!(budget_after("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"), 2048);
         assert_eq!(budget_after("sys/fs/cgroup/pods/memory.max", "1048576000\n"), 800);
+        assert_eq!(budget_after("sys/fs/cgroup/pods/one/memory.high", "524288000\n"), 400);
         assert_eq!(budget_after("sys/fs/cgroup/memory/old/memory.limit_in_bytes", "1000000\n"), 256);
         assert!(MemoryPlan::new(BUDGET_LEN_MIN, 2 * MemoryPlan::cache_len(BUDGET_LEN_MIN)).fits);
     }

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(crate) use environment::Environment;
+pub(crate) use memory::memory_budget;
 pub(crate) use parse::{address, nearest, reached, region, size_of};
 
 use node::WitnessConfig;

@@ -28,6 +28,8 @@ const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
 const MOVED_LEN_MAX: u64 = 64 * 1024 * 1024;
 /// The tables whose deleted rows [`FjallState::reclaim`] removes. The others are small and rewritten all the time.
 const RECLAIMED: [Table; 2] = [Table::Bodies, Table::Catalog];
+/// Table and value files that are kept open.
+const OPEN_FILES_MAX: usize = 900;
 /// With less free space than this, an unexplained write failure is attributed to the full disk.
 const FULL_LEN: u64 = 1024 * 1024;
 
@@ -99,6 +101,7 @@ impl FjallState {
             .cache_size(options.cache_len)
             .max_journaling_size(options.journal_len_max)
             .worker_threads(options.workers)
+            .max_cached_files(Some(OPEN_FILES_MAX.min(files::Descriptors::of_process().state)))
             .manual_journal_persist(true)
             .open()
             .map_err(fail)?;

@@ -140,7 +140,7 @@ impl Listener {
         } else {
             alike.clone().count() < MESH_HANDSHAKES_MAX
                 && alike.filter(|other| other.ip == client.ip).count() < PENDING_PER_ADDRESS_MAX
-                && self.tunnels.count() < TUNNELS_MAX
+                && self.tunnels.count() < TUNNELS_MAX.min(files::Descriptors::of_process().tunnels)
         };
         if !fits {
             state.rejected += 1;
