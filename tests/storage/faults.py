@@ -4,11 +4,13 @@ power_cut   200 times: kill -9, lose random unsynced pages of the state, restart
 memory      1,000 clients upload, download and stall at --memory 512MiB; the resident size stays under 600 MiB.
 space       The space of deleted small objects returns within five minutes without further writes.
 full_disk   A disk that small objects filled takes writes again after they are deleted. Run it under `unshare -rm`.
+inodes      A disk and then the data directory run out of inodes, and get more. Run it under `unshare -rm`.
 volumes     Volumes as Kubernetes mounts them, for a user other than root. Run it as root.
 """
 
 import asyncio
 import collections
+import json
 import os
 import random
 import resource
@@ -164,6 +166,37 @@ def full_disk(binary, root):
         subprocess.run(["umount", root], check=True)
 
 
+def inodes(binary, root):
+    data, disk, body = root / "data", root / "disk", os.urandom(2 * SMALL)
+
+    def mount(path, options):
+        path.mkdir(exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", path], check=True)
+
+    def state(node):
+        return json.loads(node.send("GET", "/_entangle/v1/disks")[1])["disks"][0]["state"]
+
+    mount(data, "size=900m,mode=700,nr_inodes=1000")
+    mount(disk, "size=900m,nr_inodes=270")
+    try:
+        with Node(binary, data, "--disk", disk) as node:
+            assert node.send("PUT", "/box")[0] == 200
+            assert {node.send("PUT", f"/box/{number}", body)[0] for number in range(20)} == {200, 503}
+            assert state(node) == "full"
+            mount(disk, "remount,nr_inodes=1000")
+            wait_until(lambda: state(node) == "online", 120, "the disk stays full")
+            for number in range(os.statvfs(data).f_favail - 100):
+                (data / f"other-{number}").touch()
+            wait_until(lambda: b"disk is full" in node.send("PUT", "/box/small", b"1")[1], 60, "no inodes are reserved")
+            assert node.send("GET", "/box/0") == (200, body) and node.send("DELETE", "/box/0")[0] == 204
+            mount(data, "remount,nr_inodes=2000")
+            wait_until(lambda: node.send("PUT", "/box/small", b"1")[0] == 200, 60, "the data directory stays full")
+            assert node.send("PUT", "/box/0", body)[0] == 200
+            return "writes were refused without inodes, and resumed"
+    finally:
+        subprocess.run(["umount", data, disk], check=True)
+
+
 def volumes(binary, root):
     group = 2000
     user = {"user": 1000, "group": 1000, "extra_groups": [group]}
@@ -187,7 +220,7 @@ def volumes(binary, root):
 
 
 if __name__ == "__main__":
-    cases = {case.__name__: case for case in [power_cut, memory, space, full_disk, volumes]}
+    cases = {case.__name__: case for case in [power_cut, memory, space, full_disk, inodes, volumes]}
     for name in sys.argv[2:]:
         with tempfile.TemporaryDirectory() as directory:
             print(f"{name}: {cases[name](os.path.abspath(sys.argv[1]), Path(directory))}", flush=True)

@@ -27,6 +27,7 @@ mod identity;
 mod import;
 mod inputs;
 mod keys;
+mod limits;
 mod links;
 mod refusals;
 mod replace;

@@ -1,6 +1,7 @@
 //! Wall clocks that step while nodes run, and the view of every member's health.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
+mod collection;
 mod snapshots;
 
 use std::fs::File;
