@@ -389,7 +389,7 @@ fn lock(root: &Path) -> Result<File, StartError> {
 
 fn locked(file: File, path: &Path) -> Result<File, StartError> {
     store::disk::try_lock(file, path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::WouldBlock => StartError::InUse { path: path.to_owned() },
+        ErrorKind::WouldBlock => StartError::InUse { path: path.to_owned() },
         _ => io(path, error),
     })
 }
