@@ -26,6 +26,8 @@ pub struct Target {
     pub delivered: u64,
     /// The age of the oldest event that it has not confirmed; 0 if none waits.
     pub lag_ms: u64,
+    /// If false, `lag_ms` is only the last recorded lag, and `trouble` says why. Since 0.4.0.
+    pub lag_known: Option<bool>,
     /// Why delivery fails.
     pub trouble: Option<String>,
 }

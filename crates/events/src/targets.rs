@@ -51,7 +51,7 @@ pub enum TargetError {
 
 /// The targets, as far as this node knows.
 pub fn list(node: &Node) -> Result<Vec<TargetStatus>, ReadError> {
-    let now_ms = node.now().unix_ms();
+    let (now_ms, stale) = (node.now().unix_ms(), node.stale_progress_reason());
     let status = |(row, progress): (TargetRow, Progress)| TargetStatus {
         arn: format!("arn:aws:sqs:::{}", row.target.name),
         name: row.target.name,
@@ -59,7 +59,8 @@ pub fn list(node: &Node) -> Result<Vec<TargetStatus>, ReadError> {
         buckets: row.target.buckets,
         delivered: progress.delivered,
         lag_ms: progress.waiting_since.map_or(0, |since| now_ms.saturating_sub(since.unix_ms())),
-        trouble: progress.trouble,
+        lag_known: Some(stale.is_none()),
+        trouble: stale.map(str::to_owned).or(progress.trouble),
     };
     Ok(node.targets()?.into_iter().map(status).collect())
 }

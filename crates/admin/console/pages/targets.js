@@ -57,7 +57,7 @@ function row(target, session) {
     [h("strong", "", name(arn)), notes.map((note) => note && h("div", "muted small", name(note)))],
     trouble ? badge("bad", "Failing") : badge("good", "OK"),
     count(target.delivered),
-    target.lag_ms < 2000 ? "None" : duration(target.lag_ms / 1000),
+    target.lag_known === false ? "Unknown" : target.lag_ms < 2000 ? "None" : duration(target.lag_ms / 1000),
     session.admin && [
       button("Test", test, { style: "quiet", about }),
       trouble && action("Skip", { skip: named }, "All events that wait for this target are dropped."),

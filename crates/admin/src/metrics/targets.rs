@@ -18,7 +18,9 @@ pub(super) fn encode(node: &Node, encoder: &mut DescriptorEncoder<'_>) -> fmt::R
     let help = "Age of the oldest event that a target has not confirmed";
     let mut family = encoder.encode_descriptor("notification_lag_seconds", help, None, Gauge)?;
     for target in &targets {
-        family.encode_family(&[("target", &*target.name)])?.encode_gauge(&(target.lag_ms as f64 / 1000.0))?;
+        // Unlike NaN or a missing sample, infinity triggers every alert that compares the lag with a threshold.
+        let lag = if target.lag_known == Some(false) { f64::INFINITY } else { target.lag_ms as f64 / 1000.0 };
+        family.encode_family(&[("target", &*target.name)])?.encode_gauge(&lag)?;
     }
     let mut family =
         encoder.encode_descriptor("notification_events", "Events that a target confirmed", None, Counter)?;

@@ -56,9 +56,15 @@ fn add(target: &mut Target, group: &str, report: &S3Result<Targets>) {
         Ok(report) => report.targets.iter().find(|part| part.name == target.name).and_then(|part| {
             target.delivered = target.delivered.saturating_add(part.delivered);
             target.lag_ms = target.lag_ms.max(part.lag_ms);
+            if part.lag_known == Some(false) {
+                target.lag_known = Some(false);
+            }
             part.trouble.clone()
         }),
-        Err(error) => Some(trouble(error)),
+        Err(error) => {
+            target.lag_known = Some(false);
+            Some(trouble(error))
+        }
     };
     if target.trouble.is_none() {
         target.trouble = failure.map(|failure| format!("in the group {group}: {failure}"));

@@ -71,7 +71,10 @@ pub(super) fn describe(targets: &[Target], style: Style) -> String {
             ));
         }
         let buckets = if target.buckets.is_empty() { "all".to_owned() } else { escaped(&target.buckets.join(",")) };
-        let lag = format!("{} s", count(target.lag_ms / 1000));
+        let lag = match target.lag_known {
+            Some(false) => "unknown".to_owned(),
+            _ => format!("{} s", count(target.lag_ms / 1000)),
+        };
         rows.push([escaped(&target.arn), escaped(&target.address), buckets, count(target.delivered), lag]);
     }
     format!("\n{}{notes}", table(style, Align::Right, ["target", "address", "buckets", "delivered", "lag"], rows))

@@ -7,6 +7,7 @@ use types::{Op, Outcome, Timestamp};
 
 use super::Node;
 use crate::error::WriteError;
+use crate::group::duty::Fitness;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
 
 impl Node {
@@ -36,10 +37,24 @@ impl Node {
         self.group().watchers.watch_for_target(from).await
     }
 
-    /// Whether this node is ready and is the first member that is not suspected. Two members may both believe so for a while.
+    /// Whether this node is ready and on duty. Two members may both believe so for a while.
     #[must_use]
     pub fn is_sender_of_events(&self) -> bool {
-        self.group().members.is_first_alive() && self.ready().is_ok()
+        self.group().duty.is_mine() && self.ready().is_ok()
+    }
+
+    /// Why the progress in [`Node::targets`] may be out of date, so that events may wait without a recorded lag.
+    #[must_use]
+    pub fn stale_progress_reason(&self) -> Option<&'static str> {
+        let group = self.group();
+        if group.readiness.check().is_err() {
+            return Some("this node is not up to date with its cluster");
+        }
+        match group.duty.holder().map(|holder| group.duty.fitness_of(holder)) {
+            Some(Fitness::Ready) => None,
+            Some(Fitness::DiskFull) => Some("the member that sends events has no free space to record its progress"),
+            _ => Some("no member is ready to send events"),
+        }
     }
 
     /// The cluster time.

@@ -125,6 +125,7 @@ pub(super) async fn serve(
         Request::Recall => encode(&group.autopilot.lessons(peer)),
         Request::AskPilot(question) => encode(&super::autopilot::answer(group, question).await),
         Request::Activity => encode(&super::activity::report(group).to_string()),
+        Request::Fitness => encode(&crate::jobs::duty::own_fitness(group)),
         Request::Erased => encode(&*erasure.lock()),
         Request::Store => {
             group.inbox.tell(Event::Store);

@@ -1,5 +1,5 @@
 //! This member's part of the autopilot: its request counters, the plan that it follows, and the pilot while this member
-//! is the first that is not suspected. `jobs/autopilot.rs` runs the rounds.
+//! is on duty. `jobs/autopilot.rs` runs the rounds.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,6 +14,7 @@ use types::command::{AutopilotMode, PutZone};
 use types::{Op, ReplicaId};
 
 use crate::config::NodeConfig;
+use crate::group::duty::Duty;
 use crate::group::inbox::{Event, Inbox};
 use crate::group::members::Members;
 use crate::host::clock;
@@ -34,6 +35,7 @@ pub(crate) struct Autopilot {
     mode: Mutex<AutopilotMode>,
     may_hold: AtomicBool,
     members: Arc<Members>,
+    duty: Arc<Duty>,
     links: Arc<Links>,
     inbox: Arc<Inbox>,
     leases: Arc<Leases>,
@@ -91,6 +93,7 @@ impl Autopilot {
     pub(crate) fn new(
         config: &NodeConfig,
         members: Arc<Members>,
+        duty: Arc<Duty>,
         links: Arc<Links>,
         inbox: Arc<Inbox>,
         leases: Arc<Leases>,
@@ -109,6 +112,7 @@ impl Autopilot {
             mode: Mutex::default(),
             may_hold: AtomicBool::new(config.hold_leases),
             members,
+            duty,
             links,
             inbox,
             leases,
@@ -122,7 +126,7 @@ impl Autopilot {
     /// The member that decides, if there is anything to decide.
     pub(crate) fn pilot_id(&self) -> Option<ReplicaId> {
         let is_on = self.mode() != AutopilotMode::Off && self.members.current().members.len() > 1;
-        self.members.first_alive().filter(|_| is_on)
+        self.duty.holder().filter(|_| is_on)
     }
 
     /// Takes the mode and the zones from the state, and returns the zones that the driver is to follow.

@@ -17,6 +17,7 @@ use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason, WriteError};
 use crate::group::autopilot::Autopilot;
 use crate::group::cluster::Cluster;
+use crate::group::duty::Duty;
 use crate::group::identity::Identity;
 use crate::group::inbox::{Event, Inbox};
 use crate::group::ledger::Ledger;
@@ -63,6 +64,7 @@ pub(crate) struct Group {
     pub(crate) state: Arc<StateStore>,
     pub(crate) readiness: Arc<PublishedReadiness>,
     pub(crate) members: Arc<Members>,
+    pub(crate) duty: Arc<Duty>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) transfer: Transfer,
     pub(crate) inbox: Arc<Inbox>,
@@ -105,7 +107,9 @@ impl Group {
         let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe(), (replica, catalog)));
         let transfer = Transfer::new(&host, &state, &log, &links);
         let ledger = Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log)?);
-        let autopilot = Autopilot::new(&host.config, members.clone(), links.clone(), inbox.clone(), leased.clone());
+        let duty = Arc::new(Duty::new(replica, members.clone(), readiness.clone()));
+        let autopilot =
+            Autopilot::new(&host.config, members.clone(), duty.clone(), links.clone(), inbox.clone(), leased.clone());
         let observer = autopilot.observer.clone();
         let reads = Reads::new(
             host.clone(),
@@ -142,6 +146,7 @@ impl Group {
             state,
             readiness,
             members,
+            duty,
             ledger,
             transfer,
             inbox,

@@ -55,17 +55,6 @@ impl Members {
         }
     }
 
-    /// Whether this replica is the first member that is not suspected. That member runs the jobs of which the group needs only one.
-    pub(crate) fn is_first_alive(&self) -> bool {
-        self.first_alive() == Some(self.identity.replica)
-    }
-
-    /// The first member that is not suspected.
-    pub(crate) fn first_alive(&self) -> Option<ReplicaId> {
-        let (own, suspects, membership) = (self.identity.replica, self.suspects.load(), self.current());
-        membership.members.iter().copied().find(|member| *member == own || !suspects.contains(member))
-    }
-
     /// The nodes in the directory. Founders may be missing.
     pub(crate) fn nodes(&self) -> Result<Vec<NodeRow>, ReadError> {
         self.state.read(|rows| query::nodes(rows))

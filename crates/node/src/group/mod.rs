@@ -15,6 +15,7 @@
 //! | `inbox` | the messages to the engine's loop |
 //! | `transfer` | serving and fetching snapshots |
 //! | `ledger` | signed heads, proofs, receipts, handovers and witnesses |
+//! | `duty` | which member runs the group's jobs |
 //! | `members` | the current epoch, suspects and the node directory |
 //! | `readiness` | whether the replica serves requests |
 //! | `state` | the stored state with its overlay |
@@ -22,6 +23,7 @@
 
 pub(crate) mod autopilot;
 pub(crate) mod cluster;
+pub(crate) mod duty;
 pub(crate) mod handle;
 pub(crate) mod identity;
 pub(crate) mod inbox;

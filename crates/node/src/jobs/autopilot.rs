@@ -89,7 +89,8 @@ async fn run(background: Background) {
     }
 }
 
-/// The members take this one for the pilot while it catches up, and would drop their plan if they heard nothing from it.
+/// Before cluster version 7, or if none is fitter, the members take this one for the pilot while it catches up. They would drop
+/// their plan if they heard nothing from it.
 async fn keep_plan_alive(group: &Group) {
     let (membership, poll) = (group.members.current(), Request::Observe(None));
     let others = membership.members.iter().copied().filter(|member| *member != group.identity.replica);

@@ -61,7 +61,7 @@ pub(super) async fn run(background: Background) -> Option<()> {
     }
 }
 
-/// Makes the next sweep of the first live member list everything: earlier bodies of an erased object are not known by name.
+/// Makes the next sweep of the member on duty list everything: earlier bodies of an erased object are not known by name.
 pub(super) async fn note_erasure(group: &Group) {
     let _turn = group.blobs.health.sweeping.lock().await;
     group.blobs.health.garbage.lock().is_listed = false;
@@ -73,7 +73,10 @@ pub(super) async fn sweep(group: &Group, inherited: Vec<String>) -> Result<Left,
     let health = &group.blobs.health;
     let vaults = group.blobs.vaults()?;
     let is_listed = health.garbage.lock().is_listed;
-    let lists_all = !is_listed && group.members.is_first_alive() && group.state.read(|rows| has_erasures(rows))?;
+    // The first member lists even off duty. Otherwise each member could sweep while another is on duty, and an erasure would
+    // become final without any listing.
+    let is_first = group.members.current().members.first() == Some(&group.identity.replica);
+    let lists_all = !is_listed && (is_first || group.duty.is_mine()) && group.state.read(|rows| has_erasures(rows))?;
     if let Some(failure) = vaults.own().find_map(|vault| vault.outage()).filter(|_| lists_all) {
         return Err(failure.into());
     }
@@ -111,7 +114,7 @@ pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Res
 
 async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<(), SweepError> {
     let (garbage, watermark) = (&group.blobs.health.garbage, group.ledger.head().cut);
-    let removed = group.members.is_first_alive().then(|| group.state.overlay.references().take_removed());
+    let removed = group.duty.is_mine().then(|| group.state.overlay.references().take_removed());
     if vaults.own().next().is_none() {
         let mut garbage = garbage.lock();
         garbage.candidates.clear();

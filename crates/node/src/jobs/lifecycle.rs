@@ -1,6 +1,6 @@
 //! Applies the lifecycle rules of buckets: finds expired versions and uploads, and proposes their removal.
 //!
-//! The first member that is not suspected runs this job. It is safe if two members run it or a clock is wrong,
+//! The member on duty runs this job. It is safe if two members run it or a clock is wrong,
 //! because the catalog evaluates the rules again when it executes each removal (`catalog::lifecycle`). For the same
 //! reason the job's findings may be stale and its state may be lost.
 //!
@@ -91,7 +91,7 @@ enum Stop {
 impl Sweep {
     /// Does a bounded piece of work. Whether the round goes on.
     async fn pass(&mut self, group: &Arc<Group>) -> bool {
-        if !group.members.is_first_alive() || group.readiness.check().is_err() {
+        if !group.duty.is_mine() {
             *self = Self::default();
             return false;
         }

@@ -5,6 +5,7 @@ pub(crate) mod background;
 mod collect;
 mod collect_vaults;
 mod disks;
+pub(crate) mod duty;
 pub(crate) mod erase;
 pub(crate) mod exchange;
 mod handovers;
@@ -32,6 +33,7 @@ use erase::Progress;
 /// Starts all jobs of a group; they end with the node. Returns this member's erasure progress, which the jobs keep current.
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
+    tokio::spawn(duty::run(Background::of(group)));
     housekeeping::spawn(group, &erasure);
     disks::spawn(group);
     repair::spawn(group);

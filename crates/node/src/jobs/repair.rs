@@ -1,4 +1,4 @@
-//! Background repair. Every member watches its peers; the first live member runs the passes, and so does a member
+//! Background repair. Every member watches its peers; the member on duty runs the passes, and so does a member
 //! whose own disks have changed.
 
 use std::sync::Arc;
@@ -120,7 +120,7 @@ async fn run_passes(background: Background) -> Option<()> {
             known_disks = if is_done { disks } else { known_disks };
             continue;
         }
-        if !group.members.is_first_alive() || group.readiness.check().is_err() {
+        if !group.duty.is_mine() {
             (known, followed_at) = (None, Instant::now());
             continue;
         }

@@ -1,5 +1,5 @@
 //! The background scrub reads every copy once per period. The period has 256 slots, one for each first byte of a
-//! placement ID. Each member reads its own disk, and the first live member has each external vault read by the member
+//! placement ID. Each member reads its own disk, and the member on duty has each external vault read by the member
 //! nearest to it.
 
 use std::sync::Arc;
@@ -131,7 +131,7 @@ async fn scrub(group: &Group, prefix: u8) -> bool {
         tracing::warn!(%error, "the scrub cannot list the shards");
         return false;
     }
-    if !group.members.is_first_alive() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
+    if !group.duty.is_mine() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
         return true;
     }
     repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.is_ok()

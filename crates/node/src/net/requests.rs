@@ -74,6 +74,9 @@ pub(crate) enum Request {
     /// The peer's readiness and recent traffic. The response is JSON, as text. From cluster version 5 on.
     #[n(70)]
     Activity,
+    /// Whether the peer can run the group's jobs (`Fitness`). From cluster version 7 on.
+    #[n(71)]
+    Fitness,
     /// How far the peer is with what was erased (`Progress`).
     #[n(12)]
     Erased,

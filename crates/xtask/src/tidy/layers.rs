@@ -28,6 +28,7 @@ const LAYERS: [&str; 29] = [
     "group::inbox",
     "group::transfer",
     "group::ledger",
+    "group::duty",
     "group::members",
     "group::readiness",
     "group::state",

@@ -1,6 +1,6 @@
 //! Searches the ledger for the entries of objects that are being erased, and proposes that they be forgotten.
 //!
-//! The first member that is not suspected runs this job. Correctness does not depend on that: the log is identical at
+//! The member on duty runs this job. Correctness does not depend on that: the log is identical at
 //! all members, and a duplicate proposal is refused. If the member stops half-way, the next one finishes.
 
 use std::collections::HashMap;
@@ -46,7 +46,7 @@ async fn run(background: Background) {
 }
 
 async fn pass(group: &Arc<Group>) -> Result<(), EraseError> {
-    if !group.members.is_first_alive() || group.readiness.check().is_err() {
+    if !group.duty.is_mine() {
         return Ok(());
     }
     // All that stands below an erasure is in the log up to this head.

@@ -19,7 +19,7 @@ pub(super) async fn run(group: &Group) {
     let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if !group.members.is_first_alive() || group.readiness.check().is_err() {
+        if !group.duty.is_mine() {
             continue;
         }
         let Some(root) = group.cluster.map().group(GroupId::ROOT).cloned() else { continue };

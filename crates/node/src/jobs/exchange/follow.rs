@@ -1,6 +1,6 @@
 //! Outside the root: every node polls the root, for the map and to learn whether its copy of the root's rows is current.
 //!
-//! One member *drives*: the root records its reports and sends it deliveries, which it proposes. That is the first live member, and
+//! One member *drives*: the root records its reports and sends it deliveries, which it proposes. That is the member on duty, and
 //! also any member that finds its group behind for a while, since the first may be cut off from the root. Two drivers do no
 //! harm: a delivery applies only to the position that it was made for.
 
@@ -178,7 +178,7 @@ impl Follower<'_> {
     }
 
     fn is_first(&self) -> bool {
-        self.group.readiness.check().is_ok() && self.group.members.is_first_alive()
+        self.group.duty.is_mine()
     }
 
     /// Returns when a held poll should be replaced: this node has become the first member, or has something else to report.

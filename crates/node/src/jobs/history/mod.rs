@@ -1,6 +1,6 @@
 //! Background work on the history of buckets: schedules and horizons, settling after a rollback or a detach, and pruning.
 //!
-//! The first member that is not suspected runs these jobs. It is safe if two members run them, because the catalog checks each
+//! The member on duty runs these jobs. It is safe if two members run them, because the catalog checks each
 //! command again when it executes it. A member that takes over starts from the beginning.
 
 mod prune;
@@ -42,9 +42,7 @@ trait Job: Default + Send + 'static {
 async fn run<J: Job>(background: Background, mut job: J) {
     while let Some(group) = background.begin() {
         let mut pause = J::IDLE.min(group.host.config.lifecycle_every);
-        if !group.members.is_first_alive() {
-            job = J::default();
-        } else if group.readiness.check().is_ok() {
+        if group.duty.is_mine() {
             match job.step(&group).await {
                 Ok(true) => pause = Duration::ZERO,
                 Ok(false) => {}
@@ -55,6 +53,8 @@ async fn run<J: Job>(background: Background, mut job: J) {
                     }
                 }
             }
+        } else {
+            job = J::default();
         }
         drop(group);
         tokio::time::sleep(pause).await;

@@ -1,0 +1,75 @@
+//! Chooses the member *on duty*, which runs the jobs that a group needs only once (`docs/jobs.md`).
+//!
+//! Each member chooses by itself, so two may be on duty for a moment. Every job must be safe then. `jobs/duty.rs` collects the
+//! members' fitness.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use minicbor::{Decode, Encode};
+use types::ReplicaId;
+
+use crate::group::members::Members;
+use crate::group::readiness::PublishedReadiness;
+
+/// The first cluster version whose members report their fitness.
+pub(crate) const LOGIC_WITH_FITNESS: u32 = 7;
+
+/// How much of the jobs' work a member can do, best first. If no member is ready, the best one still deletes expired objects
+/// or polls the root, which may be what makes the members ready again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum Fitness {
+    #[n(0)]
+    Ready,
+    /// It accepts only writes that free space.
+    #[n(1)]
+    DiskFull,
+    /// It refuses clients, because it is being removed or lacks contact with the root.
+    #[n(2)]
+    NotServing,
+    /// It has no quorum, is catching up, has a wrong clock, or does not respond.
+    #[n(3)]
+    CannotWrite,
+}
+
+/// This node's view of which member is on duty.
+pub(crate) struct Duty {
+    own: ReplicaId,
+    members: Arc<Members>,
+    readiness: Arc<PublishedReadiness>,
+    /// A member that was not asked yet is absent. It keeps its turn until it is asked, so that a restart moves no job.
+    reported: ArcSwap<BTreeMap<ReplicaId, Fitness>>,
+}
+
+impl Duty {
+    pub(crate) fn new(own: ReplicaId, members: Arc<Members>, readiness: Arc<PublishedReadiness>) -> Self {
+        Self { own, members, readiness, reported: ArcSwap::default() }
+    }
+
+    /// Whether this member is to run the group's jobs now.
+    pub(crate) fn is_mine(&self) -> bool {
+        self.holder() == Some(self.own) && self.readiness.check().is_ok()
+    }
+
+    /// The fittest member that is not suspected; among equals, the one with the lowest number.
+    pub(crate) fn holder(&self) -> Option<ReplicaId> {
+        let membership = self.members.current();
+        let is_up = |member: &ReplicaId| *member == self.own || !self.members.is_suspected(*member);
+        // Older builds always choose the first member, so no other member would take its jobs.
+        let rank = |member: &ReplicaId| (membership.logic >= LOGIC_WITH_FITNESS).then(|| self.fitness_of(*member));
+        membership.members.iter().copied().filter(is_up).min_by_key(rank)
+    }
+
+    pub(crate) fn fitness_of(&self, member: ReplicaId) -> Fitness {
+        if member == self.own && self.readiness.check().is_err() {
+            return Fitness::CannotWrite;
+        }
+        self.reported.load().get(&member).copied().unwrap_or(Fitness::Ready)
+    }
+
+    pub(crate) fn publish(&self, reported: BTreeMap<ReplicaId, Fitness>) {
+        self.reported.store(Arc::new(reported));
+    }
+}

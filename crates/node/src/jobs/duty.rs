@@ -1,0 +1,71 @@
+//! Collects the fitness of the members, from which `group::duty` chooses the one that runs the jobs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use types::ReplicaId;
+
+use super::background::Background;
+use crate::group::duty::{Fitness, LOGIC_WITH_FITNESS};
+use crate::group::handle::Group;
+use crate::net::requests::{Request, ask_peer};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// While a member is not ready, so that its stand-in stops soon after it has recovered.
+const UNREADY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A member that takes longer to respond loses its turn.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_LEN_MAX: usize = 64;
+
+/// Serves [`Request::Fitness`].
+pub(crate) fn own_fitness(group: &Group) -> Fitness {
+    if group.readiness.check().is_err() || group.host.cluster_clock.check().is_err() {
+        Fitness::CannotWrite
+    } else if group.ready().is_err() {
+        Fitness::NotServing
+    } else if group.host.has_space().is_err() {
+        Fitness::DiskFull
+    } else {
+        Fitness::Ready
+    }
+}
+
+pub(super) async fn run(background: Background) -> Option<()> {
+    loop {
+        let group = background.begin()?;
+        let reported = group.host.lifetime.unless_stopped(collect(&group)).await.ok()?;
+        let are_ready = reported.values().all(|fitness| *fitness == Fitness::Ready);
+        group.duty.publish(reported);
+        drop(group);
+        tokio::time::sleep(if are_ready { POLL_INTERVAL } else { UNREADY_POLL_INTERVAL }).await;
+    }
+}
+
+/// Asks the members in order, up to the first that is ready. In a healthy group that is one request.
+async fn collect(group: &Group) -> BTreeMap<ReplicaId, Fitness> {
+    let (membership, mut reported) = (group.members.current(), BTreeMap::new());
+    for &member in &membership.members {
+        let Some(fitness) = ask(group, member, membership.logic).await else { continue };
+        reported.insert(member, fitness);
+        if fitness == Fitness::Ready {
+            break;
+        }
+    }
+    reported
+}
+
+async fn ask(group: &Group, member: ReplicaId, cluster_version: u32) -> Option<Fitness> {
+    if member == group.identity.replica {
+        return Some(own_fitness(group));
+    }
+    if cluster_version < LOGIC_WITH_FITNESS || group.members.is_suspected(member) {
+        return None;
+    }
+    let Some(link) = group.links.link_to(member) else { return Some(Fitness::CannotWrite) };
+    tokio::select! {
+        asked = ask_peer::<Fitness>(link.as_ref(), &Request::Fitness, RESPONSE_LEN_MAX, RESPONSE_TIMEOUT) => {
+            Some(asked.unwrap_or(Fitness::CannotWrite))
+        }
+        () = group.links.lost(member) => None,
+    }
+}
