@@ -15,7 +15,7 @@ mod tokens;
 
 pub use console::{Console, Relay, S3Port};
 pub use metrics::node_metrics;
-pub use native::{NativeRoutes, rewrite_object_request};
+pub use native::{DetachedChanges, NativeRoutes, rewrite_object_request};
 pub use port::AdminService;
 pub use status::LinksReport;
 pub use tokens::TokenIssuer;

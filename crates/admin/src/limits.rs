@@ -28,5 +28,7 @@ pub const IDENTITY_REQUEST_LEN_MAX: usize = 256 * 1024;
 pub const DIFF_PAGE_KEYS_MAX: usize = 1000;
 /// Time that a route waits for another group's part of its response.
 pub const GROUP_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Changes of several steps that a node runs at once; further requests wait.
+pub const DETACHED_CHANGES_MAX: usize = 256;
 /// Commands that one request spends on deleting an orphaned bucket.
 pub const PURGE_STEPS_MAX: usize = 32;

@@ -14,7 +14,7 @@ use types::{GroupId, Op, OrderKey, Outcome, ReplicaId, Timestamp};
 
 use crate::query::{self, row};
 use crate::rows::key::{self, groups as place};
-use crate::rows::{DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, Row, StandingRow, TaskRow};
+use crate::rows::{DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, Row, StandingRow, TaskKind, TaskRow};
 
 /// What any group knows about itself; `None` in the root.
 pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError> {
@@ -198,6 +198,22 @@ pub fn task(state: &dyn StateRead, task: OrderKey) -> Result<TaskStatus, ReadErr
     }
     let profiles = groups(state)?.into_iter().map(|group| group.profile);
     Ok(TaskStatus::Waiting(profiles.filter(|profile| row.waiting.contains(&profile.group)).collect()))
+}
+
+/// The unfinished deletions of buckets, oldest first. Each keeps its bucket's shards closed.
+pub fn pending_closes(state: &dyn StateRead) -> Result<Vec<OrderKey>, ReadError> {
+    let (mut buckets, mut closes) = (Vec::new(), Vec::new());
+    query::visit_prefix(state, place::ALL_TASKS, |_, value| {
+        let task = TaskRow::from_value(value)?;
+        buckets.extend(task.outcome.is_none().then_some(task.bucket));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    for bucket in buckets {
+        if let Some(row) = query::bucket(state, &bucket)? {
+            closes.extend(row.task().filter(|task| matches!(task.kind, TaskKind::Close { .. })).map(|task| task.order));
+        }
+    }
+    Ok(closes)
 }
 
 pub(crate) fn directory(state: &dyn StateRead) -> Result<Option<DirectoryRow>, ReadError> {

@@ -211,6 +211,11 @@ pub fn rotation(state: &dyn StateRead) -> Result<Option<Rotation>, ReadError> {
     Ok(row::<RotationRow>(state, &key::rotation())?.map(|row| row.rotation))
 }
 
+/// The command that began the present stage of [`rotation`].
+pub fn rotation_order(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
+    Ok(row::<RotationRow>(state, &key::rotation())?.map(|row| row.order))
+}
+
 fn all<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(String, R)>, ReadError> {
     let mut found = Vec::new();
     visit_prefix(state, prefix, |place, value| {

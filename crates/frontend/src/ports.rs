@@ -219,6 +219,7 @@ impl Ports {
         builder.set_route(NativeRoutes {
             node: node.clone(),
             authorizer: authorizer.clone(),
+            changes: admin::DetachedChanges::default(),
             transactions: Arc::new(s3.clone()),
             domains: self.domains.clone(),
             ledger_public: config.ledger_public,

@@ -4,6 +4,7 @@ mod audit;
 mod autopilot;
 mod backup;
 mod check;
+mod detached;
 mod disks;
 mod erase;
 mod groups;
@@ -47,6 +48,7 @@ use types::Epoch;
 use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
+pub use detached::DetachedChanges;
 pub use objects::rewrite_object_request;
 use others::Others;
 use rights::Right;
@@ -56,11 +58,14 @@ pub(crate) use rights::describe_rights;
 pub(crate) const ROOT: &str = "/_entangle";
 
 /// Serves the native routes. It is a custom route of the s3s service.
+#[derive(Clone)]
 pub struct NativeRoutes {
     /// The node that serves the requests.
     pub node: Node,
     /// Authorizes the requests.
     pub authorizer: Authorizer,
+    /// Runs changes of several steps.
+    pub changes: DetachedChanges,
     /// Runs transactions.
     pub transactions: Arc<dyn Transactions>,
     /// The domains of virtual-hosted buckets. Such a host has no native routes.
@@ -247,6 +252,13 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// Whether a change on this route can take several commands, or requests to several groups (`docs/jobs.md`).
+    fn has_several_steps(self) -> bool {
+        matches!(self, Self::Members | Self::Maintenance | Self::Rotation | Self::Erasures | Self::Group(_))
+            || matches!(self, Self::Storage | Self::Disks | Self::Targets)
+            || matches!(self, Self::Snapshots(path) if !path.ends_with("/diff"))
+    }
+
     /// Whether anonymous clients may read the route when the ledger is public.
     fn is_ledger(self) -> bool {
         matches!(self, Self::Checkpoint | Self::Tile(_) | Self::Proof(_) | Self::Place(_))
@@ -399,7 +411,11 @@ impl S3Route for NativeRoutes {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        self.respond(request).await
+        if request.method.is_safe() || !Route::of(request.uri.path()).is_some_and(Route::has_several_steps) {
+            return self.respond(request).await;
+        }
+        let routes = self.clone();
+        self.changes.run(Box::pin(async move { routes.respond(request).await }), self.stopped.clone()).await
     }
 }
 

@@ -4,6 +4,7 @@ mod autopilot;
 pub(crate) mod background;
 mod collect;
 mod collect_vaults;
+mod deletions;
 mod disks;
 pub(crate) mod duty;
 pub(crate) mod erase;
@@ -41,6 +42,8 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(markers::run(Background::of(group)));
     tokio::spawn(collect_vaults::run(Background::of(group)));
     tokio::spawn(rotation::follow(Background::of(group)));
+    tokio::spawn(rotation::resume::run(Background::of(group)));
+    tokio::spawn(deletions::run(Background::of(group)));
     tokio::spawn(usage::run(Background::of(group)));
     tokio::spawn(key_usage::run(Background::of(group)));
     tokio::spawn(seal::run(Background::of(group)));

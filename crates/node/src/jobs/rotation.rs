@@ -5,6 +5,7 @@
 
 pub(crate) mod groups;
 mod handover;
+pub(super) mod resume;
 
 use std::sync::Arc;
 use std::time::Duration;
