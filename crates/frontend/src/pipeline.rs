@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use access::auth::{Authenticator, Identities, SignedIn, requires_v4};
 use access::sts::{self, Sts};
 use access::{Authorizer, ConditionValues, Document, GroupAccess, RequestContext, head_condition_values};
-use admin::rewrite_object_request;
+use admin::{DetachedChanges, rewrite_object_request};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version, header};
 use http_body_util::{BodyExt as _, Limited};
@@ -55,6 +55,7 @@ pub(crate) struct Pipeline {
     pub(crate) cors: CorsHandler,
     pub(crate) trusted_proxies: TrustedProxies,
     pub(crate) sts: Sts,
+    pub(crate) changes: DetachedChanges,
     pub(crate) access_log: Option<AccessLog>,
     pub(crate) ids: RequestIds,
     pub(crate) metrics: Arc<Metrics>,
@@ -79,6 +80,8 @@ enum Plan {
     CallSimple(SimpleRequest),
     /// A copy or a completion, which can outlast a client's read timeout.
     CallLong,
+    /// A PUT of a bucket with a document. The tags of CreateBucket take a second command, which a disconnect must not prevent.
+    CallDetached,
     /// A form upload, rewritten as a PutObject.
     CallForm(Box<form::Success>),
 }
@@ -117,6 +120,7 @@ impl PipelineService {
             // Boxed, so that their size does not count for every request.
             Plan::Call => Box::pin(pipeline.call(head, &context)).await,
             Plan::CallLong => Box::pin(self.call_long(head, &context, &target)).await,
+            Plan::CallDetached => Box::pin(self.call_detached(head, &context)).await,
             Plan::CallForm(success) => {
                 let response = Box::pin(pipeline.call(head, &context)).await;
                 context.set_operation("PostObject");
@@ -134,6 +138,12 @@ impl PipelineService {
         }
         let status = response.status();
         response.map(|body| CountedBody::new(body, in_flight, context, status, started, logged))
+    }
+
+    async fn call_detached(&self, head: Parts, context: &Arc<RequestContext>) -> Response<Body> {
+        let (pipeline, context) = (Arc::clone(&self.0), Arc::clone(context));
+        let change = Box::pin(async move { Ok(pipeline.call(head, &context).await) });
+        self.0.changes.run(change, self.0.stopped.clone()).await.unwrap_or_else(of_error)
     }
 
     async fn call_long(&self, head: Parts, context: &Arc<RequestContext>, target: &Target) -> Response<Body> {
@@ -170,7 +180,9 @@ impl Pipeline {
         let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
             Plan::Respond(response) => response,
             Plan::CallSimple(request) => self.s3.serve_simple(request, head, &context).await,
-            Plan::Call | Plan::CallLong | Plan::CallForm(_) => Box::pin(self.call(head, &context)).await,
+            Plan::Call | Plan::CallLong | Plan::CallDetached | Plan::CallForm(_) => {
+                Box::pin(self.call(head, &context)).await
+            }
         };
         (response::complete(response, &target.method, target.uri.path(), &context), context)
     }
@@ -316,6 +328,9 @@ impl Pipeline {
         if address.takes_document(&head.method, &query) && context.inbound.is_unread() {
             let document = Box::pin(self.documents.read(&head.headers, context, is_completion)).await?;
             context.set_document(document);
+            if head.method == Method::PUT && address.resource == Resource::Bucket {
+                plan = Plan::CallDetached;
+            }
         }
         let is_copy = head.method == Method::PUT && head.headers.contains_key("x-amz-copy-source");
         // Clients of the native routes rely on the status.

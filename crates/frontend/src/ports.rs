@@ -231,6 +231,7 @@ impl Ports {
         PipelineService(Arc::new(Pipeline {
             node: node.clone(),
             authenticator: Authenticator::new(authorizer.identities.clone(), config.signature_v2),
+            changes: admin::DetachedChanges::default(),
             sts: Sts::new(node.clone(), authorizer.identities.clone()),
             access_log: self.access_log.as_ref().map(|(log, _)| log.clone()),
             documents: Documents::new(config.body_idle_timeout, documents_len_max),

@@ -21,7 +21,7 @@ impl Default for DetachedChanges {
 
 impl DetachedChanges {
     /// Once `change` has begun, it ends early only if its client is gone and the node is stopping.
-    pub(super) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         change: BoxFuture<'static, S3Result<T>>,
         mut stopped: watch::Receiver<bool>,
