@@ -327,6 +327,11 @@ impl Api<'_> {
         self.send(Method::POST, "erasures", request).await
     }
 
+    /// Like [`Api::erase`], and also in a group that is not known to have held the bucket. Nodes before 0.4.0 ignore the group.
+    pub async fn erase_also_in(self, request: &Erase, group: u32) -> Result<Parsed<Erasure>, Error> {
+        self.call(with_body(native(Method::POST, "erasures").query("also", group.to_string().as_str()), request)?).await
+    }
+
     /// The progress of an erasure.
     pub async fn erasure(self, order: &str) -> Result<Parsed<Erasure>, Error> {
         self.get(&format!("erasures/{order}")).await

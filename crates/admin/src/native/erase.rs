@@ -3,13 +3,15 @@
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext};
 use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
+use s3wire::request::Query;
 use types::command::Erase;
 use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
+use super::groups::find_group;
 use super::others::{Others, trouble};
 use super::{NativeRoutes, document, json};
 use crate::groups::name_of;
@@ -17,17 +19,25 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
     /// Erases an object in every group whose ledger can name it: those of its bucket, and of earlier buckets of that name.
+    /// The parameter `also` adds a group that a restored root does not know as a former owner.
     pub(super) async fn erase(
         &self,
         context: &RequestContext,
         others: Option<&Others<'_>>,
+        uri: &Uri,
     ) -> S3Result<S3Response<Body>> {
         let request: EraseRequest = document(context, ("object", SMALL_DOCUMENT_LEN_MAX))?;
         let Some(others) = others else {
             return json(StatusCode::ACCEPTED, &self.erase_here(context, &request).await?);
         };
         let (own, mut started) = (self.node.group_id(), Vec::new());
-        let groups = self.node.erasure_groups(&request.bucket).await;
+        let also = Query::of(uri).get("also").map(|name| find_group(&self.node.map(), name)).transpose()?;
+        let mut groups = self.node.erasure_groups(&request.bucket).await;
+        if let Ok(groups) = &mut groups
+            && let Some(also) = also.filter(|also| !groups.contains(also))
+        {
+            groups.push(also);
+        }
         // A group that never held the bucket must not get the key into its journal.
         if !groups.as_ref().is_ok_and(|groups| !groups.is_empty() && !groups.contains(&own)) {
             started.push(self.erase_here(context, &request).await?);

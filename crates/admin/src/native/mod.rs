@@ -312,7 +312,7 @@ impl NativeRoutes {
             (Method::GET, Route::Receipt(object)) => self.receipt(&context, object, request.uri.query()).await,
             (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
             (Method::GET, Route::Place(order)) => self.place(order).await,
-            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, others)).await,
+            (Method::POST, Route::Erasures) => Box::pin(self.erase(&context, others, &request.uri)).await,
             (Method::GET, Route::Erasure(order)) => self.erasure(order).await,
             (Method::GET, Route::Keys) => Box::pin(self.list_keys(others)).await,
             (Method::POST, Route::Keys) => Box::pin(self.add_key(&context)).await,

@@ -5,43 +5,50 @@ use std::time::Duration;
 use api::objects::{Erase, Erasure};
 use client::{Error, Parsed, Request};
 use http::Method;
+use types::{GroupId, OrderKey};
 
 use super::receipt::split_object;
-use crate::cli::EraseArgs;
+use crate::cli::{EraseArgs, RemoteArgs};
 use crate::console::{Console, Report, counted, escaped};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
 
 /// How often the members are asked how far they are.
 const EVERY: Duration = Duration::from_millis(500);
+/// Bytes of a listing of one version.
+const LISTING_LEN_MAX: usize = 64 * 1024;
 
 pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, key) = split_object(&args.object)?;
-    let remote = Remote::open(&args.remote, environment)?;
+    // `--group` adds a group. An erasure in that group alone would leave the object in the others.
+    let remote = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
     let request = Erase { bucket: bucket.to_owned(), key: key.to_owned() };
-    let first = match remote.client.api().erase(&request).await {
-        Ok(first) => first,
-        Err(error) => return Err(explain(&remote, bucket, &error).await.into()),
-    };
+    let first = begin(&remote, &request, args.remote.group.as_deref()).await?;
+    let mistake = find_mistake(&remote, &request).await;
     let (erasure, others) = (first.erasure.clone(), first.others.clone().unwrap_or_default());
     let standing = wait(&remote, first, args, console).await?;
-    let (is_final, mut entries, waiting) = (standing.r#final, standing.entries, waits_for(&standing));
-    let mut json = standing.into_json();
+    let (is_final, waiting) = (standing.r#final, waits_for(&standing));
+    let (mut entries, mut json) = (standing.entries.unwrap_or_default(), standing.into_json());
     for other in others.iter().filter(|_| !args.no_wait) {
         let other = wait(&remote, remote.request(|api| api.erasure(other)).await?, args, console).await?;
-        entries = Some(entries.unwrap_or_default() + other.entries.unwrap_or_default());
+        entries += other.entries.unwrap_or_default();
         json["entries"] = entries.into();
     }
-    let mut text = if is_final {
+    let object = escaped(&args.object);
+    let mut text = if !is_final {
+        format!("The erasure {erasure} of {object} has begun, and is not final yet: {waiting}.")
+    } else if entries == 0 {
         format!(
-            "{} {} is erased at every member. {} of the ledger referred to it; their proofs stay valid.",
-            console.style.good("Final."),
-            args.object,
-            counted(entries.unwrap_or_default(), "entry", "entries")
+            "{} No object or ledger entry has the name {object}. Unless it was erased before, check the spelling.",
+            console.style.bad("Nothing matched.")
         )
     } else {
-        format!("{} is removed. Its erasure {erasure} is not final yet: {waiting}.", args.object)
+        format!(
+            "{} {object} is erased at every member. {} of the ledger referred to it; their proofs stay valid.",
+            console.style.good("Final."),
+            counted(entries, "entry", "entries")
+        )
     };
     if !others.is_empty() {
         if !is_final {
@@ -50,7 +57,51 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
         }
         json["others"] = others.into();
     }
-    Ok(Report::done(json, text))
+    let exit = if is_final && entries == 0 && matches!(mistake, Ok(Some(_))) { Exit::NotFound } else { Exit::Done };
+    let unknown = |failure| Some(format!("It is unknown whether objects remain below that name: {failure}."));
+    if let Some(warning) = mistake.unwrap_or_else(unknown) {
+        text += &format!("\n{}", escaped(&warning));
+        json["warning"] = warning.into();
+    }
+    Ok(Report { exit, json, text })
+}
+
+async fn begin(remote: &Remote, request: &Erase, also: Option<&str>) -> Result<Parsed<Erasure>, Failure> {
+    let (group, begun) = match also {
+        Some(name) => {
+            let id = remote.group_named(name).await?.id;
+            (Some(GroupId(id)), remote.client.api().erase_also_in(request, id).await)
+        }
+        None => (None, remote.client.api().erase(request).await),
+    };
+    let begun = match begun {
+        Ok(begun) => begun,
+        Err(error) => return Err(explain(remote, &request.bucket, &error).await),
+    };
+    let is_in_group = |order: &String| OrderKey::from_hex(order).and_then(OrderKey::group) == group;
+    if group.is_some() && !begun.others.iter().flatten().chain([&begun.erasure]).any(is_in_group) {
+        return Err(Failure::failed(
+            "the erasure has begun, but not in the group of --group; upgrade the nodes to 0.4.0, and repeat the command",
+        ));
+    }
+    Ok(begun)
+}
+
+/// Looks for a sign that the user meant something else: the bucket does not exist, or the key names a folder.
+async fn find_mistake(remote: &Remote, Erase { bucket, key }: &Erase) -> Result<Option<String>, Failure> {
+    let prefix = format!("{}/", key.strip_suffix('/').unwrap_or(key));
+    let request = Request::new(Method::GET, format!("/{bucket}")).query("versions", "");
+    let request = request.query("prefix", prefix.as_str()).query("max-keys", "1").query("encoding-type", "url");
+    let listing = async { remote.client.send_ok(request).await?.bytes(LISTING_LEN_MAX).await };
+    match listing.await {
+        Ok(listing) => Ok(String::from_utf8_lossy(&listing).contains("<Key>").then(|| {
+            format!("Objects below s3://{bucket}/{prefix} remain. An erasure covers one key: erase each of them.")
+        })),
+        Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => {
+            Ok(Some(format!("The bucket {bucket} does not exist.")))
+        }
+        Err(error) => Err(remote.failure(&error)),
+    }
 }
 
 /// Follows the erasure of one group until it is final, unless the user does not want to wait.
@@ -64,7 +115,7 @@ async fn wait(
     while !args.no_wait && !standing.r#final {
         let waits_for = waits_for(&standing);
         if waits_for != told {
-            console.remark(&format!("{} is removed; its erasure is not final yet: {waits_for}", args.object));
+            console.remark(&format!("the erasure of {} is not final yet: {waits_for}", escaped(&args.object)));
             told = waits_for;
         }
         tokio::time::sleep(EVERY).await;

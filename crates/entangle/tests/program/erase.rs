@@ -53,6 +53,21 @@ async fn it_is_done_when_nothing_readable_is_left() {
 }
 
 #[tokio::test]
+async fn a_folder_or_a_missing_bucket_is_not_reported_as_erased() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    serving.client().create_bucket("box").await.unwrap();
+    put(&serving).await;
+    for (name, hint) in [("s3://box/somebody", "s3://box/somebody/ remain"), ("s3://bxo/kept", "does not exist")] {
+        let ended = erase(&place, &serving, &[name]);
+        assert!(ended.code == 4 && ended.out.starts_with("Nothing matched.") && ended.out.contains(hint), "{ended:?}");
+    }
+    let begun = erase(&place, &serving, &["--no-wait", "s3://box/somebody/"]);
+    assert!(begun.out.contains("s3://box/somebody/ remain"), "{begun:?}");
+    assert_eq!(serving.client().read_object("box", KEY, 100).await.unwrap(), BODY);
+}
+
+#[tokio::test]
 async fn a_refusal_mentions_object_lock_only_in_a_bucket_that_has_it() {
     let place = Place::new();
     let serving = place.serve(&[]);

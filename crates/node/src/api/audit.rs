@@ -1,6 +1,6 @@
 //! What operators look up: ledger entries by bucket, principal and time, and the usage of buckets.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
 use ledger::Entry;
 use ledger::side::{Readable, SideRecord, names, opens};
@@ -9,6 +9,7 @@ use types::fact::FactKind;
 
 use super::Node;
 use crate::error::ProofError;
+use crate::group::ledger::lookup::{entry_at, first_at, unreadable};
 use crate::replica::usage::Usage;
 
 /// Entries that one page searches, whether they match or not.
@@ -92,26 +93,4 @@ fn matching(
         })
     };
     Ok(readable.filter(is_wanted).map(|readable| (index, entry, readable)))
-}
-
-/// The first index of a range whose entry is not older than `ms`. Entries are in the order of their timestamps.
-fn first_at(log: &LogFiles, mut range: Range<u64>, ms: u64) -> Result<u64, ProofError> {
-    while !range.is_empty() {
-        let middle = range.start.midpoint(range.end);
-        if entry_at(log, middle)?.order.timestamp.unix_ms() < ms {
-            range.start = middle + 1;
-        } else {
-            range.end = middle;
-        }
-    }
-    Ok(range.start)
-}
-
-fn entry_at(log: &LogFiles, index: u64) -> Result<Entry, ProofError> {
-    let bytes = log.entries(index..index + 1).map_err(unreadable)?;
-    Entry::from_bytes(bytes.as_slice().try_into().map_err(unreadable)?).map_err(unreadable)
-}
-
-fn unreadable(error: impl std::fmt::Display) -> ProofError {
-    ProofError::Read(error.to_string())
 }

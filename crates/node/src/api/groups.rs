@@ -107,7 +107,7 @@ impl Node {
             return called.map_err(|failure| error_of(GroupId::ROOT, failure));
         }
         self.catch_up_shared().await?;
-        group.state.read_shared(|rows| groups::erasure_groups(rows, bucket)).map_err(WriteError::unreadable)
+        crate::jobs::erase::groups_of(group, bucket).await
     }
 
     /// In the root, waits for the groups as a write of `op` would. For a request that finds nothing to write: an earlier

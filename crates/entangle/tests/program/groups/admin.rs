@@ -75,8 +75,8 @@ async fn usage_and_the_log_span_groups_and_an_absent_group_is_named() {
     assert_eq!(cluster.run("root-1", &["status", "--group", "asia"]).code, 4);
     assert_eq!(cluster.run("root-1", &["bucket", "create", "typo", "--location", "bth"]).code, 4);
     assert_eq!(cluster.run("root-1", &["bucket", "create", "misplaced", "--group", "eu"]).code, 2);
-    let partial = cluster.run("root-1", &["erase", "s3://photos/0", "--group", "root"]);
-    assert!(partial.code == 1 && partial.sentence().contains("Leave out --group"), "{partial:?}");
+    let partial = cluster.client("root-1").for_group("root").unwrap().erase("photos", "0").await;
+    assert_eq!(super::refusal(partial).code, "InvalidArgument");
     assert_ne!(cluster.run("root-1", &["group", "remove", "us"]).code, 0, "it holds a shard");
     // The first run may raise a group of one member, which has needed no cluster version so far.
     cluster.json("eu-1", &["cluster", "upgrade"]);

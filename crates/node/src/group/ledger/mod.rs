@@ -3,8 +3,10 @@
 //! Each member signs the head after each batch that it seals, once that head is durable, and sends the signature with its
 //! notices. A head that a quorum of the epoch has signed is *certified*: it proves the log below it to anyone.
 
+mod early_buckets;
 pub(crate) mod handovers;
 mod heads;
+pub(crate) mod lookup;
 mod proofs;
 pub(crate) mod receipts;
 mod rounds;
@@ -53,6 +55,7 @@ pub(crate) struct Ledger {
     certified: watch::Sender<Certified>,
     /// Held while a handover file is written.
     writing_handover: Mutex<()>,
+    early_buckets: early_buckets::EarlyBuckets,
     pub(crate) witnesses: Witnesses,
 }
 
@@ -77,6 +80,7 @@ impl Ledger {
             published: watch::Sender::new(Head::default()),
             heads: Mutex::new(heads),
             certified: watch::Sender::new(Certified::default()),
+            early_buckets: Arc::default(),
             writing_handover: Mutex::default(),
             witnesses: Witnesses::new(&host.config.cosigning.witnesses),
             host,

@@ -15,14 +15,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::query;
+use catalog::{groups, query};
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use types::state::{ReadError, StateRead};
-use types::{OrderKey, ReplicaId, Timestamp};
+use types::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 use crate::blobs::vaults::Vaults;
+use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::net::requests::{Request, ask_peer};
 use error::Unfinished;
@@ -99,6 +100,21 @@ impl Progress {
 pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     search::spawn(group);
     forget::spawn(group, erasure.clone());
+}
+
+/// In the root: the groups whose ledgers may name objects of a bucket with this name, by the local state.
+pub(crate) async fn groups_of(group: &Group, bucket: &str) -> Result<Vec<GroupId>, WriteError> {
+    let recorded = group.state.read_shared(|rows| groups::erasure_groups(rows, bucket));
+    let mut owners = recorded.map_err(WriteError::unreadable)?;
+    let rows = group.state.read_shared(|rows| groups::groups(rows)).map_err(WriteError::unreadable)?;
+    let first_added = rows.iter().filter(|row| row.profile.group != GroupId::ROOT).map(|row| row.profile.added).min();
+    if !owners.contains(&GroupId::ROOT)
+        && let Some(added) = first_added
+        && group.ledger.has_early_bucket(bucket, added.timestamp).await?
+    {
+        owners.insert(0, GroupId::ROOT);
+    }
+    Ok(owners)
 }
 
 /// How far the members are with an erasure, by the order key of the command that began it. `None`: that began none.

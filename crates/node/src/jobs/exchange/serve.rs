@@ -39,7 +39,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         }
         Call::ErasureGroups(bucket) if at_root => {
             group.cluster.catch_up().await.map_err(Failure::declined)?;
-            ok(group.state.read_shared(|rows| groups::erasure_groups(rows, &bucket)).map_err(Failure::declined)?)
+            ok(crate::jobs::erase::groups_of(group, &bucket).await.map_err(Failure::declined)?)
         }
         Call::RotationSecret(request) if at_root => ok(rotation::groups::serve_secret(group, peer, &request)?),
         Call::Announce(root, term) if from == GroupId::ROOT => hear(group, *root, term).and_then(ok),
