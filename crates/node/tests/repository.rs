@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::fs;
-use std::num::NonZeroUsize;
 use std::path::Path;
 use std::pin::Pin;
 
@@ -173,9 +172,9 @@ async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
 
     let lock = root.join("repository/locks/backup-00");
     fs::write(&lock, "\n").unwrap();
-    assert!(matches!(repository::prune(&repository, NonZeroUsize::MIN).await, Err(RepositoryError::Locked)));
+    assert!(matches!(repository::prune(&repository, &mut |_| true).await, Err(RepositoryError::Locked)));
     fs::File::open(&lock).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-    let pruned = repository::prune(&repository, NonZeroUsize::MIN).await.unwrap();
+    let pruned = repository::prune(&repository, &mut |backup| backup.id == first.backup.id).await.unwrap();
     assert!(pruned.backups == [first.backup.id] && pruned.bytes > 5 << 20 && !lock.exists(), "{pruned:?}");
     assert_eq!(repository.list().await.unwrap().0, [second.backup]);
     assert_eq!(restore(&repository, wanted(root, "newer")).await.unwrap().objects, 100);
@@ -301,20 +300,21 @@ async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared
     delete(&node, "photos", "old").await;
     let before = repository.downloaded_bytes();
     let third = take(&repository, &node, true).await.unwrap();
+    let verified = repository::verify(&repository, Some(&third), &|_| true, &mut |_| {}).await.unwrap();
     let stored_len: u64 = older.iter().map(|path| path.metadata().unwrap().len()).sum();
     assert_eq!(repository.downloaded_bytes() - before, stored_len);
     ids.push(third.backup.id);
-    assert_eq!(third.verified.unwrap(), repository::Verified { intact: ids.clone(), damaged: Vec::new() });
+    assert_eq!(verified, repository::Verified { intact: ids.clone(), damaged: Vec::new() });
 
-    let damaged = async |keep: usize| {
-        let options = TakeOptions { verify: true, keep: NonZeroUsize::new(keep), ..TakeOptions::default() };
-        let taken = repository::take(&repository, &Balancer::of(&[&node], async {}), options, &mut |_| {}).await;
-        let damaged = taken.unwrap().verified.unwrap().damaged;
+    let damaged = async |oldest_kept: usize| {
+        let taken = take(&repository, &node, true).await.unwrap();
+        let is_kept = |id: &str| id >= ids[oldest_kept].as_str();
+        let damaged = repository::verify(&repository, Some(&taken), &is_kept, &mut |_| {}).await.unwrap().damaged;
         damaged.into_iter().map(|backup| (backup.id, backup.only_bodies)).collect::<Vec<_>>()
     };
     rot(&blob_of_len(root, 2 << 20));
     assert_eq!(damaged(0).await, [(ids[0].clone(), true), (ids[1].clone(), true)]);
-    assert!(damaged(3).await.is_empty(), "backups that are about to be deleted are not read");
+    assert!(damaged(2).await.is_empty(), "backups that are about to be deleted are not read");
     // The new backup replaces what it needs, and the rest is lost.
     older.iter().for_each(|path| fs::remove_file(path).unwrap());
     assert_eq!(damaged(0).await, [(ids[0].clone(), false), (ids[1].clone(), false)]);
@@ -324,7 +324,7 @@ async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared
     manifests.iter().for_each(|path| fs::write(path, [0xff; 100]).unwrap());
     assert_eq!(damaged(1).await.len(), manifests.len());
     let before = files(&root.join("repository")).len();
-    let pruned = repository::prune(&repository, NonZeroUsize::MIN).await;
+    let pruned = repository::prune(&repository, &mut |_| true).await;
     assert!(matches!(pruned, Err(RepositoryError::UnreadableManifest(_))), "{pruned:?}");
     assert_eq!(files(&root.join("repository")).len(), before);
     node.shutdown().await;

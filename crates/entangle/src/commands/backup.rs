@@ -1,6 +1,10 @@
 //! `entangle backup`, with a repository for each group. `folder.rs` has the form for a stopped node.
 
-use std::num::NonZeroUsize;
+mod outcome;
+pub(super) mod parts;
+mod retention;
+mod run;
+
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,19 +12,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Request;
-use node::repository::{self, BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, RepositoryError};
-use node::repository::{Source, SourceError, Summary, TakeOptions, Taken};
+use node::repository::{BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, Source, SourceError, Summary};
 use serde_json::json;
 use types::GroupId;
 
-use super::every_group;
-use super::folder::{self, show};
+use super::folder;
 use super::serve::absolute;
 use crate::cli::{BackupArgs, GroupRepositoryArgs, RepositoryArgs};
-use crate::console::{Console, Report, bytes, columns, count, counted};
+use crate::console::{Console, Report, bytes, count};
 use crate::exit::{Exit, Failure};
-use crate::progress::Progress;
-use crate::remote::{GroupName, Remote};
+use crate::remote::Remote;
 use crate::settings::Environment;
 use crate::when;
 
@@ -40,58 +41,18 @@ pub(super) async fn run_backup(
         return folder::run_backup(data, args.remote.keys, args.to, console).await;
     }
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
-    let backup = Backup { repository: open(&args.to, &args.repository, true, console)?, url: args.to.clone() };
+    let repository = open(&args.to, &args.repository, true, console)?;
     // A wrong endpoint or access key fails here, at once and before anything is written.
     remote.client.status().await.map_err(|error| remote.failure(&error))?;
     let groups = remote.groups().await?;
     args.groups.check(groups.iter().map(|group| (group.id, group.name.as_str())).skip(1))?;
-    if groups.len() > 1 {
-        return Box::pin(run_for_groups(&args, &remote, (groups, backup), console)).await;
+    let warnings = if groups.len() > 1 { Some(residency_warnings(&args, &remote).await) } else { None };
+    warnings.iter().flatten().for_each(|warning| console.remark(&format!("warning: {warning}")));
+    let run = run::Run { args: &args, remote: &remote, repository, console };
+    let mut report = Box::pin(run.execute(groups)).await?;
+    if let Some(warnings) = warnings {
+        report.json["warnings"] = json!(warnings);
     }
-    let taken = backup.take(&remote, &args, Vec::new(), console).await?;
-    Ok(backup.conclude(&taken, args.keep, true, console).await?)
-}
-
-/// Backs up the root last, so that its backup knows every bucket and cluster key that the other backups refer to. A group that
-/// fails does not stop the others.
-async fn run_for_groups(
-    args: &BackupArgs,
-    remote: &Remote,
-    (mut groups, root): (Vec<GroupName>, Backup),
-    console: Console,
-) -> anyhow::Result<Report> {
-    let warnings = residency_warnings(args, remote).await;
-    warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    let others = groups.split_off(1);
-    let (mut results, mut records) = (Vec::new(), Vec::new());
-    for group in others {
-        let repository = args.groups.repository_of(group.id, &group.name).map(absolute_url);
-        let mut record = GroupBackup { id: group.id, name: group.name.clone(), repository, backup: None };
-        let result = async {
-            let (url, repository) = open_group(&args.to, &record, (&args.repository, &args.groups), true, console)?;
-            let backup = Backup { url, repository };
-            let taken = backup.take(&remote.for_group(group.id)?, args, Vec::new(), console).await?;
-            Ok::<_, Failure>((backup, taken))
-        };
-        let result = result.await;
-        record.backup = result.as_ref().ok().map(|(_, taken)| taken.backup.id.clone());
-        records.push(record);
-        results.push((group, result));
-    }
-    let taken = root.take(&remote.for_group(GroupId::ROOT.0)?, args, records, console).await;
-    results.insert(0, (groups.swap_remove(0), taken.map(|taken| (root, taken))));
-    // The newest complete set of backups must stay, and it is an older one unless every group has succeeded.
-    let is_complete = results.iter().all(|(_, result)| result.as_ref().is_ok_and(|(_, taken)| is_sound(taken)));
-    let mut reports = Vec::new();
-    for (group, result) in results {
-        let report = match result {
-            Ok((backup, taken)) => backup.conclude(&taken, args.keep, is_complete, console).await,
-            Err(failure) => Err(failure),
-        };
-        reports.push((group, report));
-    }
-    let mut report = every_group::combine(reports, console);
-    report.json["warnings"] = json!(warnings);
     Ok(report)
 }
 
@@ -107,96 +68,6 @@ async fn residency_warnings(args: &BackupArgs, remote: &Remote) -> Vec<String> {
         )
     };
     held.filter(|group| args.groups.repository_of(group.id, &group.name).is_none()).map(warning).collect()
-}
-
-/// The repository of one group.
-struct Backup {
-    url: PathBuf,
-    repository: Repository,
-}
-
-impl Backup {
-    async fn take(
-        &self,
-        remote: &Remote,
-        args: &BackupArgs,
-        groups: Vec<GroupBackup>,
-        console: Console,
-    ) -> Result<Taken, Failure> {
-        let mut progress = Progress::new(&console);
-        let options = TakeOptions { verify: args.verify, keep: args.keep, without_bodies: args.without_bodies };
-        let mut report = |step| show(&mut progress, &step);
-        let taken = repository::take_with_groups(&self.repository, remote, (options, groups), &mut report).await;
-        taken.map_err(|error| Failure::from(&error))
-    }
-
-    /// Describes a backup, and deletes old ones if that is safe.
-    async fn conclude(
-        &self,
-        taken: &Taken,
-        keep: Option<NonZeroUsize>,
-        may_delete: bool,
-        console: Console,
-    ) -> Result<Report, Failure> {
-        let mut rows = describe(&taken.backup);
-        rows.push(("written", bytes(taken.written_bytes)));
-        if taken.repaired > 0 {
-            rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
-        }
-        let mut json = json!({ "backup": self.url.display().to_string(), "report": taken });
-        if let Some(verified) = &taken.verified {
-            rows.push((
-                "verified",
-                format!("{} can be restored", counted(verified.intact.len() as u64, "backup", "backups")),
-            ));
-        }
-        // Older backups may hold what is missing or damaged, so none is deleted.
-        if let Some(head) = defects(taken, &mut rows) {
-            rows.extend(keep.map(|_| ("deleted", "nothing".to_owned())));
-            let text = format!("{}\n\n{}", console.style.bad(&head), columns(console.style, &rows));
-            return Ok(Report { exit: Exit::Unverified, json, text });
-        }
-        if keep.is_some() && !may_delete {
-            rows.push(("deleted", "nothing, because another group's backup failed".to_owned()));
-        } else if let Some(keep) = keep {
-            match repository::prune(&self.repository, keep).await {
-                Ok(pruned) => {
-                    let deleted = counted(pruned.backups.len() as u64, "old backup", "old backups");
-                    rows.push(("deleted", format!("{deleted}, {}", bytes(pruned.bytes))));
-                    json["pruned"] = json!(pruned);
-                }
-                Err(RepositoryError::Locked) => {
-                    rows.push(("deleted", "nothing, because another backup runs".to_owned()));
-                }
-                Err(error) => {
-                    let Failure { exit, sentence } = Failure::from(&error);
-                    let sentence = format!("the backup {} is complete, but --keep failed: {sentence}", taken.backup.id);
-                    return Err(Failure { exit, sentence });
-                }
-            }
-        }
-        let head = console.style.good("The backup is complete.");
-        Ok(Report::done(json, format!("{head}\n\n{}", columns(console.style, &rows))))
-    }
-}
-
-fn is_sound(taken: &Taken) -> bool {
-    taken.missing.is_empty() && taken.verified.as_ref().is_none_or(|verified| verified.damaged.is_empty())
-}
-
-/// Adds rows for missing bodies and damaged backups, and returns a headline if there are any.
-fn defects(taken: &Taken, rows: &mut Vec<(&'static str, String)>) -> Option<String> {
-    rows.extend(taken.missing.iter().take(NAMED_MAX).map(|name| ("missing", name.clone())));
-    let damaged = taken.verified.as_ref().map_or(&[][..], |verified| &verified.damaged);
-    for backup in damaged {
-        let advice = if backup.only_bodies { "; it can be restored with --without-bodies" } else { "" };
-        rows.push(("damaged", format!("{}: {}{advice}", backup.id, backup.reason)));
-    }
-    if !taken.missing.is_empty() {
-        return Some(format!("The backup lacks {}.", counted(taken.missing.len() as u64, "body", "bodies")));
-    }
-    let others = counted(damaged.len() as u64, "backup is", "backups are");
-    (!damaged.is_empty()).then(|| format!("The new backup is written, but {others} damaged."))
 }
 
 pub(super) fn open(url: &Path, args: &RepositoryArgs, create: bool, console: Console) -> Result<Repository, Failure> {

@@ -1,5 +1,6 @@
 //! `entangle restore` from a repository. `folder.rs` has the form for the backup file of a stopped node.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use mesh::links::identity::{JoinError, Role, Token};
@@ -9,6 +10,7 @@ use serde_json::json;
 use server::cluster::ClusterError;
 use types::GroupId;
 
+use super::backup::parts::Parts;
 use super::backup::{NAMED_MAX, describe, open, open_group};
 use super::folder::{self, blocking, show};
 use super::join::{read_token, refused};
@@ -33,7 +35,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
     let token = join.as_ref().map(read_token).transpose()?;
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
     let (url, repository, backup) = locate(&args, console).await?;
-    let Some(data) = &args.data else { return list(&repository).await };
+    let Some(data) = &args.data else { return list(&repository, &url, &args, console).await };
     // All backups of a repository are of one group, and the restore itself reports a backup that does not open.
     let known = match repository.summary(backup.as_deref()).await {
         Ok(known) => Some(known),
@@ -187,24 +189,32 @@ fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> St
     text
 }
 
-async fn list(repository: &Repository) -> anyhow::Result<Report> {
+async fn list(repository: &Repository, url: &Path, args: &RestoreArgs, console: Console) -> anyhow::Result<Report> {
     let (backups, unreadable) = repository.list().await?;
     if backups.is_empty() {
         return Err(nothing_opens(&unreadable).into());
     }
+    let flags = GroupRepositoryArgs::default();
+    let mut parts = Parts::new(url, &args.repository, &flags, console);
+    let mut incomplete: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for backup in &backups {
+        for gap in parts.gaps(backup).await {
+            incomplete.entry(&backup.id).or_default().push(gap.reason);
+        }
+    }
     let line = |backup: &Summary| {
         let (time, entries) = (when::format(backup.created_ms), counted(backup.tree_size, "entry", "entries"));
-        let names = |is_taken: bool, label: &str| {
-            let groups = backup.other_groups.iter().filter(|group| group.backup.is_some() == is_taken);
-            let names: Vec<&str> = groups.map(|group| group.name.as_str()).collect();
-            if names.is_empty() { String::new() } else { format!("; {label} {}", names.join(", ")) }
+        let names: Vec<&str> = backup.other_groups.iter().map(|group| group.name.as_str()).collect();
+        let note = match incomplete.get(backup.id.as_str()) {
+            Some(reasons) => format!("; INCOMPLETE: {}", reasons.join("; ")),
+            None if names.is_empty() => String::new(),
+            None => format!("; with the groups {}", names.join(", ")),
         };
-        let (with, without) = (names(true, "with the groups"), names(false, "WITHOUT the groups"));
-        format!("{:<24}  {time}  {:>10}  {entries}{with}{without}\n", backup.id, bytes(backup.bytes))
+        format!("{:<24}  {time}  {:>10}  {entries}{note}\n", backup.id, bytes(backup.bytes))
     };
     let closed = unreadable
         .iter()
         .map(|id| format!("{id:<24}  does not open: it is damaged, or was made with another key or a newer release\n"));
     let text: String = backups.iter().map(line).chain(closed).collect();
-    Ok(Report::done(json!({ "backups": backups, "unreadable": unreadable }), text))
+    Ok(Report::done(json!({ "backups": backups, "unreadable": unreadable, "incomplete": incomplete }), text))
 }

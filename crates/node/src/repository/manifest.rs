@@ -163,6 +163,26 @@ pub(super) struct Manifest {
     /// In a backup of the root that is part of a backup of the whole cluster: the other groups.
     #[n(5)]
     pub(super) groups: Option<Vec<GroupBackup>>,
+    /// Absent before 0.4.0.
+    #[n(6)]
+    pub(super) scope: Option<Scope>,
+    /// Whether it was taken from a restored copy in quarantine.
+    #[n(7)]
+    pub(super) quarantined: Option<bool>,
+}
+
+/// What the command that took a backup was asked to back up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode, Serialize)]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    /// All groups. The backup of the root names those of the others.
+    #[default]
+    #[n(0)]
+    Cluster,
+    /// Only this group.
+    #[n(1)]
+    Group,
 }
 
 /// Where the backup of another group is, which was taken just before that of the root.
@@ -202,6 +222,10 @@ pub struct Summary {
     /// The backups of the other groups that belong with this one of the root.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_groups: Vec<GroupBackup>,
+    /// Unknown for a backup from before 0.4.0.
+    pub scope: Option<Scope>,
+    /// Whether it was taken from a restored copy in quarantine.
+    pub quarantined: bool,
 }
 
 impl Manifest {
@@ -216,6 +240,8 @@ impl Manifest {
             root: hex::encode(root),
             bytes: self.bytes,
             other_groups: self.groups.clone().unwrap_or_default(),
+            scope: self.scope,
+            quarantined: self.quarantined == Some(true),
         }
     }
 }

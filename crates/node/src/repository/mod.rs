@@ -38,13 +38,13 @@ pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
 pub use export::ExportError;
 pub(crate) use export::Exports;
 pub use key::BackupKey;
-pub use manifest::{GroupBackup, Summary};
+pub use manifest::{GroupBackup, Scope, Summary};
 pub use protocol::RESPONSE_LEN_MAX;
-pub use prune::{Pruned, prune};
+pub use prune::{Pruned, prune, without_pruning};
 pub use restore::{Prepared, Restore, Restored, prepare_restore, restore};
 pub use retries::RetryNotice;
 pub use take::{Source, SourceError, TakeOptions, Taken, take, take_with_groups};
-pub use verify::{DamagedBackup, Verified};
+pub use verify::{DamagedBackup, Verified, verify};
 
 /// Why a backup was not taken, listed, deleted or restored.
 #[derive(Debug, thiserror::Error)]
@@ -88,9 +88,6 @@ pub enum RepositoryError {
          copy of backups/{0}, or delete that file from the repository to give the backup up"
     )]
     UnreadableManifest(String),
-    /// The backup was taken, and the check of the others could not finish.
-    #[error("the backup {0} is complete, but --verify failed: {1}")]
-    Verify(String, Box<Self>),
     /// The repository holds the backups of a different cluster.
     #[error("the repository holds the backups of cluster {0}; give each cluster its own URL")]
     OtherCluster(ClusterId),

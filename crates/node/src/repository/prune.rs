@@ -1,13 +1,11 @@
 //! Deletes old backups, and the blobs that only they need.
 
-use std::num::NonZeroUsize;
-
 use serde::Serialize;
 
 use super::RepositoryError;
 use super::blobs::{Repository, manifest_path, path_of};
 use super::lock::{Lock, Purpose};
-use super::manifest::Reference;
+use super::manifest::{Reference, Summary};
 
 /// Blobs that are deleted between two checks of the lock.
 const BATCH_BLOBS: usize = 256;
@@ -21,17 +19,31 @@ pub struct Pruned {
     pub bytes: u64,
 }
 
-/// Deletes all but the newest `keep` backups. Deletes nothing unless it can read every manifest, and the indexes that remain.
-pub async fn prune(repository: &Repository, keep: NonZeroUsize) -> Result<Pruned, RepositoryError> {
+/// Deletes the backups that `is_expired` selects; it sees each once, newest first, while no backup runs.
+/// Deletes nothing unless it can read every manifest, and the indexes that remain.
+pub async fn prune(
+    repository: &Repository,
+    is_expired: &mut dyn FnMut(&Summary) -> bool,
+) -> Result<Pruned, RepositoryError> {
     let lock = Lock::new(&repository.store, Purpose::Prune);
-    lock.hold(Box::pin(delete(repository, &lock, keep.get()))).await
+    lock.hold(Box::pin(delete(repository, &lock, is_expired))).await
 }
 
-async fn delete(repository: &Repository, lock: &Lock<'_>, keep: usize) -> Result<Pruned, RepositoryError> {
+/// Runs `work` while no process can [`prune`] the repository.
+pub async fn without_pruning<T>(repository: &Repository, work: impl Future<Output = T>) -> Result<T, RepositoryError> {
+    let lock = Lock::new(&repository.store, Purpose::Backup);
+    lock.hold(async { Ok(work.await) }).await
+}
+
+async fn delete(
+    repository: &Repository,
+    lock: &Lock<'_>,
+    is_expired: &mut dyn FnMut(&Summary) -> bool,
+) -> Result<Pruned, RepositoryError> {
     let (mut unused, mut pruned) = (repository.blobs().await?, Pruned::default());
     // Backups share most of their indexes.
     let mut visited = std::collections::HashSet::new();
-    for (age, (id, len)) in repository.backups().await?.into_iter().rev().enumerate() {
+    for (id, len) in repository.backups().await?.into_iter().rev() {
         let manifest = match repository.manifest(&id, len).await {
             // Nothing tells which blobs it needs, and another copy of the manifest may exist.
             Err(RepositoryError::WrongKey(_) | RepositoryError::Unverified(_)) => {
@@ -39,7 +51,7 @@ async fn delete(repository: &Repository, lock: &Lock<'_>, keep: usize) -> Result
             }
             manifest => manifest?,
         };
-        if age >= keep {
+        if is_expired(&manifest.summary()) {
             pruned.backups.push(id);
             continue;
         }

@@ -1,7 +1,6 @@
 //! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -17,9 +16,9 @@ use types::{ClusterId, GroupId};
 use super::blobs::Repository;
 use super::bodies::{Body, BodyFinder, Rows};
 use super::lock::{Lock, Purpose};
-use super::manifest::{GroupBackup, Kind, Manifest, Reference, Summary};
+use super::manifest::{GroupBackup, Kind, Manifest, Reference, Scope, Summary};
 use super::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
-use super::verify::{Verified, Verifier};
+use super::verify::Checked;
 use super::{RepositoryError, unverified};
 use crate::offline::progress::{Phase, Report, Unit};
 
@@ -42,10 +41,12 @@ pub trait Source {
 /// How to take a backup.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TakeOptions {
-    /// Read back the blobs that the repository already has, replace damaged ones, and check the other backups.
+    /// Read back the blobs that the repository already has, and replace damaged ones.
     pub verify: bool,
-    /// With `verify`: check only so many of the newest backups, because the others are about to be deleted.
-    pub keep: Option<NonZeroUsize>,
+    /// Recorded in the manifest.
+    pub scope: Scope,
+    /// Whether the cluster is a restored copy in quarantine; recorded in the manifest.
+    pub is_quarantined: bool,
     /// Continue when a large body cannot be read.
     pub without_bodies: bool,
 }
@@ -62,9 +63,8 @@ pub struct Taken {
     pub repaired: u64,
     /// Objects whose bodies could not be read.
     pub missing: BTreeSet<String>,
-    /// With `verify`: which backups can be restored, including this one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub verified: Option<Verified>,
+    #[serde(skip)]
+    pub(super) checked: Checked,
 }
 
 /// Takes a backup.
@@ -123,18 +123,23 @@ async fn take_locked(
     let (keys, Index { indexes, bytes, .. }) = copied?;
     let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
-    let manifest = Manifest { snapshot: begun.snapshot, keys, indexes: indexes.into(), bytes, sequence_ms, groups };
+    let manifest = Manifest {
+        snapshot: begun.snapshot,
+        keys,
+        indexes: indexes.into(),
+        bytes,
+        sequence_ms,
+        groups,
+        scope: Some(options.scope),
+        quarantined: Some(options.is_quarantined),
+    };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
     let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
-    let mut taken = Taken { backup: manifest.summary(), written_bytes, repaired, missing, verified: None };
-    if options.verify {
-        let complete = if taken.missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
-        let keep = options.keep.map_or(usize::MAX, NonZeroUsize::get);
-        let checked = Verifier::new(repository, verified, &complete).run(keep, report).await;
-        taken.verified = Some(checked.map_err(|error| RepositoryError::Verify(taken.backup.id.clone(), error.into()))?);
-    }
-    Ok(taken)
+    let complete =
+        if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
+    let checked = Checked { blobs: verified, complete };
+    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, checked })
 }
 
 /// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one

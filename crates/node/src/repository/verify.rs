@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::RepositoryError;
 use super::blobs::Repository;
 use super::manifest::{Kind, Manifest, Reference};
-use super::take::BLOBS_AT_ONCE;
+use super::take::{BLOBS_AT_ONCE, Taken};
 use crate::offline::progress::{Phase, Report, Unit};
 
 /// The result of checking the backups that a repository keeps.
@@ -31,6 +31,27 @@ pub struct DamagedBackup {
     pub reason: String,
 }
 
+/// Checks every manifest, and the blobs of the backups whose IDs `is_kept` selects. What the backup `taken` has just checked
+/// in this repository is not read again. The caller holds a lock against pruning.
+pub async fn verify(
+    repository: &Repository,
+    taken: Option<&Taken>,
+    is_kept: &dyn Fn(&str) -> bool,
+    report: Report<'_>,
+) -> Result<Verified, RepositoryError> {
+    let Checked { blobs, complete } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
+    let indexes = complete.iter().map(|index| (index.digest, Damage::default())).collect();
+    Verifier { repository, intact: blobs, damaged: HashSet::new(), indexes }.run(is_kept, report).await
+}
+
+/// What a new backup has read back or written.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Checked {
+    pub(super) blobs: HashSet<u128>,
+    /// Indexes whose blobs are all among those.
+    pub(super) complete: Vec<Reference>,
+}
+
 /// References to missing or damaged blobs.
 #[derive(Clone, Copy, Default)]
 struct Damage {
@@ -38,7 +59,7 @@ struct Damage {
     chunks: u64,
 }
 
-pub(super) struct Verifier<'a> {
+struct Verifier<'a> {
     repository: &'a Repository,
     /// The blobs that this process has read back or written.
     intact: HashSet<u128>,
@@ -47,20 +68,13 @@ pub(super) struct Verifier<'a> {
     indexes: HashMap<[u8; 32], Damage>,
 }
 
-impl<'a> Verifier<'a> {
-    /// `complete` are indexes whose blobs are all in `intact`.
-    pub(super) fn new(repository: &'a Repository, intact: HashSet<u128>, complete: &[Reference]) -> Self {
-        let indexes = complete.iter().map(|index| (index.digest, Damage::default())).collect();
-        Self { repository, intact, damaged: HashSet::new(), indexes }
-    }
-
-    /// Checks every manifest, and the blobs of the newest `keep` backups. The caller holds a lock against pruning.
-    pub(super) async fn run(mut self, keep: usize, report: Report<'_>) -> Result<Verified, RepositoryError> {
+impl Verifier<'_> {
+    async fn run(mut self, is_kept: &dyn Fn(&str) -> bool, report: Report<'_>) -> Result<Verified, RepositoryError> {
         let (mut phase, mut verified) =
             (Phase::new(report, "verifying older backups", 0, Unit::Bytes), Verified::default());
-        for (age, (id, len)) in self.repository.backups().await?.into_iter().rev().enumerate() {
+        for (id, len) in self.repository.backups().await?.into_iter().rev() {
             let damage = match self.repository.manifest(&id, len).await {
-                Ok(_) if age >= keep => continue,
+                Ok(_) if !is_kept(&id) => continue,
                 Ok(manifest) => self.backup(&manifest, &mut phase).await,
                 Err(error) => Err(error),
             };

@@ -1,0 +1,211 @@
+//! Decides which backups `--keep` keeps, verifies those, and deletes the others. A backup of several groups is one unit in all three.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use node::repository::{
+    self, DamagedBackup, GroupBackup, Repository, RepositoryError, Scope, Summary, Taken, Verified,
+};
+use types::GroupId;
+
+use super::open;
+use super::outcome::{Deleted, Outcome};
+use super::parts::{Gap, Parts};
+use crate::cli::BackupArgs;
+use crate::commands::folder::show;
+use crate::console::Console;
+use crate::progress::Progress;
+
+/// The backups at `--to`, divided into those that stay and those that go.
+pub(super) struct Retention<'a> {
+    args: &'a BackupArgs,
+    console: Console,
+    parts: Parts<'a>,
+    kept: Vec<(Summary, Vec<Gap>)>,
+    expired: BTreeMap<String, Summary>,
+}
+
+impl<'a> Retention<'a> {
+    /// Only complete backups count towards `--keep`. An incomplete one stays until it is older than all of those.
+    pub(super) async fn plan(args: &'a BackupArgs, main: &Outcome, console: Console) -> Result<Self, RepositoryError> {
+        let parts = Parts::new(&args.to, &args.repository, &args.groups, console);
+        let mut plan = Self { args, console, parts, kept: Vec::new(), expired: BTreeMap::new() };
+        let is_one_group = main.taken.backup.scope == Some(Scope::Group);
+        let mut backups = main.repository.list().await?.0;
+        if is_one_group {
+            plan.exclude_parts(&mut backups, main.taken.backup.group).await;
+        }
+        let mut wanted = args.keep.map_or(usize::MAX, NonZeroUsize::get);
+        for backup in backups.into_iter().rev() {
+            if wanted == 0 {
+                plan.expired.insert(backup.id.clone(), backup);
+                continue;
+            }
+            let mut gaps = plan.parts.gaps(&backup).await;
+            if !is_one_group && backup.scope == Some(Scope::Group) {
+                gaps.push(Gap { is_damage: false, reason: "it was taken with --group".to_owned() });
+            }
+            wanted -= usize::from(gaps.is_empty());
+            plan.kept.push((backup, gaps));
+        }
+        Ok(plan)
+    }
+
+    /// Checks the kept backups. In the result of `main`, a backup is intact only if all its parts are.
+    pub(super) async fn verify(
+        &mut self,
+        main: &mut Outcome,
+        others: &mut [&mut Outcome],
+    ) -> Result<(), RepositoryError> {
+        let damaged_parts = self.verify_parts(others).await?;
+        let ids = self.kept.iter().map(|(backup, _)| backup.id.clone()).collect();
+        let mut verified = check(&main.repository, Some(&main.taken), &ids, self.console).await?;
+        for (backup, gaps) in &self.kept {
+            for gap in gaps {
+                if gap.is_damage {
+                    add_damage(&mut verified, &backup.id, false, gap.reason.clone());
+                } else {
+                    verified.intact.retain(|id| *id != backup.id);
+                    main.incomplete.entry(backup.id.clone()).or_default().push(gap.reason.clone());
+                }
+            }
+            for record in &backup.other_groups {
+                if let Some(part) = record.backup.clone().and_then(|id| damaged_parts.get(&(record.id, id))) {
+                    let reason = format!("in the group {}: {}", record.name, part.reason);
+                    add_damage(&mut verified, &backup.id, part.only_bodies, reason);
+                }
+            }
+        }
+        verified.damaged.sort_by(|a, b| a.id.cmp(&b.id));
+        main.verified = Some(verified);
+        Ok(())
+    }
+
+    /// Deletes the root's manifests before their parts, so that an interruption leaves no backup that lacks a part.
+    pub(super) async fn delete(&self, main: &mut Outcome, others: &mut [&mut Outcome]) {
+        // Collected under the lock, because another run may have finished since the plan.
+        let mut oldest_needed: BTreeMap<u32, String> = BTreeMap::new();
+        let mut is_expired = |backup: &Summary| {
+            let is_expired = self.expired.contains_key(&backup.id);
+            for record in backup.other_groups.iter().filter(|_| !is_expired) {
+                if let Some(id) = &record.backup
+                    && oldest_needed.get(&record.id).is_none_or(|oldest| id < oldest)
+                {
+                    oldest_needed.insert(record.id, id.clone());
+                }
+            }
+            is_expired
+        };
+        main.deleted = Some(repository::prune(&main.repository, &mut is_expired).await.into());
+        if !matches!(main.deleted, Some(Deleted::Done(_))) {
+            for other in others {
+                other.deleted = Some(Deleted::Skipped("the root's backups were not deleted"));
+            }
+            return;
+        }
+        // This includes what interrupted runs have left. A run that begins now writes only newer parts.
+        let mut is_unneeded = |part: &Summary| match oldest_needed.get(&part.group) {
+            Some(oldest) => part.id < *oldest,
+            None => {
+                self.expired_parts().any(|record| record.id == part.group && record.backup.as_ref() >= Some(&part.id))
+            }
+        };
+        for other in others.iter_mut() {
+            other.deleted = Some(repository::prune(&other.repository, &mut is_unneeded).await.into());
+        }
+        let former: BTreeMap<PathBuf, &GroupBackup> =
+            self.expired_parts().map(|record| (self.parts.recorded_url(record), record)).collect();
+        for (url, record) in former {
+            if others.iter().all(|other| other.url != url)
+                && let Err(reason) = self.prune_former(record, &mut is_unneeded).await
+            {
+                let (name, url) = (&record.name, url.display());
+                main.left.push(format!("old backups of the group {name} at {url}: {reason}"));
+            }
+        }
+    }
+
+    /// Prunes a repository that this run has not written to, because its group was removed or has another by now.
+    async fn prune_former(
+        &self,
+        record: &GroupBackup,
+        is_unneeded: &mut dyn FnMut(&Summary) -> bool,
+    ) -> Result<(), String> {
+        // `--to` may be a copy of the root's repository, whose original still needs the parts at that URL.
+        if record.repository.is_some() {
+            return Err("no flag names that repository; delete it once no kept backup needs it".to_owned());
+        }
+        let repository = open(&self.parts.recorded_url(record), &self.args.repository, false, self.console);
+        let pruned = repository::prune(&repository.map_err(|failure| failure.sentence)?, is_unneeded).await;
+        pruned.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn expired_parts(&self) -> impl Iterator<Item = &GroupBackup> {
+        self.expired.values().flat_map(|backup| &backup.other_groups).filter(|record| record.backup.is_some())
+    }
+
+    /// Returns the damaged parts by group and ID.
+    async fn verify_parts(
+        &mut self,
+        others: &mut [&mut Outcome],
+    ) -> Result<BTreeMap<(u32, String), DamagedBackup>, RepositoryError> {
+        let mut needed: BTreeMap<(u32, PathBuf), (Repository, BTreeSet<String>)> = BTreeMap::new();
+        for record in self.kept.iter().flat_map(|(backup, _)| &backup.other_groups) {
+            if let Ok((url, repository)) = self.parts.find(record).await {
+                needed.entry((record.id, url)).or_insert((repository, BTreeSet::new())).1.extend(record.backup.clone());
+            }
+        }
+        let mut damaged = BTreeMap::new();
+        for ((group, url), (repository, ids)) in needed {
+            let outcome = others.iter_mut().find(|other| other.url == url);
+            let verified = check(&repository, outcome.as_ref().map(|other| &other.taken), &ids, self.console).await?;
+            damaged.extend(verified.damaged.iter().map(|part| ((group, part.id.clone()), part.clone())));
+            if let Some(outcome) = outcome {
+                outcome.verified = Some(verified);
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// A run for one group neither counts nor deletes what belongs to a backup of the whole cluster.
+    async fn exclude_parts(&self, backups: &mut Vec<Summary>, group: u32) {
+        if group == GroupId::ROOT.0 {
+            backups.retain(|backup| backup.other_groups.is_empty());
+            return;
+        }
+        backups.retain(|backup| backup.scope != Some(Scope::Cluster));
+        // Release 0.3.0 did not record the scope, but its parts are usually below the root's repository.
+        let root = self.args.to.ancestors().nth(2).filter(|_| self.args.to.ends_with(format!("groups/{group}")));
+        let Some(root) = root.filter(|_| backups.iter().any(|backup| backup.scope.is_none())) else { return };
+        let listed = async { open(root, &self.args.repository, false, self.console).ok()?.list().await.ok() }.await;
+        let may_be_part = |id: &String| match &listed {
+            Some((roots, unreadable)) if unreadable.is_empty() => {
+                roots.iter().flat_map(|root| &root.other_groups).any(|record| record.backup.as_ref() == Some(id))
+            }
+            _ => true,
+        };
+        backups.retain(|backup| backup.scope.is_some() || !may_be_part(&backup.id));
+    }
+}
+
+async fn check(
+    repository: &Repository,
+    taken: Option<&Taken>,
+    ids: &BTreeSet<String>,
+    console: Console,
+) -> Result<Verified, RepositoryError> {
+    let mut progress = Progress::new(&console);
+    repository::verify(repository, taken, &|id| ids.contains(id), &mut |step| show(&mut progress, &step)).await
+}
+
+fn add_damage(verified: &mut Verified, id: &str, only_bodies: bool, reason: String) {
+    verified.intact.retain(|intact| intact != id);
+    match verified.damaged.iter_mut().find(|damaged| damaged.id == id) {
+        Some(damaged) => {
+            damaged.only_bodies &= only_bodies;
+            damaged.reason += &format!("; {reason}");
+        }
+        None => verified.damaged.push(DamagedBackup { id: id.to_owned(), only_bodies, reason }),
+    }
+}

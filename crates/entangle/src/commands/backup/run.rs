@@ -1,0 +1,127 @@
+//! The steps of one run of `entangle backup`: back up each group, verify what is kept, and delete the rest.
+
+use std::path::PathBuf;
+
+use node::repository::{self, GroupBackup, Repository, RepositoryError, Scope, TakeOptions};
+
+use super::outcome::{Deleted, Outcome};
+use super::retention::Retention;
+use super::{absolute_url, open_group};
+use crate::cli::BackupArgs;
+use crate::commands::every_group;
+use crate::commands::folder::show;
+use crate::console::{Console, Report};
+use crate::exit::Failure;
+use crate::progress::Progress;
+use crate::remote::{GroupName, Remote};
+
+pub(super) struct Run<'a> {
+    pub(super) args: &'a BackupArgs,
+    pub(super) remote: &'a Remote,
+    /// The one at `--to`.
+    pub(super) repository: Repository,
+    pub(super) console: Console,
+}
+
+impl<'a> Run<'a> {
+    /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
+    pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
+        let (first, rest) = groups.split_first().ok_or_else(|| Failure::failed("the node names no group"))?;
+        let options = TakeOptions {
+            verify: self.args.verify,
+            without_bodies: self.args.without_bodies,
+            scope: if self.args.remote.group.is_some() { Scope::Group } else { Scope::Cluster },
+            is_quarantined: false,
+        };
+        let mut others = Vec::new();
+        // Until the root's manifest names the new parts, only this lock keeps another run from deleting them.
+        let work = Box::pin(self.take_all(first, rest, options, &mut others));
+        let taken = repository::without_pruning(&self.repository, work).await.map_err(|error| Failure::from(&error))?;
+        let main = match taken {
+            Ok((main, retention)) => self.conclude(main, retention, &mut others).await.report(self.console),
+            Err(failure) => Err(failure),
+        };
+        if others.is_empty() {
+            return main;
+        }
+        let reports = std::iter::once(main).chain(others.into_iter().map(|other| other?.report(self.console)));
+        Ok(every_group::combine(groups.into_iter().zip(reports).collect(), self.console))
+    }
+
+    /// Backs up the root last, so that its backup knows every bucket and cluster key that the other backups refer to. A group
+    /// that fails does not stop the others.
+    async fn take_all(
+        &self,
+        first: &GroupName,
+        rest: &[GroupName],
+        options: TakeOptions,
+        others: &mut Vec<Result<Outcome, Failure>>,
+    ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
+        let mut records = Vec::new();
+        for group in rest {
+            let result = async { self.take(group, self.open(group)?, (options, Vec::new())).await }.await;
+            let backup = result.as_ref().ok().map(|outcome| outcome.taken.backup.id.clone());
+            records.push(GroupBackup { backup, ..self.record(group) });
+            others.push(result);
+        }
+        let mut main = self.take(first, (self.args.to.clone(), self.repository.clone()), (options, records)).await?;
+        if !self.args.verify && self.args.keep.is_none() {
+            return Ok((main, None));
+        }
+        let (id, flag) = (main.taken.backup.id.clone(), if self.args.verify { "--verify" } else { "--keep" });
+        let failed =
+            |error: RepositoryError| Failure::failed(format!("the backup {id} is written, but {flag} failed: {error}"));
+        let mut retention = Retention::plan(self.args, &main, self.console).await.map_err(failed)?;
+        if self.args.verify {
+            let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
+            retention.verify(&mut main, &mut others).await.map_err(failed)?;
+        }
+        Ok((main, Some(retention)))
+    }
+
+    async fn take(
+        &self,
+        group: &GroupName,
+        (url, repository): (PathBuf, Repository),
+        options: (TakeOptions, Vec<GroupBackup>),
+    ) -> Result<Outcome, Failure> {
+        let (remote, mut progress) = (self.remote.for_group(group.id)?, Progress::new(&self.console));
+        let taken =
+            repository::take_with_groups(&repository, &remote, options, &mut |step| show(&mut progress, &step)).await;
+        Ok(Outcome::new(url, repository, taken.map_err(|error| Failure::from(&error))?))
+    }
+
+    /// Deletes old backups, unless they may hold something that the newer ones lack.
+    async fn conclude(
+        &self,
+        mut main: Outcome,
+        retention: Option<Retention<'_>>,
+        others: &mut [Result<Outcome, Failure>],
+    ) -> Outcome {
+        let has_bodies = |outcome: &Outcome| outcome.taken.missing.is_empty();
+        let is_complete = has_bodies(&main) && others.iter().all(|other| other.as_ref().is_ok_and(has_bodies));
+        let Some(retention) = retention.filter(|_| self.args.keep.is_some()) else { return main };
+        let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
+        if is_complete && !main.has_damage() && !others.iter().any(|other| other.has_damage()) {
+            Box::pin(retention.delete(&mut main, &mut others)).await;
+        } else {
+            let reason = if is_complete { "a backup is damaged" } else { "the new backup is incomplete" };
+            for outcome in others.into_iter().chain([&mut main]) {
+                outcome.deleted = Some(Deleted::Skipped(reason));
+            }
+        }
+        main
+    }
+
+    fn record(&self, group: &GroupName) -> GroupBackup {
+        let repository = self.args.groups.repository_of(group.id, &group.name).map(absolute_url);
+        GroupBackup { id: group.id, name: group.name.clone(), repository, backup: None }
+    }
+
+    /// The repository of a group other than the main one, with its URL as the root's manifest records it.
+    fn open(&self, group: &GroupName) -> Result<(PathBuf, Repository), Failure> {
+        let (record, flags) = (self.record(group), (&self.args.repository, &self.args.groups));
+        let (url, repository) = open_group(&self.args.to, &record, flags, true, self.console)?;
+        Ok((record.repository.map_or(url, PathBuf::from), repository))
+    }
+}
