@@ -64,3 +64,28 @@ async fn one_member_removes_what_is_due_and_another_one_goes_on_for_it() {
     group.have_one_ledger().await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_leave_a_member_that_is_up_but_cannot_work_and_return_to_it() {
+    let mut group = Group::start(3, 1, Duration::from_millis(1)).await;
+    group.node(1).change(Change::Upgrade).await.unwrap();
+    create_bucket(group.node(1), "photos").await;
+    for (full, on_duty) in [(Some(1), 2), (None, 1)] {
+        group.stop_node(1).await;
+        group.full = full;
+        group.start_node(1);
+        group.is_ready(1).await;
+        let agrees = |member: u32| {
+            let node = group.node(member);
+            node.is_sender_of_events() == (member == on_duty) && node.stale_progress_reason().is_none()
+        };
+        within(PATIENCE, async || (1..=3).all(agrees).then_some(())).await;
+        put(group.node(3), "photos", "old", b"x").await;
+        expire(group.node(3), "old").await;
+        within(PATIENCE, async || keys(group.node(3)).await.is_empty().then_some(())).await;
+    }
+    group.stop_node(1).await;
+    group.stop_node(2).await;
+    within(PATIENCE, async || group.node(3).stale_progress_reason()).await;
+    group.stop().await;
+}

@@ -167,6 +167,8 @@ pub struct Group {
     pub storage: node::StorageConfig,
     /// Disks of each node, at `disk-NODE-INDEX`.
     pub disks: usize,
+    /// The node that starts without free space.
+    pub full: Option<u32>,
     pub nodes: Vec<Option<Node>>,
 }
 
@@ -236,6 +238,7 @@ impl Group {
             engine: node::Engine::Dace,
             storage: node::StorageConfig::default(),
             disks: 0,
+            full: None,
             nodes: empty,
         }
     }
@@ -277,7 +280,7 @@ impl Group {
 
     fn try_start_unlinked(&mut self, replica: u32) -> Result<(), StartError> {
         let mut config = NodeConfig::new(self.folder.path().join(replica.to_string()));
-        config.reserve_len = 0;
+        config.reserve_len = if self.full == Some(replica) { 1 << 60 } else { 0 };
         config.checkpoint_len = self.checkpoint_len;
         config.first_checkpoint_after = self.first_checkpoint_after.unwrap_or(config.first_checkpoint_after);
         config.write_timeout = self.write_timeout;

@@ -1,11 +1,14 @@
 //! Clusters of several groups, made of real processes.
 
 mod admin;
+mod erasure;
 mod evidence;
 mod exchange;
+mod interrupted;
 mod joining;
 mod lost;
 mod recovery;
+mod retention;
 mod rollback;
 pub(crate) mod routing;
 
