@@ -299,6 +299,10 @@ fn group_key(op: &GroupOp) -> String {
             format!("group/{group}")
         }
         GroupOp::Confirm(report) => format!("group/{}", report.group),
+        GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),
+        GroupOp::Rejoin { .. } => "groups/rejoin".to_owned(),
+        GroupOp::Quarantine => "quarantine/begin".to_owned(),
+        GroupOp::Release => "quarantine/release".to_owned(),
         GroupOp::Deliver { delivery, .. } => format!("group/{}", delivery.profile.group),
         GroupOp::SpendToken { replica, .. } => format!("group/{}", types::GroupId::of(*replica)),
         GroupOp::PutLocation { location, .. } => format!("location/{}", location.name),
@@ -368,10 +372,12 @@ fn without_secrets(command: &Command) -> Command {
     {
         target.sealed.clear();
     }
-    if let Op::Group(op) = &mut command.op
-        && let GroupOp::Deliver { delivery, .. } = &mut **op
-    {
-        delivery.items.iter_mut().for_each(|item| item.rows.clear());
+    if let Op::Group(op) = &mut command.op {
+        match &mut **op {
+            GroupOp::Deliver { delivery, .. } => delivery.items.iter_mut().for_each(|item| item.rows.clear()),
+            GroupOp::Adopt(adoption) => adoption.buckets.iter_mut().for_each(|item| item.rows.clear()),
+            _ => {}
+        }
     }
     command
 }

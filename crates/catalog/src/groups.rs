@@ -6,7 +6,7 @@ pub(crate) mod subject;
 use core::ops::ControlFlow;
 
 use types::command::PutNode;
-use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, ORPHANS_MAX, Profile, Route, Subject};
+use types::groups::{Generation, GroupInfo, GroupOp, GroupState, Location, Map, ORPHANS_MAX, Profile, Route, Subject};
 use types::identity::IdentityChange;
 use types::notify::Notify;
 use types::state::{ReadError, StateRead};
@@ -39,9 +39,12 @@ pub fn orphans(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
 /// Whether only the root executes an operation. Other groups refuse it with `WrongGroup`.
 #[must_use]
 pub fn is_root_only(op: &Op) -> bool {
-    use GroupOp::{Deliver, Purge, Restored, SpendToken, Suspend};
+    use GroupOp::{Deliver, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
     match op {
-        Op::Group(op) => !matches!(**op, SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_)),
+        Op::Group(op) => !matches!(
+            **op,
+            SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release
+        ),
         _ => subject::changed_by(op).is_some(),
     }
 }
@@ -63,7 +66,7 @@ pub fn group(state: &dyn StateRead, group: GroupId) -> Result<Option<GroupRow>, 
 
 /// Whether a restored root has given the number of the group that `added` began to another group.
 pub fn is_number_reused(state: &dyn StateRead, id: GroupId, added: OrderKey) -> Result<bool, ReadError> {
-    Ok(group(state, id)?.is_some_and(|row| row.profile.added != added))
+    Ok(group(state, id)?.is_some_and(|row| row.adoption.is_none() && row.profile.added != added))
 }
 
 /// The groups that have not reported this cluster version. The root's version must not be raised above theirs.
@@ -218,6 +221,10 @@ pub fn pending_closes(state: &dyn StateRead) -> Result<Vec<OrderKey>, ReadError>
 
 pub(crate) fn directory(state: &dyn StateRead) -> Result<Option<DirectoryRow>, ReadError> {
     row(state, place::DIRECTORY)
+}
+
+pub(crate) fn generation(state: &dyn StateRead) -> Result<Option<Generation>, ReadError> {
+    Ok(directory(state)?.and_then(|directory| directory.generation))
 }
 
 /// The root's own row, before it has buckets with a route.

@@ -5,6 +5,7 @@ use types::attributes::{
     Attributes, BucketChange, CannedAcl, ConfigureBucket, DocumentKind, ObjectChange, Ownership, StorageClass,
 };
 use types::command::{Command, Condition, PutObject};
+use types::groups::GroupOp;
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
 use types::object::Checksum;
@@ -52,6 +53,8 @@ pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
 pub const LOGIC_WITH_HISTORY: u32 = 6;
 /// The version that knows several groups, and locations.
 pub const LOGIC_WITH_GROUPS: u32 = 6;
+/// The version that knows generations of the root, the adoption of groups, and the quarantine of a restored copy.
+pub(crate) const LOGIC_WITH_GENERATIONS: u32 = 7;
 /// The version in which a bucket can lower its inline limit.
 const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 /// The version that knows batches.
@@ -120,6 +123,11 @@ pub fn logic_needed(op: &Op) -> u32 {
             ..
         }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
         Op::History(_) => return LOGIC_WITH_HISTORY,
+        Op::Group(op)
+            if matches!(**op, GroupOp::Rejoin { .. } | GroupOp::Adopt(_) | GroupOp::Quarantine | GroupOp::Release) =>
+        {
+            return LOGIC_WITH_GENERATIONS;
+        }
         Op::Group(_) => return LOGIC_WITH_GROUPS,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {

@@ -10,6 +10,7 @@ use core::fmt;
 
 use minicbor::{Decode, Encode};
 
+pub use exchange::{Adoption, Generation};
 pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report, Subject, Term, Value, Verdict};
 pub use map::{GroupInfo, GroupState, Location, Map, Route, Shard};
 
@@ -74,7 +75,7 @@ impl OrderKey {
     }
 }
 
-/// See [`Op::Group`]. The root executes the numbers below 19, and the other groups those from 21 on. Any group executes 19 and 20.
+/// See [`Op::Group`]. The root executes the numbers below 17, and the other groups those from 21 on. Any group executes 17 to 20.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupOp {
     /// Adds a group, and returns [`Outcome::Group`](crate::Outcome::Group). Until the group has a node, a repetition returns the same.
@@ -145,6 +146,26 @@ pub enum GroupOp {
         #[n(2)]
         drops_shards: bool,
     },
+    /// The first command of a root that was restored beside running groups. It records their members, expects those that it does
+    /// not know, and then does as for `Restored`. From cluster version 7 on.
+    #[n(9)]
+    Rejoin {
+        /// The only member after the restore.
+        #[n(0)]
+        founder: ReplicaId,
+        /// The running groups, as one of them knows them.
+        #[n(1)]
+        groups: Vec<GroupInfo>,
+    },
+    /// Records a group that the root's backup predates, and some of its buckets. From cluster version 7 on.
+    #[n(10)]
+    Adopt(#[n(0)] Box<Adoption>),
+    /// Marks a restored copy, which must not act on the vaults and targets of its source. From cluster version 7 on.
+    #[n(17)]
+    Quarantine,
+    /// Ends the quarantine, if there is one, and gives the vaults new folders. From cluster version 7 on.
+    #[n(18)]
+    Release,
     /// Marks a join token as used without admitting a node: the token of a founder or of a restore. A repetition with the same
     /// identity changes nothing.
     #[n(19)]
@@ -162,7 +183,7 @@ pub enum GroupOp {
         #[n(3)]
         replica: ReplicaId,
     },
-    /// Executed by a restore or a rescue. The root begins a new term for every group. Any other group does as for `Suspend`.
+    /// Executed by a restore or a rescue. The root begins a generation, and a term for every group. Any other group does as for `Suspend`.
     #[n(20)]
     Restored {
         /// The only member after the restore.

@@ -7,8 +7,8 @@
 use core::ops::ControlFlow;
 
 use types::groups::{
-    DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase, Reply, Report, Subject,
-    TASKS_MAX, Verdict,
+    Adoption, DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase, Reply, Report,
+    Subject, TASKS_MAX, Verdict,
 };
 use types::identity::Rotation;
 use types::notify::Cursor;
@@ -16,6 +16,7 @@ use types::state::{ReadError, StateRead};
 use types::{Epoch, GroupId, Op, ReplicaId};
 
 use super::subject;
+use crate::logic::LOGIC_WITH_GENERATIONS;
 use crate::query;
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow, Row, TaskRow};
@@ -73,8 +74,19 @@ pub fn confirmation(state: &dyn StateRead, report: &Report) -> Result<Option<Op>
 /// The state must be read after a linearizable barrier that began after the report arrived. An older state could give a restored
 /// group a key whose revocation was acknowledged.
 pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply, ReadError> {
-    let Some(row) = super::group(state, report.group)?.filter(|row| row.recognizes(report)) else {
-        return Ok(Reply::Dismissed);
+    // First, because a replaced root must not dismiss a group either.
+    if is_replaced(state, report)? {
+        return Ok(Reply::Superseded);
+    }
+    let row = match super::group(state, report.group)? {
+        Some(row) if row.recognizes(report) => row,
+        _ if logic.min(report.logic) >= LOGIC_WITH_GENERATIONS && is_adoptable(state, report)? => {
+            return Ok(Reply::Unknown);
+        }
+        Some(row) if row.is_following() && row.adoption.is_some() && report.logic < logic => {
+            return Ok(Reply::Outdated(logic));
+        }
+        _ => return Ok(Reply::Dismissed),
     };
     let (outbox, position) = (row.outbox, &report.position);
     // Until the root has recorded a later founder, the members before it could still confirm.
@@ -117,11 +129,34 @@ pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Resu
     })
 }
 
+/// The page of a group's response to [`Reply::Unknown`] that follows the bucket `after`.
+pub fn adoption(state: &dyn StateRead, report: &Report, after: Option<&Subject>) -> Result<Adoption, ReadError> {
+    let before_buckets = Subject::Bucket(String::new());
+    let (_, buckets) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
+    let profile = super::standing(state)?.and_then(|standing| standing.profile);
+    Ok(Adoption { report: Report { verdicts: Vec::new(), ..report.clone() }, profile, buckets })
+}
+
+/// Whether the root's backup predates the group's first node, and the root has given the group's number to no other.
+pub(crate) fn is_adoptable(state: &dyn StateRead, report: &Report) -> Result<bool, ReadError> {
+    let is_unknown = match super::group(state, report.group)? {
+        None => report.added.is_some(),
+        Some(row) if row.state == GroupState::Waiting => report.added == Some(row.profile.added),
+        Some(row) => row.is_following() && row.adoption.is_some() && report.founder >= row.fence,
+    };
+    Ok(is_unknown && !is_replaced(state, report)?)
+}
+
+/// Whether the group follows a later generation than this root's.
+fn is_replaced(state: &dyn StateRead, report: &Report) -> Result<bool, ReadError> {
+    Ok(report.position.term.generation > super::generation(state)?)
+}
+
 /// Whether the group is ahead of the root in a way that only a restore of this root explains. Any other root must not outbid a
 /// later term: that would be the term of its own replacement.
 pub(crate) fn needs_term(row: &GroupRow, report: &Report) -> bool {
     let (outbox, position) = (row.outbox, &report.position);
-    (position.term > outbox.term && outbox.may_outbid)
+    (position.term > outbox.term && outbox.may_outbid && position.term.generation == outbox.term.generation)
         || (position.term == outbox.term && position.sequence > outbox.head)
 }
 

@@ -1,7 +1,8 @@
 //! `*` The commands for several groups: their checks, and what they add to other commands.
 //!
-//! The root executes `directory`, `lost`, `outbox`, `routes` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
+//! The root executes `adopt`, `directory`, `lost`, `outbox`, `routes` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
 
+mod adopt;
 mod deliver;
 mod directory;
 mod lost;
@@ -24,7 +25,7 @@ use types::limits::{MEMBERS_MAX, TEXT_LEN_MAX};
 use types::state::ReadError;
 use types::{GroupId, Outcome, Refusal, ReplicaId};
 
-use super::cluster;
+use super::{cluster, storage};
 use crate::check::{self, ensure, is_bucket_name};
 use crate::execute::{Run, Stop};
 use crate::groups::{self, subject};
@@ -56,6 +57,8 @@ pub(crate) fn check(op: &GroupOp) -> Result<(), Refusal> {
         GroupOp::RemoveLocation(name) if !is_name(name) => Err(GroupRefusal::NoSuchLocation.into()),
         GroupOp::RemoveLost { silent_s, .. } => ensure(*silent_s > 0, "a lost group must be silent for at least 1 s"),
         GroupOp::Confirm(report) => check_report(report),
+        GroupOp::Rejoin { groups, .. } => adopt::check_running(groups),
+        GroupOp::Adopt(adoption) => adopt::check_page(adoption),
         GroupOp::Deliver { delivery, .. } => check_delivery(delivery),
         GroupOp::Purge(bucket) => check::bucket_name(bucket),
         _ => Ok(()),
@@ -84,7 +87,11 @@ pub(super) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
                 cluster::spend_token(run, &token, &TokenRow { order: run.order(0), expires_s, identity, replica })?;
             }
         }
-        (None, GroupOp::Restored { .. }) => directory::resync_all(run)?,
+        (_, GroupOp::Quarantine) => storage::set_quarantine(run, true)?,
+        (_, GroupOp::Release) => storage::set_quarantine(run, false)?,
+        (None, GroupOp::Rejoin { founder, groups }) => adopt::rejoin(run, *founder, groups)?,
+        (None, GroupOp::Adopt(adoption)) => adopt::adopt(run, adoption)?,
+        (None, GroupOp::Restored { founder }) => directory::begin_generation(run, *founder)?,
         (Some(standing), GroupOp::Restored { founder }) => {
             ensure_in_range(standing.group, *founder)?;
             // The backup may be of a term that the present root never had.

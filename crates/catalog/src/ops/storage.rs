@@ -98,6 +98,22 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
     Ok(Outcome::Done)
 }
 
+/// Begins or ends the quarantine of a restored copy. The command that ends it also leaves the source's folders, so no member
+/// ever takes those for its own.
+pub(super) fn set_quarantine(run: &mut Run<'_>, is_quarantined: bool) -> Result<(), Stop> {
+    let mut storage = query::storage(&run.draft)?;
+    if storage.quarantine.is_some() == is_quarantined {
+        return Ok(());
+    }
+    if !is_quarantined {
+        detach(&mut storage, run)?;
+    }
+    storage.quarantine = is_quarantined.then(|| run.order(0));
+    storage.generation += 1;
+    run.draft.put_row(key::storage(), &storage);
+    Ok(())
+}
+
 fn add(storage: &mut StorageRow, spec: &VaultSpec, run: &Run<'_>) -> Result<(), Stop> {
     if let Some(known) = storage.vaults.iter_mut().find(|vault| vault.spec.name == spec.name) {
         ensure(known.spec == *spec, "a vault of this name exists with other settings")?;

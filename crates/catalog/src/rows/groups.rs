@@ -3,7 +3,8 @@
 use minicbor::{Decode, Encode};
 use types::command::{PutNode, Versioning};
 use types::groups::{
-    Founding, GroupRefusal, GroupState, Location, OUTBOX_MAX, Position, Profile, Report, Route, Subject, Term, Verdict,
+    Founding, Generation, GroupRefusal, GroupState, Location, OUTBOX_MAX, Position, Profile, Report, Route, Subject,
+    Term, Verdict,
 };
 use types::history::Point;
 use types::identity::Rotation;
@@ -53,6 +54,9 @@ pub struct GroupRow {
     /// Reports with a lower [`Report::founder`] come from members that a restore has replaced.
     #[n(12)]
     pub fence: ReplicaId,
+    /// While a restored root waits for the profile and the buckets of this group, the command that first recorded it.
+    #[n(13)]
+    pub adoption: Option<OrderKey>,
 }
 
 impl GroupRow {
@@ -65,7 +69,7 @@ impl GroupRow {
     /// Whether a report comes from this group as it is now.
     pub(crate) fn recognizes(&self, report: &Report) -> bool {
         let is_same = report.added.is_none_or(|added| added == self.profile.added);
-        self.is_following() && is_same && report.founder >= self.fence
+        self.is_following() && self.adoption.is_none() && is_same && report.founder >= self.fence
     }
 }
 
@@ -270,6 +274,9 @@ pub(crate) struct DirectoryRow {
     /// Former owners that got no row because of the limit. They count for every name.
     #[n(4)]
     pub(crate) former_of_any: Vec<GroupId>,
+    /// That of the last restore or rescue.
+    #[n(5)]
+    pub(crate) generation: Option<Generation>,
 }
 
 /// An entry of an outbox (`Xo`).

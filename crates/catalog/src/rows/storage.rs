@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
+use types::OrderKey;
 use types::object::cbor_bytes;
 use types::storage::{Rule, VaultSpec, VaultState};
 
@@ -27,6 +28,9 @@ pub struct StorageRow {
     /// Every code that a rule for the members has ever had, in order. Readers look for shards of these.
     #[n(5)]
     pub codes: Option<Vec<(u8, u8)>>,
+    /// In a restored copy that is not released, the command that began its quarantine. The folders are still those of its source.
+    #[n(6)]
+    pub quarantine: Option<OrderKey>,
 }
 
 impl StorageRow {

@@ -1,5 +1,6 @@
 //! Several groups, each a real catalog, with an exchange that the tests drive by hand.
 
+mod adoption;
 mod buckets;
 mod directory;
 mod exchange;

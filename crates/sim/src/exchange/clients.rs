@@ -169,7 +169,10 @@ impl Clients {
     fn wait(&mut self, sites: &Sites, revocation: Revocation, op: &Op, is_retry: bool) {
         let skips = self.mutant == Some(Mutant::AckWithoutWaiting)
             || (is_retry && self.mutant == Some(Mutant::RetryWithoutWaiting));
-        let wait = read(groups::awaited(&sites.root().state, op)).filter(|_| !skips);
+        let mut wait = read(groups::awaited(&sites.root().state, op)).filter(|_| !skips);
+        if let (Some(wait), Some(Mutant::ForgetGroup)) = (&mut wait, self.mutant) {
+            wait.groups.retain(|(group, _)| sites.root().group_row(*group).adoption.is_none());
+        }
         let situation = match revocation.right {
             Right::Policy(..) => "policy acknowledged",
             Right::Key(_) if is_retry => "retry acknowledged",

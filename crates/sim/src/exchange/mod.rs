@@ -18,7 +18,7 @@ pub use mutant::Mutant;
 use crate::Failure;
 
 /// Situations that a batch of seeds must reach. A run in which nothing happens passes every check.
-pub const COVERAGE: [&str; 20] = [
+pub const COVERAGE: [&str; 22] = [
     "object written",
     "wrong group",
     "closed shard",
@@ -39,6 +39,8 @@ pub const COVERAGE: [&str; 20] = [
     "old member dismissed",
     "old root superseded",
     "orphan purged",
+    "group adopted",
+    "bucket adopted",
 ];
 
 /// What to run.

@@ -3,9 +3,9 @@
 use core::str::FromStr;
 
 use catalog::groups;
-use catalog::rows::ShardState;
+use catalog::rows::{ShardState, StandingRow};
 use catalog::testing::{bucket_in, bucket_write, standing_write};
-use types::groups::{Delivery, Phase, Report, Subject};
+use types::groups::{Delivery, Phase, Position, Report, Subject};
 
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
 use super::site::Site;
@@ -58,6 +58,10 @@ mutants! {
     ServeStale = "serve-stale", REVOKED;
     /// A restored root keeps its term.
     KeepTerm = "keep-term", REVOKED;
+    /// A group returns to a root of an earlier generation.
+    IgnoreGeneration = "ignore-generation", REVOKED;
+    /// A restored root acknowledges changes without a group that it has yet to adopt.
+    ForgetGroup = "forget-group", REVOKED;
     /// A group serves every key of a bucket in which it has a shard.
     IgnoreShard = "ignore-shard", TWO_OWNERS;
     /// A closed shard keeps serving.
@@ -89,6 +93,9 @@ impl Mutant {
         let row = root.group_row(report.group);
         match self {
             Self::NoFence => report.founder = row.fence,
+            Self::IgnoreGeneration if report.position.term.generation > row.outbox.term.generation => {
+                report.position = Position::default();
+            }
             Self::IgnoreOverflow => report.position.sequence = report.position.sequence.max(row.outbox.floor()),
             _ => {}
         }
@@ -123,6 +130,9 @@ impl Mutant {
                 let mut standing = site.standing();
                 (standing.step, standing.position) = (report.step, report.position.clone());
                 site.write(standing_write(&standing));
+            }
+            Self::IgnoreGeneration if site.standing().position.term.generation > delivery.term.generation => {
+                site.write(standing_write(&StandingRow { position: Position::default(), ..site.standing() }));
             }
             Self::CompareNamesOnly => {
                 for item in &delivery.items {

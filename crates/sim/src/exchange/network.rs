@@ -2,12 +2,12 @@
 
 use catalog::LOGIC_VERSION;
 use catalog::groups::exchange;
-use types::groups::{GroupOp, Reply, Report};
+use types::groups::{Adoption, GroupOp, Reply, Report, Subject};
 use types::notify::Cursor;
 use types::{GroupId, Op, Outcome};
 
 use super::Mutant;
-use super::site::{Sites, read};
+use super::site::{Site, Sites, read};
 use super::world::Log;
 use crate::random::Random;
 
@@ -31,6 +31,8 @@ enum Stage {
     Reply(Reply),
     /// A command that the group has proposed, and that consensus has not yet ordered.
     Proposed(Op),
+    /// A page on its way to a root that does not know the group.
+    Adoption(Box<Adoption>),
 }
 
 pub(super) struct Network {
@@ -90,6 +92,21 @@ impl Network {
         log.note(|| format!("site {} with root {}: {:?}", message.sender, message.root, message.stage));
         message.stage = match message.stage {
             Stage::Report => Stage::Reply(self.at_root(sites, message.root, message.report.clone(), log)),
+            Stage::Reply(Reply::Unknown) => self.adoption(&sites.all[message.sender], &message.report, None),
+            Stage::Adoption(page) => {
+                let (root, last) = (&mut sites.all[message.root], page.buckets.last().map(|item| item.subject.clone()));
+                let before = root.buckets().len();
+                if root.execute(GroupOp::Adopt(page)) != Outcome::Done {
+                    return None;
+                }
+                if root.buckets().len() > before {
+                    log.count("bucket adopted");
+                }
+                if last.is_none() {
+                    log.count("group adopted");
+                }
+                self.adoption(&sites.all[message.sender], &message.report, Some(&last?))
+            }
             Stage::Reply(reply) => {
                 let state = &sites.all[message.sender].state;
                 Stage::Proposed(read(exchange::proposal(state, reply, Cursor::default()))?)
@@ -109,6 +126,13 @@ impl Network {
             }
         };
         Some(message)
+    }
+
+    /// A shorter page stands for a group with more buckets.
+    fn adoption(&mut self, site: &Site, report: &Report, after: Option<&Subject>) -> Stage {
+        let mut page = read(exchange::adoption(&site.state, report, after));
+        page.buckets.truncate(1 + self.random.index(2));
+        Stage::Adoption(Box::new(page))
     }
 
     fn at_root(&mut self, sites: &mut Sites, root: usize, mut report: Report, log: &mut Log) -> Reply {

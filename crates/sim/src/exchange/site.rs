@@ -5,7 +5,7 @@ use catalog::rows::{BucketRow, GroupRow, StandingRow};
 use catalog::testing::MemoryState;
 use catalog::{LOGIC_VERSION, groups, query};
 use types::command::{Command, Member, PutNode};
-use types::groups::{GroupOp, Report};
+use types::groups::{GroupInfo, GroupOp, Report};
 use types::state::{ReadError, Write};
 use types::{CommandId, Epoch, GroupId, Incarnation, Op, OrderKey, Outcome, ReplicaId, Timestamp};
 
@@ -102,6 +102,16 @@ impl Site {
 
     pub(super) fn founding(&self) -> GroupOp {
         GroupOp::Found(types::groups::Founding { group: self.group, founder: self.node(), epoch: self.epoch })
+    }
+
+    /// Its entry in the map that a restored root gets with its token.
+    pub(super) fn info(&self) -> GroupInfo {
+        GroupInfo {
+            id: self.group,
+            name: format!("group-{}", self.group),
+            members: vec![self.node()],
+            ..GroupInfo::default()
+        }
     }
 
     pub(super) fn report(&self) -> Report {

@@ -95,16 +95,14 @@ impl World {
                 regions: Vec::new(),
                 size: 1,
             });
+            // These backups predate the group's first node, and any later group.
+            if self.random.one_in(2) {
+                self.backups.push((self.sites.root().clone(), Told::default()));
+            }
             done(self.sites.root_mut(), founding);
             while self.network.round(&mut self.sites, index, &mut self.log) {}
         }
-        for (name, numbers) in LOCATIONS {
-            let groups = numbers.iter().copied().map(GroupId).collect();
-            let shards = u16::try_from(numbers.len()).expect("there are three groups");
-            let location = Location { name: name.to_owned(), groups, shards, strict: false };
-            let put = GroupOp::PutLocation { location, is_default: false, replaces: false, s3_region: String::new() };
-            done(self.sites.root_mut(), put);
-        }
+        add_locations(self.sites.root_mut());
     }
 
     fn step(&mut self) -> Checked {
@@ -123,7 +121,11 @@ impl World {
             3 if !self.sites.all[sender].is_reachable() => {}
             3 => _ = self.network.round(&mut self.sites, sender, &mut self.log),
             4 => self.sites.all[sender].is_cut_off = self.random.one_in(3),
-            5 => done(self.sites.root_mut(), GroupOp::Resync(other)),
+            5 => {
+                // A replaced root begins terms too, and its clock may be ahead.
+                let root = self.old_root.filter(|_| self.random.one_in(2)).unwrap_or(self.sites.index(GroupId::ROOT));
+                done(&mut self.sites.all[root], GroupOp::Resync(other));
+            }
             6 => self.purge(other),
             7 => self.backups.push((self.sites.of(*self.random.pick(&GROUPS)).clone(), self.clients.told.clone())),
             8 => self.restore(),
@@ -152,8 +154,12 @@ impl World {
         let (backup, told) = self.random.pick(&self.backups);
         let (group, replaced) = (backup.group, self.sites.index(backup.group));
         let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
-        if (group, self.mutant) != (GroupId::ROOT, Some(Mutant::KeepTerm)) {
-            let founder = site.node().member.replica;
+        let founder = site.node().member.replica;
+        if group == GroupId::ROOT && read(groups::locations(&site.state)).is_empty() {
+            let groups = GROUPS[1..].iter().map(|group| self.sites.of(*group).info()).collect();
+            done(&mut site, GroupOp::Rejoin { founder, groups });
+            add_locations(&mut site);
+        } else if (group, self.mutant) != (GroupId::ROOT, Some(Mutant::KeepTerm)) {
             done(&mut site, GroupOp::Restored { founder });
         }
         let node = site.node();
@@ -162,14 +168,11 @@ impl World {
         if group == GroupId::ROOT {
             self.log.count("root restored");
             self.clients.told = self.clients.told.after_restore(told);
-            // The manual asks to stop two kinds of nodes. The backup may predate the restore of a group, so the new root cannot
-            // dismiss that group's old members. And an old root with a term that a group has not confirmed may win over the
-            // new one, whose clock can be behind.
-            let is_confirmed = |group: &GroupId| self.sites.root().group_row(*group).outbox.is_term_confirmed;
-            let is_harmless = GROUPS[1..].iter().all(is_confirmed);
-            self.old_root = is_harmless.then_some(replaced);
+            // The backup may predate the restore of a group, so the new root cannot dismiss that group's old members, and the
+            // manual asks to stop them. The old root keeps running.
+            self.old_root = Some(replaced);
             self.sites.stop_replaced();
-            self.sites.all[replaced].is_stopped = !is_harmless;
+            self.sites.all[replaced].is_stopped = false;
             GROUPS[1..].iter().for_each(|group| self.sites.of_mut(*group).follows_lost_root = true);
         } else {
             self.log.count("group restored");
@@ -215,6 +218,15 @@ impl World {
             }
         }
         Err("the exchange does not end".to_owned())
+    }
+}
+
+fn add_locations(root: &mut Site) {
+    for (name, numbers) in LOCATIONS {
+        let groups = numbers.iter().copied().map(GroupId).collect();
+        let shards = u16::try_from(numbers.len()).expect("there are three groups");
+        let location = Location { name: name.to_owned(), groups, shards, strict: false };
+        done(root, GroupOp::PutLocation { location, is_default: false, replaces: false, s3_region: String::new() });
     }
 }
 

@@ -31,9 +31,23 @@ pub enum Subject {
     Bucket(#[n(0)] String),
 }
 
+/// A root between two restores. A group that has followed one generation refuses all earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct Generation {
+    /// The root's only member after the restore. Its number is above those of the members that it replaces, whatever its clock says.
+    #[n(0)]
+    pub founder: ReplicaId,
+    /// When it began. Two restores of one backup can have the same founder.
+    #[n(1)]
+    pub since: Timestamp,
+}
+
 /// A period in which the sequence numbers of an outbox only rise. A group never returns to an earlier term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Encode, Decode)]
 pub struct Term {
+    /// `None` until the root is restored with cluster version 7. It is the first field because it decides the order of terms.
+    #[n(2)]
+    pub generation: Option<Generation>,
     /// When it began, or just after the term before it.
     #[n(0)]
     pub since: Timestamp,
@@ -132,7 +146,7 @@ pub enum Reply {
     /// The next changes.
     #[n(1)]
     Deliver(#[n(0)] Box<Delivery>),
-    /// The group was removed or replaced by a restore, or the root's backup predates it. It must stop serving.
+    /// The group was removed or replaced by a restore, or its number belongs to another group. It must stop serving.
     #[n(2)]
     Dismissed,
     /// The group is ahead of this root, which a restored root has probably replaced. This is no contact with the root.
@@ -141,6 +155,23 @@ pub enum Reply {
     /// The group must first be upgraded to this cluster version. This is no contact with the root either.
     #[n(4)]
     Outdated(#[n(0)] u32),
+    /// The root's backup predates the group, which must send its [`Adoption`]. From cluster version 7 on.
+    #[n(5)]
+    Unknown,
+}
+
+/// One page of what a group tells a restored root that does not know it.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Adoption {
+    /// The group's report.
+    #[n(0)]
+    pub report: Report,
+    /// `None` if the group has never had a delivery.
+    #[n(1)]
+    pub profile: Option<Profile>,
+    /// Buckets with their settings, as the group has copied them. A page without any is the last.
+    #[n(2)]
+    pub buckets: Vec<Item>,
 }
 
 /// Rows of the root, as they were when it responded.

@@ -3,15 +3,17 @@
 use types::command::QkdPolicy;
 use types::fact::Fact;
 use types::groups::{
-    Founding, GROUP_ID_MAX, GROUPS_MAX, GroupRefusal, GroupState, LOCATIONS_MAX, Location, Profile, Report, Route, Term,
+    Founding, GROUP_ID_MAX, GROUPS_MAX, Generation, GroupRefusal, GroupState, LOCATIONS_MAX, Location, Profile, Report,
+    Route, Term,
 };
 use types::state::{ReadError, Table};
-use types::{GroupId, Refusal};
+use types::{GroupId, Refusal, ReplicaId};
 
 use super::{outbox, routes, tasks, touch_map};
 use crate::check::ensure;
 use crate::execute::{Run, Stop};
 use crate::groups::{self, exchange};
+use crate::logic::LOGIC_WITH_GENERATIONS;
 use crate::ops::cluster::count;
 use crate::query;
 use crate::rows::key::groups as place;
@@ -41,6 +43,12 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
     let mut row = load(run, founding.group)?;
     let member = &founding.founder.member;
     if row.founded.as_ref().is_some_and(|(_, last)| last.founder.member == *member && last.epoch == founding.epoch) {
+        return Ok(());
+    }
+    // Only an adopted group runs without a record of its founder.
+    if row.is_following() && row.founded.is_none() && member.replica == row.fence {
+        row.founded = Some((run.order(0), founding.clone()));
+        run.draft.put_row(place::group(founding.group), &row);
         return Ok(());
     }
     let is_next = match founding.epoch.0 {
@@ -142,7 +150,12 @@ pub(super) fn resync(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
     restart(run, row, Term::default())
 }
 
-pub(super) fn resync_all(run: &mut Run<'_>) -> Result<(), Stop> {
+pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<(), Stop> {
+    if let Some(mut directory) = groups::directory(&run.draft)?.filter(|_| run.command.logic >= LOGIC_WITH_GENERATIONS)
+    {
+        directory.generation = directory.generation.max(Some(Generation { founder, since: run.timestamp }));
+        run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    }
     for row in groups::groups(&run.draft)?.iter().filter(|row| row.is_following()) {
         // Cancelling the closes of one group appends to the outboxes of others, so each row is read again.
         resync(run, row.profile.group)?;
@@ -191,12 +204,12 @@ pub(super) fn load(run: &Run<'_>, group: GroupId) -> Result<GroupRow, Stop> {
 /// Stores the row with a new term. One side may have gone back in time, so a shard that was reported as closed may have objects.
 fn restart(run: &mut Run<'_>, row: GroupRow, above: Term) -> Result<(), Stop> {
     let group = row.profile.group;
-    outbox::begin_term(run, row, above);
+    outbox::begin_term(run, row, above)?;
     tasks::cancel_closes(run, group)
 }
 
 /// The directory, which the first group or location creates.
-fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
+pub(super) fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
     if let Some(directory) = groups::directory(&run.draft)? {
         return Ok(directory);
     }

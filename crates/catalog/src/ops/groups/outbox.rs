@@ -30,13 +30,15 @@ pub(super) fn publish_bucket(run: &mut Run<'_>, bucket: &str) -> Result<(), Read
     Ok(())
 }
 
-/// Begins a term above the current one and above `above`, and stores the row. The group must then copy everything again.
-pub(super) fn begin_term(run: &mut Run<'_>, mut row: GroupRow, above: Term) {
+/// Begins a term of the root's generation after the current one and `above`, and stores the row. The group must then copy everything again.
+pub(super) fn begin_term(run: &mut Run<'_>, mut row: GroupRow, above: Term) -> Result<(), ReadError> {
+    let generation = groups::generation(&run.draft)?;
     let since = run.timestamp.max(Timestamp(row.outbox.term.since.max(above.since).0.saturating_add(1)));
     let salt = run.command.salt.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
-    (row.outbox.term, row.outbox.is_term_confirmed) = (Term { since, salt }, false);
+    (row.outbox.term, row.outbox.is_term_confirmed) = (Term { generation, since, salt }, false);
     // With an entry of its own, the term counts as a pending change. Any subject will do.
     send(run, vec![row], &Subject::Rotation);
+    Ok(())
 }
 
 /// Deletes the entries of a group that is removed.

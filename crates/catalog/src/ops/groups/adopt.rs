@@ -1,0 +1,140 @@
+//! `*` A restored root and the running groups: learning where they are, and adopting those that its backup predates.
+
+use types::groups::{
+    Adoption, DELIVERY_ITEMS_MAX, GROUP_ID_MAX, GROUPS_MAX, GroupInfo, GroupRefusal, GroupState, Item, Profile, Subject,
+};
+use types::limits::{BUCKETS_MAX, MEMBERS_MAX};
+use types::state::ReadError;
+use types::{GroupId, Refusal, ReplicaId};
+
+use super::deliver::store;
+use super::{check_name, check_regions, check_report, directory, ensure_in_range, outbox, touch_map};
+use crate::check::{self, ensure};
+use crate::execute::{Run, Stop};
+use crate::groups::{self, exchange, subject};
+use crate::notify::{self, RulesRow};
+use crate::ops::cluster::count;
+use crate::ops::retained;
+use crate::query;
+use crate::rows::key::{self, groups as place};
+use crate::rows::{BucketRow, GroupRow, Hosting, Row, ShardState};
+
+pub(super) fn check_running(running: &[GroupInfo]) -> Result<(), Refusal> {
+    ensure(running.len() < GROUPS_MAX, "a cluster has at most 64 groups")?;
+    for info in running {
+        check_group(info.id, &info.name, &info.regions)?;
+        ensure(info.members.len() <= MEMBERS_MAX, "a group has at most 32 members")?;
+        for node in &info.members {
+            check::node(node)?;
+            ensure_in_range(info.id, node.member.replica)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_page(Adoption { report, profile, buckets }: &Adoption) -> Result<(), Refusal> {
+    check_report(report)?;
+    let is_same = profile.as_ref().map(|own| (own.group, own.added)) == report.added.map(|added| (report.group, added));
+    ensure(is_same, "the profile and the report are of different groups")?;
+    profile.iter().try_for_each(|own| check_group(own.group, &own.name, &own.regions))?;
+    ensure(buckets.len() <= DELIVERY_ITEMS_MAX, "a page has at most 256 buckets")?;
+    buckets.iter().try_for_each(|item| subject::check(item, report.group))
+}
+
+/// An expected group gets an outbox at once, so no revocation is acknowledged without it, and no new group gets its number.
+pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo]) -> Result<(), Stop> {
+    directory::enable(run)?;
+    for info in running {
+        let mut row = match groups::group(&run.draft, info.id)? {
+            Some(row) if row.state == GroupState::Removed => continue,
+            Some(row) if row.is_following() => row,
+            _ => {
+                let (name, regions) = (free_name(run, info.id, &info.name)?, info.regions.clone());
+                GroupRow {
+                    profile: Profile { group: info.id, added: run.order(0), name, regions },
+                    ..expected(run, info.id)
+                }
+            }
+        };
+        if !info.members.is_empty() {
+            row.members.clone_from(&info.members);
+        }
+        row.highest = info.members.iter().map(|node| node.member.replica).fold(row.highest, ReplicaId::max);
+        run.draft.put_row(place::group(info.id), &row);
+    }
+    directory::begin_generation(run, founder)
+}
+
+/// The group gets no delivery before the last page, because a full copy would orphan the buckets of later pages.
+pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &Adoption) -> Result<(), Stop> {
+    if !exchange::is_adoptable(&run.draft, report)? {
+        return Err(GroupRefusal::OutOfOrder.into());
+    }
+    directory::enable(run)?;
+    let known = groups::group(&run.draft, report.group)?.filter(GroupRow::is_following);
+    let mut row = known.unwrap_or_else(|| expected(run, report.group));
+    if let Some(profile) = profile {
+        row.profile = Profile { name: free_name(run, report.group, &profile.name)?, ..profile.clone() };
+    }
+    (row.fence, row.highest) = (report.founder, row.highest.max(report.highest));
+    row.members.clone_from(&report.members);
+    let mut total = count(&run.draft, &key::all_buckets(), BUCKETS_MAX)?;
+    for item in buckets {
+        if total < BUCKETS_MAX && adopt_bucket(run, item)? {
+            (total, row.buckets) = (total + 1, row.buckets + 1);
+        }
+    }
+    if buckets.is_empty() {
+        row.adoption = None;
+    }
+    outbox::begin_term(run, row, report.position.term)?;
+    Ok(touch_map(run)?)
+}
+
+/// Returns whether the root has the bucket now. Otherwise it becomes an orphan: its name is taken, or it is sharded, and the
+/// other shards may be gone.
+fn adopt_bucket(run: &mut Run<'_>, item: &Item) -> Result<bool, Stop> {
+    let (Subject::Bucket(name), [bucket, settings @ .., rules]) = (&item.subject, &item.rows[..]) else {
+        return Ok(false);
+    };
+    if bucket.0.is_empty() || query::bucket(&run.draft, name)?.is_some() {
+        return Ok(false);
+    }
+    let row = BucketRow::from_value(&bucket.0)?;
+    let route = row.route().filter(|route| route.groups().len() == 1 && row.shard_state() == ShardState::Open);
+    let Some(route) = route.cloned() else { return Ok(false) };
+    // The bucket's creation has used up what an earlier bucket of the name had left.
+    retained::take_quota(run, name)?;
+    let hosting = Some(Box::new(Hosting { route, here: GroupId::ROOT, ..Hosting::default() }));
+    run.draft.put_row(key::bucket(name), &BucketRow { hosting, history: None, ..row });
+    for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(settings) {
+        store(&mut run.draft, place, value)?;
+    }
+    if !rules.0.is_empty() {
+        let (mut rules, targets) = (RulesRow::from_value(&rules.0)?.current().to_vec(), notify::targets(&run.draft)?);
+        rules.retain(|rule| targets.iter().any(|known| known.target.name == rule.target));
+        notify::copy_rules(run, name, &rules)?;
+    }
+    Ok(true)
+}
+
+/// The row of a group that has yet to send its profile and its buckets.
+fn expected(run: &Run<'_>, group: GroupId) -> GroupRow {
+    let (first, adoption) = (group.first_replica(), Some(run.order(0)));
+    GroupRow { state: GroupState::Forming, size: 1, fence: first, highest: first, adoption, ..GroupRow::default() }
+}
+
+/// The backup may have another group of the name, which was removed since.
+fn free_name(run: &Run<'_>, group: GroupId, wanted: &str) -> Result<String, ReadError> {
+    let mut others = groups::groups(&run.draft)?;
+    others.retain(|row| row.state != GroupState::Removed && row.profile.group != group);
+    let mut names =
+        [wanted.to_owned()].into_iter().chain((group.0..=2 * GROUP_ID_MAX).map(|number| format!("group-{number}")));
+    Ok(names.find(|name| others.iter().all(|row| row.profile.name != *name)).unwrap_or_default())
+}
+
+fn check_group(group: GroupId, name: &str, regions: &[String]) -> Result<(), Refusal> {
+    ensure((2..=GROUP_ID_MAX).contains(&group.0), "groups other than the root have the numbers 2 to 1,024")?;
+    check_name(name)?;
+    check_regions(regions)
+}
