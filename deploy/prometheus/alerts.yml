@@ -213,6 +213,15 @@ groups:
           summary: "The group {{ $labels.group }} cannot reach the root group"
           runbook_url: docs/troubleshooting.md#entanglegroupcutoff
 
+      - alert: EntangleQuarantined
+        expr: max by (job) (entangle_quarantined) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A restored copy has not been released"
+          runbook_url: docs/troubleshooting.md#entanglequarantined
+
       - alert: EntangleScrubBehind
         expr: entangle_scrub_behind == 1
         for: 1h

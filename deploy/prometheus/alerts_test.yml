@@ -365,6 +365,20 @@ tests:
               summary: The group bad cannot reach the root group
               runbook_url: docs/troubleshooting.md#entanglegroupcutoff
 
+  - name: EntangleQuarantined
+    interval: 1m
+    input_series:
+      - { series: 'entangle_quarantined{job="bad",instance="a"}', values: 1+0x90 }
+      - { series: 'entangle_quarantined{job="good",instance="b"}', values: 1+0x20 0+0x70 }
+    alert_rule_test:
+      - alertname: EntangleQuarantined
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: bad }
+            exp_annotations:
+              summary: A restored copy has not been released
+              runbook_url: docs/troubleshooting.md#entanglequarantined
+
   - name: EntangleScrubBehind
     interval: 1m
     input_series:

@@ -135,6 +135,13 @@ export function problemsOf(status) {
     if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
     add("bad", `This node refuses requests: ${status.reason}`, advice);
   }
+  if (status.quarantined) {
+    add(
+      "warn",
+      "This restored copy is quarantined",
+      "It sends no events and writes to no vault. If it replaces its source for good, run “entangle cluster release”.",
+    );
+  }
   for (const { name } of members.filter(({ up }) => !up)) {
     add(
       "warn",

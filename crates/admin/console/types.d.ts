@@ -107,6 +107,7 @@ interface Target {
 
 interface Status {
   version: string;
+  quarantined?: boolean;
   ready: boolean;
   reason: string | null;
   epoch: number;

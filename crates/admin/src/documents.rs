@@ -72,6 +72,7 @@ pub(crate) fn status(node: node::NodeStatus) -> status::Status {
         counters: self::counters(counters),
         groups: None,
         member_health: None,
+        quarantined: None,
         targets: None,
         mesh: None,
     }

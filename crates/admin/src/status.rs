@@ -40,7 +40,7 @@ impl fmt::Debug for LinksReport {
 /// The status of a node, with its links if it belongs to a cluster.
 pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Status {
     let targets = events::targets::list(node).ok().filter(|targets| !targets.is_empty());
-    let status = documents::status(node.status());
+    let status = Status { quarantined: node.is_quarantined().then_some(true), ..documents::status(node.status()) };
     Status { mesh: links.map(LinksReport::read), targets, groups: groups::status(node, status.started_ms), ..status }
 }
 

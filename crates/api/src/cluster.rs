@@ -127,6 +127,15 @@ impl TryFrom<ChangeFields> for ChangeMembers {
     }
 }
 
+/// The response of `POST release`. Since 0.4.0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Released {
+    /// Whether the group was quarantined before the request.
+    pub released: bool,
+    /// Whether the node runs without its mesh endpoint, and must be restarted to open it.
+    pub needs_restart: bool,
+}
+
 /// The body of `POST maintenance`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

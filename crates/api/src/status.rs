@@ -17,6 +17,9 @@ pub struct Status {
     pub ready: bool,
     /// Why the node is not ready.
     pub reason: Option<String>,
+    /// `true` in a restored copy that was not released; otherwise absent. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quarantined: Option<bool>,
     /// The cluster ID, in hex.
     pub cluster: String,
     /// The consensus group.

@@ -1,5 +1,6 @@
 //! Groups and locations.
 
+use api::cluster::Released;
 use api::groups::{
     BucketGroups, Group, GroupNames, Groups, Locations, Losses, NewGroup, NewLocation, Purge, Purged, RemoveLost,
 };
@@ -44,6 +45,11 @@ impl Api<'_> {
     /// Deletes a part of an orphaned bucket. Repeat it until the response says that it is done.
     pub async fn purge_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
         self.client.for_group(group)?.api().send(Method::POST, &format!("groups/{group}/purge"), request).await
+    }
+
+    /// Ends the quarantine of one group of a restored copy.
+    pub async fn release(self) -> Result<Parsed<Released>, Error> {
+        self.call(native(Method::POST, "release")).await
     }
 
     /// All locations.

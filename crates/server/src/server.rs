@@ -37,8 +37,13 @@ impl Server {
                 "the keys are inside the data directory, so a copy of that directory can decrypt secrets; move them to another volume and name it with --keys"
             );
         }
-        let mut links = Links::open(&config)?;
-        if links.is_none() {
+        let is_isolated = node::is_isolated(&config.node.data);
+        let mut links = if is_isolated { None } else { Links::open(&config)? };
+        if is_isolated {
+            tracing::warn!(
+                "this copy has the certificate of its source, and opens no mesh port until it is released and restarted"
+            );
+        } else if links.is_none() {
             check_data_present(&config.node)?;
             if config.mesh.listen.is_some() {
                 tracing::warn!("the mesh address is ignored, because this node belongs to no cluster");

@@ -23,6 +23,8 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
     let (name, number) = (groups.as_ref().map_or(ROOT_NAME, |groups| &groups.name), status.group.to_string());
     let mut family = encoder.encode_descriptor("group_info", "The node's group", None, Gauge)?;
     family.encode_family(&[("group", name), ("number", number.as_str())])?.encode_gauge(&1_i64)?;
+    let help = "Whether the node's group is a restored copy that was not released";
+    encoder.encode_descriptor("quarantined", help, None, Gauge)?.encode_gauge(&i64::from(node.is_quarantined()))?;
     let Some(groups) = &groups else { return Ok(()) };
     if let Some(age_ms) = groups.root_contact_age_ms {
         let help = "Time since the node last had all changes of the root group";

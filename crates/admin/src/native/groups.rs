@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use access::RequestContext;
+use api::cluster::Released;
 use api::groups::{
     BucketGroups, Group, GroupHealth, GroupMember, GroupNames, GroupState as ShownState, Groups, Losses, NewGroup,
     Purge, Purged, RemoveLost,
@@ -47,8 +48,11 @@ impl NativeRoutes {
             let groups = map.groups.iter().filter(|group| (group.state == GroupState::Waiting) == is_waiting);
             groups.map(|group| name_of(&map, group.id)).collect()
         };
+        let (mut groups, own): (Vec<_>, _) = (named(false), self.node.group_id());
+        // A dismissed group is in no map, and must still be found for a backup.
+        groups.extend(map.group(own).is_none().then(|| name_of(&map, own)));
         let names = GroupNames {
-            groups: named(false),
+            groups,
             waiting: named(true),
             locations: map.locations.iter().map(|location| location.name.clone()).collect(),
             default_location: map.default_location.clone(),
@@ -114,6 +118,12 @@ impl NativeRoutes {
         };
         self.change_groups(context, op).await?;
         Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT))
+    }
+
+    pub(super) async fn release(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let needs_restart = node::is_isolated(&self.node.config().data);
+        let released = self.node.release(context.caller.name()).await.map_err(|error| error::write(&error))?;
+        json(StatusCode::OK, &Released { released, needs_restart })
     }
 
     /// Executes a command as the caller, and turns a refusal into an error.

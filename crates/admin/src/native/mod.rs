@@ -102,6 +102,7 @@ enum Route<'a> {
     Roles,
     Role(&'a str),
     Rotation,
+    Release,
     Log,
     Usage,
     Quota(&'a str),
@@ -143,6 +144,7 @@ impl<'a> Route<'a> {
             "access-check" => Self::AccessCheck,
             "roles" => Self::Roles,
             "rotation" => Self::Rotation,
+            "release" => Self::Release,
             "log" => Self::Log,
             "usage" => Self::Usage,
             "groups" => Self::Groups,
@@ -202,6 +204,7 @@ impl<'a> Route<'a> {
             Self::Roles | Self::Role(_) => "NativeRoles",
             Self::AccessCheck => "NativeAccessCheck",
             Self::Rotation => "NativeRotation",
+            Self::Release => "NativeRelease",
             Self::Log => "NativeLog",
             Self::Usage => "NativeUsage",
             Self::Quota(_) => "NativeQuota",
@@ -248,7 +251,9 @@ impl<'a> Route<'a> {
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) => Right::Administer,
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
-            Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Log | Self::Quota(_) => Right::Administer,
+            Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
+                Right::Administer
+            }
         }
     }
 
@@ -325,6 +330,7 @@ impl NativeRoutes {
             (Method::PUT, Route::Role(name)) => Box::pin(self.put_role(&context, &decode(name)?)).await,
             (Method::DELETE, Route::Role(name)) => Box::pin(self.remove_role(&context, &decode(name)?)).await,
             (Method::POST, Route::Rotation) => Box::pin(self.rotate_cluster_keys(&context)).await,
+            (Method::POST, Route::Release) => Box::pin(self.release(&context)).await,
             (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
             (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context, others)).await,
             (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, others, &decode(bucket)?)).await,

@@ -36,6 +36,8 @@ pub(crate) enum ClusterCommand {
     Faults(ClusterFaultsArgs),
     /// Replace the cluster key and the CA key, which removed nodes still have
     RotateKeys(super::ClusterRotateKeysArgs),
+    /// End the quarantine of a restored copy, which then sends events and writes to vaults in place of its source
+    Release(ClusterNodesArgs),
     /// Build a new one-node cluster from a surviving member after the permanent loss of a quorum
     Rescue(ClusterRescueArgs),
     /// List the object writes that a stopped member has and the cluster lacks, and save them to files

@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use node::FirstStart;
 use node::backup::BackupReport;
 use node::progress::{Progress as Step, Unit};
 use node::verify::VerifyReport;
 use serde_json::json;
 
+use super::release::QUARANTINED;
 use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -106,14 +108,20 @@ pub(super) async fn run_restore(
         ))
         .into());
     }
+    // The keys directory may be the source's own, so the copy cannot get another CA there.
+    let is_isolated = server::cluster::is_in_cluster(&keys).map_err(|error| Failure::from(&error))?;
+    let first_start = FirstStart { is_quarantined: true, is_isolated, running_groups: Vec::new() };
+    let isolation = if is_isolated { " Until then, and a restart, the node opens no mesh port." } else { "" };
     let (source, target) = (from.display().to_string(), data.display().to_string());
     let mut progress = Progress::new(&console);
     let made = blocking(move || {
-        node::backup::restore_to_disks(&from, (&data, &disks), &keys, &mut |step: Step| show(&mut progress, &step))
+        node::backup::restore_to_disks(&from, (&data, &disks), &keys, &first_start, &mut |step: Step| {
+            show(&mut progress, &step)
+        })
     });
     let made: BackupReport = made.await?.map_err(|error| Failure::failed(error.to_string()))?;
     let text = format!(
-        "{} {target} holds what {source} holds, and the ledger proves that nothing is missing.\n\n{}",
+        "{} {target} holds what {source} holds, and the ledger proves that nothing is missing.\n\n{}\n{QUARANTINED}{isolation}\n",
         console.style.good("The backup is restored."),
         figures(&console, &made),
     );

@@ -31,6 +31,7 @@ mod policy;
 mod qkd;
 mod race;
 mod receipt;
+mod release;
 mod rescue;
 mod restore;
 mod restore_bucket;
@@ -70,6 +71,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Zones(args)) => zones::run_zones(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Zone(args)) => zones::run_zone(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
+        Command::Cluster(ClusterCommand::Release(args)) => release::run(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,
         Command::Cluster(ClusterCommand::Salvage(args)) => salvage::run(args, console, environment).await,
         Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,

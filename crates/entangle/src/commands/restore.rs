@@ -14,6 +14,7 @@ use super::backup::parts::Parts;
 use super::backup::{NAMED_MAX, describe, open, open_group};
 use super::folder::{self, blocking, show};
 use super::join::{read_token, refused};
+use super::release::QUARANTINED;
 use super::serve::{absolute, quoted};
 use super::trust::Trust;
 use crate::cli::{GroupRepositoryArgs, RestoreArgs};
@@ -122,7 +123,8 @@ fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Res
             backup.group
         ))),
         None if !backup.other_groups.is_empty() => {
-            console.remark("without --join the root gets a new CA, so every other group must be restored too");
+            console
+                .remark("without --join this is a separate cluster with its own CA, so restore its other groups too");
             Ok(())
         }
         _ => Ok(()),
@@ -177,6 +179,9 @@ fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> St
     }
     let [data, keys] = [&wanted.data, &wanted.keys].map(|path| quoted(&path.display().to_string()));
     text.push_str(&format!("\n  entangle serve --data {data} --keys {keys}\n"));
+    if restored.quarantined {
+        text.push_str(&format!("\n{QUARANTINED}\n"));
+    }
     if !restored.backup.other_groups.is_empty() {
         text.push_str(&format!(
             "\nThen restore each group that is lost too, with a new token from this node:\n\n  entangle cluster token \

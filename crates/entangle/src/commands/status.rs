@@ -28,6 +28,8 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
         style.bad(&format!("not ready: {}", escaped(status.reason.as_deref().unwrap_or("?"))))
     };
     let head = format!("{} {} {}\n\n", style.bold("Entangle"), escaped(&status.version), state);
+    let quarantine = status.quarantined.map(|_| format!("{}\n\n", style.bad(super::release::QUARANTINED)));
+    let head = head + &quarantine.unwrap_or_default();
     let Status { replica, group, epoch, incarnation, ledger, journal, space, .. } = status;
     let rows = [
         ("endpoint", endpoint.to_owned()),

@@ -69,6 +69,12 @@ async fn a_backup_under_load_restores_a_cluster_of_which_only_the_key_is_left() 
     new.client().put_object("photos", "after", body(3)).await.unwrap();
     let verified = place.run(&["ledger", "verify", "--endpoint", new.endpoint(), "--keys", "new-keys"]);
     assert_eq!(verified.code, 0, "{verified:?}");
+    assert_eq!(
+        crate::support::client(fifth.endpoint(), Some(new.credentials())).api().status().await.unwrap().quarantined,
+        Some(true),
+        "a later member is part of the copy"
+    );
+    change(&place, &fifth, &["release"]);
     let again = back_up(&place, &fifth, "new-keys");
     assert_eq!(again["pruned"]["backups"][0], taken["report"]["id"]);
 }

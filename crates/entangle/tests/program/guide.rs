@@ -1,4 +1,4 @@
-//! Runs the shell commands of `docs/cluster.md` and `docs/groups.md` as they are written.
+//! Runs the shell commands of the manual's guides as they are written.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
@@ -22,6 +22,12 @@ fn the_cluster_guide_works_as_written() {
 fn the_guide_to_groups_works_as_written() {
     let output = run("groups.md");
     assert!(output.contains("location: europe (group eu)"), "{output}");
+}
+
+#[test]
+fn the_restore_drill_works_as_written() {
+    let output = run("restore-drill.md");
+    assert!(output.contains("This restored copy is quarantined") && output.contains("Group eu"), "{output}");
 }
 
 /// Runs the commands of a page to their successful end, and returns their output.

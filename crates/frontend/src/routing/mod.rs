@@ -225,7 +225,11 @@ impl Router {
         match (need, head.uri.path().strip_prefix(native::PREFIX)) {
             (Need::Probe, _) | (Need::Here | Need::Named { .. }, Some("status")) => Ok(()),
             // An administrator may have to repair the cluster while the root is away.
-            (Need::Here | Need::Named { bucket: None, .. }, Some(_)) if !is_stale() => Ok(()),
+            (Need::Here | Need::Named { bucket: None, .. }, Some(_))
+                if !is_stale() || node.allows_stale_administration() =>
+            {
+                Ok(())
+            }
             _ => Err(error::write(&outdated)),
         }
     }

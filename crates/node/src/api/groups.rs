@@ -116,6 +116,7 @@ impl Node {
         if !self.group().cluster.is_root() {
             return Err(WriteError::WrongGroup);
         }
+        Box::pin(self.group().cluster.await_rejoin()).await?;
         if !self.has_groups() {
             return Ok(());
         }
@@ -146,7 +147,7 @@ impl Node {
         Ok(rotation.is_some_and(|rotation| rotation.stage != RotationStage::Done))
     }
 
-    /// Gives the node its connections to other groups, and the root's addresses to use until it has a map.
+    /// Gives the node its connections to other groups, and the root's addresses to try until the root responds.
     pub fn connect_groups(&self, links: Weak<dyn GroupLinks>, root: Vec<String>) {
         self.group().cluster.maps.set_root_seeds(root);
         self.group().cluster.connect(links);

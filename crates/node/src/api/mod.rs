@@ -16,6 +16,7 @@ mod notify;
 pub(crate) mod operate;
 mod peers;
 mod requests;
+mod restored;
 mod status;
 mod storage;
 pub(crate) mod upkeep;

@@ -37,10 +37,10 @@ impl Node {
         self.group().watchers.watch_for_target(from).await
     }
 
-    /// Whether this node is ready and on duty. Two members may both believe so for a while.
+    /// Whether this node is ready, on duty and not quarantined. Two members may both believe so for a while.
     #[must_use]
     pub fn is_sender_of_events(&self) -> bool {
-        self.group().duty.is_mine() && self.ready().is_ok()
+        self.group().duty.is_mine() && self.ready().is_ok() && !self.is_quarantined()
     }
 
     /// Why the progress in [`Node::targets`] may be out of date, so that events may wait without a recorded lag.

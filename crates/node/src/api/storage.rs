@@ -255,6 +255,10 @@ impl Node {
         }
         let unusable = |reason: String| StorageError::Unusable(spec.name.clone(), reason);
         self.catch_up_shared().await?;
+        if self.is_quarantined() {
+            let advice = "this cluster is a restored copy, and writes to no vault until `entangle cluster release`";
+            return Err(StorageError::Invalid(advice.to_owned()));
+        }
         let known = group.blobs.vaults()?.named(&spec.name).cloned();
         // Adding a vault again must not mark the empty mount point of a vault that holds data.
         if let Some(known) = known.as_ref().filter(|known| known.row.spec == spec) {

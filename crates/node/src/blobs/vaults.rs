@@ -76,7 +76,7 @@ pub(crate) struct Vaults {
 impl Vaults {
     /// Builds handles for a generation; vaults that remain keep their clients and counters.
     pub(crate) fn new(host: &Host, row: StorageRow, before: &Self) -> Result<Self, ReadError> {
-        let is_restored = host.config.data.join(RESTORED).exists();
+        let is_restored = row.quarantine.is_some() || host.config.data.join(RESTORED).exists();
         let mut handles = Vec::new();
         for vault in &row.vaults {
             let key = StorageKey::open(&host.keys.cluster, &row.sealed_key);

@@ -14,6 +14,9 @@ use crate::error::StartError;
 /// Marks a restored or rescued data directory until it has left the vault folders of its source, which may still be in use.
 pub(crate) const RESTORED: &str = "restored";
 
+/// An operator creates this file to administer a group that refuses all requests, such as a dismissed one.
+pub(crate) const ALLOW_ADMIN: &str = "allow-admin";
+
 /// Marks a directory that a restore is filling.
 pub(crate) const RESTORING: &str = "restoring";
 /// What a crash leaves while that marker is written.

@@ -5,6 +5,7 @@ pub(crate) mod cluster_clock;
 pub(crate) mod departure;
 pub(crate) mod disks;
 pub(crate) mod epochs;
+pub(crate) mod first_start;
 pub(crate) mod folder;
 pub(crate) mod key_usage;
 pub mod keys;

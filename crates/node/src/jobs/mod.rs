@@ -17,6 +17,7 @@ mod lifecycle;
 mod markers;
 mod reclaim;
 mod repair;
+pub(crate) mod restored;
 pub(crate) mod rotation;
 pub(crate) mod scrub;
 pub(crate) mod seal;
@@ -48,6 +49,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(key_usage::run(Background::of(group)));
     tokio::spawn(seal::run(Background::of(group)));
     tokio::spawn(exchange::run(Background::of(group)));
+    tokio::spawn(restored::run(Background::of(group)));
     handovers::spawn(group);
     history::spawn(group);
     lifecycle::spawn(group);

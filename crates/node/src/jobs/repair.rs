@@ -57,6 +57,9 @@ async fn detach_restored(background: Background) -> Option<()> {
             let group = background.begin()?;
             if let Ok(vaults) = group.blobs.vaults()
                 && vaults.is_restored
+                // The release of a quarantined copy detaches it.
+                && vaults.row.quarantine.is_none()
+                && !group.cluster.is_quarantined()
                 && group.readiness.check().is_ok()
             {
                 while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::command::{AccessVersion, RequestToken};
-use types::groups::{Founding, GroupInfo, Map, Reply, Report, Term};
+use types::groups::{Adoption, Founding, GroupInfo, Map, Reply, Report, Term};
 use types::identity::Rotation;
 use types::limits::COMMAND_LEN_MAX;
 use types::{GroupId, Op, OrderKey, Outcome};
@@ -70,6 +70,9 @@ pub(crate) enum Call {
     /// To the root: the secret of a key rotation, for a member that has signed the request.
     #[n(4)]
     RotationSecret(#[n(0)] SecretRequest),
+    /// To a root that has replied [`Reply::Unknown`], with the group's founding if the sender knows it: [`Outcome`].
+    #[n(5)]
+    Adopt(#[n(0)] Box<Adoption>, #[n(1)] Option<Box<Founding>>),
     /// From the root: its members, and the recipient's current term. The response is `()`.
     #[n(10)]
     Announce(#[n(0)] Box<GroupInfo>, #[n(1)] Term),

@@ -17,6 +17,7 @@ use super::manifest::{ClusterKeys, Manifest, Summary};
 use super::{RepositoryError, successor, unverified};
 use crate::group::runtime::recover::open_stored;
 use crate::group::runtime::start::open_disk;
+use crate::host::first_start::FirstStart;
 use crate::host::folder::write_durably;
 use crate::host::keys::{Keys, RotatedKeys, Secret, open_node_key, write_cluster_key};
 use crate::offline::backup::BackupError;
@@ -74,6 +75,8 @@ pub struct Restored {
     pub missing: Vec<Missing>,
     /// The external vaults, whose credentials are not in a backup.
     pub vaults: Vec<String>,
+    /// Whether the new node is a copy that waits for `entangle cluster release`.
+    pub quarantined: bool,
     /// The cluster's ID and its first members.
     #[serde(skip)]
     pub genesis: types::command::Genesis,
@@ -94,6 +97,13 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// Leaves instructions for the new node.
+    pub fn instruct(&mut self, first_start: &FirstStart) -> Result<(), RepositoryError> {
+        self.restored.quarantined |= first_start.is_quarantined;
+        let data = self.directory.folder.root();
+        first_start.write(data).map_err(|error| RepositoryError::Io(data.to_owned(), error))
+    }
+
     /// Completes the restore.
     pub fn finish(self) -> Result<Restored, RepositoryError> {
         self.directory.finish(GroupId(self.restored.group), Some(&self.keys))?;
@@ -192,6 +202,7 @@ fn assemble(
         downloaded_bytes: 0,
         missing,
         vaults: query::storage(rows)?.vaults.into_iter().map(|vault| vault.spec.name).collect(),
+        quarantined: query::storage(rows)?.quarantine.is_some(),
         genesis: successor::genesis(rows)?,
         nodes: query::nodes(rows)?.into_iter().map(|row| row.node).collect(),
         administrator: administrator(rows, &keys)?,

@@ -58,7 +58,8 @@ pub(super) fn take_over(
     let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
     for op in ops {
         let (principal, judged) = (String::new(), Vec::new());
-        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
+        let logic = successor::logic_of(&op);
+        let command = Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None };
         let body = submission(&command).map_err(unverified)?.body;
         match &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
             Outcome::Refused(Refusal::Invalid(reason)) => return Err(RepositoryError::Node(reason.to_string())),

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use mesh::links::identity::Authority;
 use mesh::links::{Admitted, Newcomer, Porter, RefusalKind};
 use node::keys::{RotatedKeys, read_cluster_key};
-use node::{ChangeError, Node};
+use node::{ChangeError, FirstStart, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use types::command::AdmitNode;
 use types::groups::GroupRefusal;
-use types::{Outcome, Refusal, ReplicaId};
+use types::{GroupId, Outcome, Refusal, ReplicaId};
 
 use super::ClusterError;
 use super::founding;
@@ -51,7 +51,7 @@ impl Admission {
         let node = self.node.get().ok_or_else(|| busy("the contacted node is starting"))?;
         if newcomer.group != node.group_id() {
             let (founder, origin) = runtime.block_on(founding::found_group(node, newcomer, &introduction))?;
-            return self.hand_keys(founder.replica, newcomer, (vec![founder], origin), false);
+            return self.hand_keys(founder.replica, newcomer, (vec![founder], origin), false, FirstStart::default());
         }
         node.ready_in_group().map_err(busy)?;
         if self.record.lock().origin.first_token == Some(newcomer.token) {
@@ -59,10 +59,14 @@ impl Admission {
         }
         if let Some(replica) = introduction.restores {
             let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
+            let is_root = GroupId::of(replica) == GroupId::ROOT;
+            let running_groups = if is_root { node.running_groups().map_err(busy)? } else { Vec::new() };
+            // A group that joins a copy is part of that copy.
+            let first_start = FirstStart { is_quarantined: node.is_quarantined(), is_isolated: false, running_groups };
             // Every welcome lists its recipient. The other nodes of its group are in its backup.
             let (name, Introduction { key, region, mesh, .. }) = (newcomer.name.clone(), introduction);
             let restored = KnownNode { replica, name, region, key, mesh, founder: false };
-            return self.hand_keys(replica, newcomer, (vec![restored], origin), false);
+            return self.hand_keys(replica, newcomer, (vec![restored], origin), false, first_start);
         }
         let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
@@ -99,7 +103,7 @@ impl Admission {
         };
         let (told, replaces_member) = self.remember(node, known).map_err(|error| internal(&error))?;
         self.news.send_replace(());
-        self.hand_keys(replica, newcomer, told, replaces_member)
+        self.hand_keys(replica, newcomer, told, replaces_member, FirstStart::default())
     }
 
     /// The node whose name the newcomer takes over. With `None`, the admission is refused if the name is taken.
@@ -138,6 +142,7 @@ impl Admission {
         newcomer: &Newcomer,
         (nodes, origin): Told,
         replaces_member: bool,
+        first_start: FirstStart,
     ) -> Result<Admitted, Rejection> {
         let read = || -> Result<_, ClusterError> {
             Ok((read_cluster_key(&self.keys)?, RotatedKeys::read(&self.keys)?.in_use(), Authority::open(&self.keys)?))
@@ -149,7 +154,7 @@ impl Admission {
         {
             return Err(other("the cluster's keys were rotated; create a new token".to_owned()));
         }
-        let welcome = Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin };
+        let welcome = Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin, first_start };
         Ok(Admitted { replica, welcome: Bytes::from(welcome.to_text().as_bytes().to_vec()) })
     }
 }

@@ -76,7 +76,7 @@ pub(super) async fn admit_restored(
         } else {
             let map = node.map();
             let members = map.group(group).into_iter().flat_map(|root| &root.members);
-            members.map(|known| known.member.replica).max().unwrap_or_default()
+            members.map(|known| known.member.replica).fold(node.root_founder().map_err(busy)?, ReplicaId::max)
         };
         let highest = highest.max(group.first_replica());
         if replica <= highest {
@@ -115,6 +115,12 @@ async fn spend_token(node: &Node, newcomer: &Newcomer, replica: ReplicaId) -> Re
 fn check_founder(node: &Node, row: &GroupRow, introduction: &Introduction) -> Result<(), Rejection> {
     check_region(row, &introduction.region)?;
     root_addresses(node)?;
+    // The new group would not be quarantined, and would send events to the targets of the copy's source.
+    if node.is_quarantined() {
+        return Err(other(
+            "this cluster is a restored copy; run `entangle cluster release` before you start a new group".to_owned(),
+        ));
+    }
     if introduction.mesh.is_none() {
         return Err(other(
             "other nodes must be able to dial the first node of a group; give it --mesh-advertise".to_owned(),

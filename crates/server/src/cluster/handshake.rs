@@ -1,5 +1,6 @@
 //! The two messages of a join: the node's introduction and the cluster's welcome. `docs/formats/mesh.md`, joining.
 
+use node::FirstStart;
 use node::keys::RotatedKeys;
 use toml::{Table, Value};
 use types::ReplicaId;
@@ -65,6 +66,8 @@ pub(super) struct Welcome {
     /// All nodes, the newcomer among them.
     pub(super) nodes: Vec<KnownNode>,
     pub(super) origin: Origin,
+    /// Only for a restored node.
+    pub(super) first_start: FirstStart,
 }
 
 impl Welcome {
@@ -81,6 +84,12 @@ impl Welcome {
         if self.replaces_member {
             text.push_str("replaces_member = true\n");
         }
+        if self.first_start.is_quarantined {
+            text.push_str("quarantined = true\n");
+        }
+        if !self.first_start.running_groups.is_empty() {
+            text.extend(["groups = \"", &hex::encode(&self.first_start.running_groups), "\"\n"]);
+        }
         text.push_str(&self.origin.to_text());
         text.push_str(&nodes);
         text
@@ -92,8 +101,15 @@ impl Welcome {
             None => RotatedKeys::default(),
             Some(text) => text.as_str().and_then(RotatedKeys::parse).ok_or(FormatError::Key("rotated_keys"))?,
         };
+        let groups = table.get("groups").and_then(Value::as_str).unwrap_or_default();
+        let first_start = FirstStart {
+            is_quarantined: table.get("quarantined").and_then(Value::as_bool).unwrap_or(false),
+            is_isolated: false,
+            running_groups: hex::decode(groups).map_err(|_| FormatError::Text("groups"))?,
+        };
         Ok(Self {
             rotated_keys,
+            first_start,
             replaces_member: table.get("replaces_member").and_then(Value::as_bool).unwrap_or(false),
             cluster_key: Zeroizing::new(key_of(&table, "cluster_key")?),
             authority_key: Zeroizing::new(key_of(&table, "authority_key")?),
@@ -138,9 +154,10 @@ mod tests {
             replaces_member: true,
             nodes: vec![node.clone()],
             origin: Origin { root: vec!["a.example:9700".into()], first_token: Some([5; 32]) },
+            first_start: FirstStart { is_quarantined: true, is_isolated: false, running_groups: vec![0x80] },
         };
         let heard = Welcome::parse(welcome.to_text().as_bytes()).unwrap();
-        assert!(heard.replaces_member && heard.origin == welcome.origin);
+        assert!(heard.replaces_member && heard.origin == welcome.origin && heard.first_start == welcome.first_start);
         assert_eq!((*heard.cluster_key, *heard.authority_key, heard.nodes), ([9; 32], [8; 32], vec![node]));
     }
 

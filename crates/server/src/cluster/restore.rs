@@ -4,6 +4,7 @@ use bytes::Bytes;
 use client::Credentials;
 use mesh::links::identity::{self, Authority, JoinError, Token, check_name};
 use mesh::links::{Clock, RefusalKind};
+use node::FirstStart;
 use node::keys::RotatedKeys;
 use node::progress::Report;
 use node::repository::{self, Repository, RepositoryError, Restore, Restored};
@@ -18,8 +19,8 @@ use crate::credentials;
 
 /// Creates the data and keys directories of the new node. Blocks, so call it outside the threads of `runtime`.
 ///
-/// Without a `token`, the node gets a new CA. With one it takes the CA of the running groups: a group other than the root needs
-/// a token of the root, and the root one of any other group.
+/// Without a `token`, the node is a quarantined copy with a new CA. With one it takes the CA of the running groups: a group other
+/// than the root needs a token of the root, and the root one of any other group.
 pub fn restore(
     repository: &Repository,
     wanted: &Restore,
@@ -36,18 +37,21 @@ pub fn restore(
         wanted.replica_above = wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group))?);
     }
     let (keys, clock) = (&wanted.keys, Clock::system());
-    let prepared = repository::prepare_restore(repository, &wanted, runtime, report).map_err(|error| match error {
-        RepositoryError::NotEmpty(path) if path == *keys => ClusterError::KeysNotEmpty(path),
-        error => error.into(),
-    })?;
+    let mut prepared =
+        repository::prepare_restore(repository, &wanted, runtime, report).map_err(|error| match error {
+            RepositoryError::NotEmpty(path) if path == *keys => ClusterError::KeysNotEmpty(path),
+            error => error.into(),
+        })?;
     let (restored, replica) = (&prepared.restored, ReplicaId(prepared.restored.replica));
     check_token(GroupId::of(replica), token)?;
-    let origin = match token {
+    let (origin, first_start) = match token {
         Some(token) => runtime.block_on(take_authority(token, &wanted, replica))?,
         None => {
             let authority = Authority::init(keys, restored.genesis.cluster, &clock)?;
             authority.issue_identity(replica, &wanted.name, &clock)?.save(keys)?;
-            Origin::default()
+            // The last rotated key determines the CA key, and the source may still use that of the backup.
+            RotatedKeys::read(keys)?.forked().write(keys)?;
+            (Origin::default(), FirstStart { is_quarantined: true, ..FirstStart::default() })
         }
     };
     // After a rotation, the rotated keys determine the CA key.
@@ -56,6 +60,7 @@ pub fn restore(
         credentials::write(&credentials::path_in(keys), &Credentials::new(access_key, secret.expose()))?;
     }
     Record { origin, ..Record::new(Some(wanted.region.clone()), known_nodes(restored)) }.write(keys)?;
+    prepared.instruct(&first_start)?;
     // Last, so that no node starts with only some of its keys.
     Ok(prepared.finish()?)
 }
@@ -81,7 +86,11 @@ async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId) -> Res
 }
 
 /// Spends the token, and stores the certificate, the CA and the rotated keys that it gives.
-async fn take_authority(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<Origin, ClusterError> {
+async fn take_authority(
+    token: &Token,
+    wanted: &Restore,
+    replica: ReplicaId,
+) -> Result<(Origin, FirstStart), ClusterError> {
     let identity::Welcome { mut identity, welcome, .. } =
         ask(token, wanted, replica).await.map_err(|error| match error {
             JoinError::Refused(refusal) if refusal.kind == RefusalKind::NumberUsed => {
@@ -96,7 +105,7 @@ async fn take_authority(token: &Token, wanted: &Restore, replica: ReplicaId) -> 
     welcome.rotated_keys.write(&wanted.keys)?;
     identity.save(&wanted.keys)?;
     Authority::adopt(&wanted.keys, &welcome.authority_key, &identity)?;
-    Ok(welcome.origin)
+    Ok((welcome.origin, welcome.first_start))
 }
 
 async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<identity::Welcome, JoinError> {

@@ -179,8 +179,13 @@ impl Acceptor {
 
     fn check(&self, pass: &Pass) -> Result<(), (RefusalKind, String)> {
         pass.check().map_err(|kind| (kind, kind.to_string()))?;
-        if pass.node().is_some() {
-            return Ok(());
+        if let Some(peer) = pass.node() {
+            // The nodes of all other groups have higher numbers than any of the root.
+            return match self.node.root_founder() {
+                Ok(founder) if peer >= founder => Ok(()),
+                Ok(_) => Err((RefusalKind::Other, "a restored root has replaced the caller's group".to_owned())),
+                Err(error) => Err((RefusalKind::Busy, error.to_string())),
+            };
         }
         match self.node.is_gateway_token_revoked(pass.id()) {
             Ok(false) => Ok(()),

@@ -1,5 +1,8 @@
 //! Backups of a cluster of several groups, and recovery from the loss of one group or of all.
 
+mod drill;
+mod rejoin;
+
 use std::fs;
 
 use client::{Client, Credentials};

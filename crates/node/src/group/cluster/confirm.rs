@@ -10,6 +10,7 @@ use types::{GroupId, Op, OrderKey};
 
 use super::Cluster;
 use crate::error::WriteError;
+use crate::host::first_start::REJOIN;
 
 /// How long a change waits for the other groups. It covers the failure of a member at either end.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +35,16 @@ impl Cluster {
         };
         let missing = self.wait_until(missing, Vec::is_empty).await?;
         if missing.is_empty() || !wait.is_required { Ok(()) } else { Err(unconfirmed(missing)) }
+    }
+
+    /// Waits until a restored root has recorded the running groups. Before that, it would acknowledge a change without them.
+    pub(crate) async fn await_rejoin(&self) -> Result<(), WriteError> {
+        if self.wait_until(|| Ok(self.host.config.data.join(REJOIN).exists()), |is_pending| !is_pending).await? {
+            return Err(WriteError::NotReady(
+                "it was restored, and has not yet recorded the running groups".to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     /// The status of a task once it has ended, or the time is over.

@@ -44,7 +44,7 @@ struct Changes {
     responded: Option<Instant>,
     /// When the map was last replaced.
     installed: Option<Instant>,
-    /// Where the root is, until there is a map.
+    /// Where `cluster.toml` says that the root is, until the root has said so itself. An operator may have corrected that file.
     root_seeds: Vec<String>,
 }
 
@@ -137,14 +137,20 @@ impl MapCache {
 
     fn replace(&self, changes: &mut Changes, map: Map) {
         changes.installed = Some(Instant::now());
+        if map.group(GroupId::ROOT).is_some_and(|root| !addresses(root).is_empty()) {
+            changes.root_seeds.clear();
+        }
         self.current.store(Arc::new(Cached { map: Arc::new(map), source: None }));
     }
 
     fn replace_root(&self, changes: &mut Changes, root: GroupInfo) {
         let current = self.get();
         let is_root = root.id == GroupId::ROOT && root.name == ROOT_NAME;
-        if !is_root || addresses(&root).is_empty() || current.group(GroupId::ROOT) == Some(&root) {
+        if !is_root || addresses(&root).is_empty() {
             return;
+        }
+        if current.group(GroupId::ROOT) == Some(&root) {
+            return changes.root_seeds.clear();
         }
         let mut map = Map::clone(&current);
         map.groups.retain(|group| group.id != GroupId::ROOT);

@@ -28,6 +28,7 @@ use crate::group::members::Members;
 use crate::group::read::Reads;
 use crate::group::state::StateStore;
 use crate::host::Host;
+use crate::host::first_start::QUARANTINE;
 use crate::net::groups::{Call, CallError, Failure, GroupLinks, Poll, Polled, RESPONSE_LEN_MAX, Response};
 use crate::net::requests::{decode, encode};
 pub(crate) use confirm::unconfirmed;
@@ -85,6 +86,13 @@ impl Cluster {
 
     pub(crate) fn has_groups(&self) -> bool {
         self.standing.has_groups()
+    }
+
+    /// Whether this group is a restored copy that was not released. A state that cannot be read counts as yes.
+    pub(crate) fn is_quarantined(&self) -> bool {
+        // In this order, because the file is removed after the row is written.
+        self.host.config.data.join(QUARANTINE).exists()
+            || !self.state.read(|rows| query::storage(rows)).is_ok_and(|row| row.quarantine.is_none())
     }
 
     /// The cluster version by which this group executes. A single member executes whatever its build knows.
@@ -160,10 +168,13 @@ impl Cluster {
 
     /// The mesh addresses of a group's members.
     pub(crate) fn addresses(&self, group: GroupId) -> Vec<String> {
-        match self.map().group(group).map(map::addresses).unwrap_or_default() {
-            none if none.is_empty() && group == GroupId::ROOT => self.maps.root_seeds(),
-            addresses => addresses,
+        let mut addresses = self.map().group(group).map(map::addresses).unwrap_or_default();
+        if group == GroupId::ROOT {
+            let mut seeds = self.maps.root_seeds();
+            seeds.retain(|seed| !addresses.contains(seed));
+            addresses.extend(seeds);
         }
+        addresses
     }
 
     /// The root's members, if they have responded lately.

@@ -41,8 +41,7 @@ impl Standing {
             return Ok(());
         }
         if self.is_dismissed.load(Ordering::Relaxed) {
-            let reason =
-                "its group was removed from the cluster, replaced by a restore, or is unknown to a restored root";
+            let reason = "its group was removed from the cluster or replaced; docs/backup.md says how to read out a dismissed group";
             return Err(WriteError::NotReady(reason.to_owned()));
         }
         if self.flag() {

@@ -42,6 +42,9 @@ impl Writes {
         if !self.cluster.is_root() {
             return self.submit_to_root(*request).await;
         }
+        if !matches!(&request.op, Op::Group(op) if matches!(**op, GroupOp::Rejoin { .. })) {
+            self.cluster.await_rejoin().await?;
+        }
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();
         let written = self.write_here(request).await?;
@@ -97,7 +100,7 @@ impl Writes {
     pub(crate) async fn write_submitted(&self, submit: Submit) -> Result<Executed, WriteError> {
         let Submit { principal, request, op, judged, wait } = submit;
         // Reports and foundings have calls of their own, which check the sender.
-        let is_internal = matches!(&op, Op::Group(op) if matches!(**op, GroupOp::Confirm(_) | GroupOp::Found(_) | GroupOp::Cancel(_)));
+        let is_internal = matches!(&op, Op::Group(op) if matches!(**op, GroupOp::Confirm(_) | GroupOp::Found(_) | GroupOp::Cancel(_) | GroupOp::Rejoin { .. } | GroupOp::Adopt(_)));
         if is_internal || !catalog::groups::is_root_only(&op) {
             return Err(WriteError::WrongGroup);
         }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use types::identity::{Rotation, RotationStage};
 use zeroize::Zeroizing;
 
-use super::{ClusterKey, io, unusable, write_private};
+use super::{ClusterKey, io, random, unusable, write_private};
 use crate::error::StartError;
 
 /// Rotations in the life of a cluster. A joining node receives all secrets in one message.
@@ -103,6 +103,15 @@ impl RotatedKeys {
     #[must_use]
     pub fn in_use(mut self) -> Self {
         self.0.retain(|(_, stage)| *stage != RotationStage::Prepared);
+        self
+    }
+
+    /// With a new secret, for a restored copy. The copy opens all that its source has sealed, but neither accepts the other's
+    /// certificates, tokens or sessions. A prepared secret stays, because the copy's state and other groups' backups may name it.
+    #[must_use]
+    pub fn forked(mut self) -> Self {
+        self.0.iter_mut().for_each(|known| known.1 = RotationStage::Done);
+        self.0.push((Zeroizing::new(random()), RotationStage::Done));
         self
     }
 
@@ -210,6 +219,23 @@ impl RotationState {
 mod tests {
     use super::super::Secret;
     use super::*;
+
+    #[test]
+    fn a_fork_shares_no_ca_and_no_session_with_its_source_at_any_stage() {
+        for (stage, _) in STAGES {
+            let mut source = RotatedKeys::default();
+            source.advance(Zeroizing::new([1; 32]), stage);
+            let mut copy = source.clone().forked();
+            // The copy applies the rotation that its state names.
+            copy.advance(Zeroizing::new([1; 32]), stage);
+            let (live, own) = (source.authority(), copy.authority());
+            assert!(own.current != live.current && own.current != live.next, "{stage:?}");
+            assert!(own.next.is_none() && !own.accepts_previous && copy.covers(&source), "{stage:?}");
+            let [live, own] = [&source, &copy].map(|keys| ClusterKey::with_rotated(&[7; 32], keys));
+            assert!(own.open("k", &live.seal("k", &Secret::new("hush".to_owned()))).is_ok());
+            assert!(live.verify_session(b"s", &own.sign_session(b"s").0).is_none());
+        }
+    }
 
     #[test]
     fn each_stage_changes_what_is_sealed_and_accepted() {

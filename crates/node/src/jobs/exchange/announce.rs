@@ -2,7 +2,7 @@
 //! that it knows are gone, as after a restore of the root.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use catalog::groups;
 use futures::future::join_all;
@@ -14,9 +14,12 @@ use crate::group::handle::Group;
 use crate::net::groups::Call;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The member that was told may fail before it has saved the map or told its peers.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(group: &Group) {
     let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
+    let mut repeated = Instant::now();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !group.duty.is_mine() {
@@ -24,10 +27,14 @@ pub(super) async fn run(group: &Group) {
         }
         let Some(root) = group.cluster.map().group(GroupId::ROOT).cloned() else { continue };
         let rows = group.state.read_shared(|rows| groups::groups(rows)).unwrap_or_default();
+        if repeated.elapsed() >= REPEAT_INTERVAL {
+            (told, repeated) = (BTreeMap::new(), Instant::now());
+        }
         let mut calls = Vec::new();
         for row in rows.iter().filter(|row| matches!(row.state, GroupState::Forming | GroupState::Complete)) {
             let (to, news) = (row.profile.group, (root.clone(), row.outbox.term));
-            if to != GroupId::ROOT && told.get(&to) != Some(&news) {
+            // Until the group has a delivery of this term, a replaced root that still runs can draw it back.
+            if to != GroupId::ROOT && (told.get(&to) != Some(&news) || !row.outbox.is_term_confirmed) {
                 calls.push(announce(group, to, news));
             }
         }

@@ -14,6 +14,7 @@ use types::notify::Cursor;
 use types::state::ReadError;
 use types::{GroupId, Outcome, Refusal};
 
+use super::adopt;
 use crate::error::WriteError;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
@@ -128,6 +129,10 @@ impl Follower<'_> {
             let held_ns = u64::from(polled.held_ms.min(hold_ms)) * 1_000_000;
             group.cluster.standing.set_current(began_ns + held_ns);
         }
+        if let (Some(Reply::Unknown), Some(report)) = (&polled.reply, &report) {
+            Box::pin(adopt::send(group, report)).await?;
+            return Ok(RETRY_DELAY);
+        }
         if let Some(pause) = self.apply(polled.reply, drives).await? {
             return Ok(pause);
         }
@@ -213,10 +218,12 @@ impl Follower<'_> {
         let founding =
             Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
         let call = Call::Found(Box::new(founding), added);
-        if let Outcome::Refused(refusal) = group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
-            return Err(FollowError::NotFounder(refusal));
+        match group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
+            // The poll shows whether the root adopts this group or dismisses it.
+            Outcome::Refused(Refusal::Group(GroupRefusal::NoSuchGroup)) => {}
+            Outcome::Refused(refusal) => return Err(FollowError::NotFounder(refusal)),
+            _ => self.has_sent_founding = true,
         }
-        self.has_sent_founding = true;
         Ok(())
     }
 }

@@ -5,9 +5,11 @@
 //! | `follow.rs` | outside the root | polls the root for the map and for deliveries |
 //! | `outbox.rs` | in the root | serves those polls |
 //! | `announce.rs` | in the root | tells the groups where the root is |
+//! | `adopt.rs` | everywhere | introduces a group to a restored root that does not know it |
 //! | `usage.rs` | everywhere | collects the usage of other shards, for quotas |
 //! | `serve.rs` | everywhere | decodes calls, and checks who may make them |
 
+mod adopt;
 mod announce;
 mod follow;
 mod outbox;

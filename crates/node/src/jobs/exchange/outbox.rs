@@ -59,7 +59,7 @@ fn respond(group: &Group, poll: &Poll, held: Duration) -> Result<Polled, ReadErr
     let (mut reply_to_report, mut is_behind) = (None, false);
     if let Some(report) = &poll.report {
         let reply = reply(group, report)?;
-        let is_delivery = matches!(reply, Reply::Deliver(_));
+        let is_delivery = matches!(reply, Reply::Deliver(_) | Reply::Unknown);
         is_behind = is_delivery || group.state.read_shared(|rows| exchange::confirmation(rows, report))?.is_some();
         reply_to_report = Some(reply).filter(|_| poll.drives || !is_delivery);
     }

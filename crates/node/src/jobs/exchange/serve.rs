@@ -6,7 +6,7 @@ use minicbor::Encode;
 use types::groups::{Founding, GroupInfo, GroupOp, GroupRefusal, Term};
 use types::{GroupId, OrderKey, Outcome, ReplicaId};
 
-use super::{outbox, usage};
+use super::{adopt, outbox, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
 use crate::jobs::rotation;
@@ -36,6 +36,9 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             if at_root && founding.group == from && founding.founder.member.replica == peer =>
         {
             ok(Box::pin(found(group, *founding, added)).await?)
+        }
+        Call::Adopt(page, founding) if at_root && page.report.group == from => {
+            ok(Box::pin(adopt::serve(group, page, founding)).await?)
         }
         Call::ErasureGroups(bucket) if at_root => {
             group.cluster.catch_up().await.map_err(Failure::declined)?;
@@ -81,9 +84,9 @@ async fn found(group: &Group, founding: Founding, added: Option<OrderKey>) -> Re
 /// A root that a restore has replaced still names the term before.
 fn hear(group: &Group, root: GroupInfo, term: Term) -> Result<(), Failure> {
     let standing = group.state.read(|rows| groups::standing(rows)).map_err(Failure::declined)?;
-    let is_current = standing.is_none_or(|row| term >= row.position.term);
-    // A restored root whose clock is behind has an earlier term too, until this group polls it.
-    if is_current || group.cluster.reachable_root().is_none() {
+    let own = standing.map(|row| row.position.term).unwrap_or_default();
+    // A root that was restored before cluster version 7 has no generation, and an earlier term if its clock is behind.
+    if term >= own || (term.generation == own.generation && group.cluster.reachable_root().is_none()) {
         group.cluster.maps.set_root(root);
         return Ok(());
     }

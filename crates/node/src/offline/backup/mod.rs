@@ -19,6 +19,7 @@ use serde::Serialize;
 use super::progress::Report;
 use super::verify::{VerifyError, hex};
 use crate::error::StartError;
+use crate::host::first_start::FirstStart;
 use items::{Counts, Manifest};
 
 pub use format::FormatError;
@@ -160,15 +161,16 @@ pub fn backup(data: &Path, keys: &Path, to: &Path, report: Report<'_>) -> Result
 /// Makes a new data folder of a backup. Refuses a folder that holds anything; verifies what it has made before the
 /// folder becomes one that a node starts on.
 pub fn restore(from: &Path, data: &Path, keys: &Path, report: Report<'_>) -> Result<BackupReport, BackupError> {
-    restore_to_disks(from, (data, &[]), keys, report)
+    restore_to_disks(from, (data, &[]), keys, &FirstStart::default(), report)
 }
 
-/// The same for a node with disks, which get the large bodies.
+/// The same for a node with disks, which get the large bodies, and with instructions for its first start.
 pub fn restore_to_disks(
     from: &Path,
     (data, disks): (&Path, &[PathBuf]),
     keys: &Path,
+    first_start: &FirstStart,
     report: Report<'_>,
 ) -> Result<BackupReport, BackupError> {
-    restore::restore(from, (data, disks), keys, report)
+    restore::restore(from, (data, disks), keys, first_start, report)
 }

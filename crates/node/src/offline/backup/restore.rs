@@ -21,6 +21,7 @@ use super::open::Backup;
 use super::unfinished::Unfinished;
 use super::{BackupError, BackupReport, io_at};
 use crate::group::identity::{EPOCH, GROUP, REPLICA};
+use crate::host::first_start::FirstStart;
 use crate::host::folder::{DataFolder, write_durably};
 use crate::host::keys::Keys;
 use crate::offline::progress::{Phase, Report, Unit};
@@ -34,6 +35,7 @@ pub(super) fn restore(
     from: &Path,
     (data, disks): (&Path, &[PathBuf]),
     keys: &Path,
+    first_start: &FirstStart,
     report: Report<'_>,
 ) -> Result<BackupReport, BackupError> {
     let keys = Keys::open(keys, false)?;
@@ -41,6 +43,7 @@ pub(super) fn restore(
     let target = Unfinished::open(data, "file", &backup.manifest.root)?;
     let prepared = crate::host::disks::prepare(&target.folder, disks).map_err(BackupError::from);
     let restored = prepared.and_then(|()| fill(&target.folder, &backup, from, &keys, report)).and_then(|report| {
+        first_start.write(data).map_err(io_at(data))?;
         target.finish(GROUP, None)?;
         Ok(report)
     });

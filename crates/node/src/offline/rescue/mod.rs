@@ -437,7 +437,8 @@ impl Left {
 
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
         let (principal, judged) = (String::new(), Vec::new());
-        let command = Command { salt: random(), principal, request: None, op, judged, logic: 0, forwarded: None };
+        let logic = successor::logic_of(&op);
+        let command = Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None };
         let submission = crate::replica::command::submission(&command)?;
         self.recovered.replica.handle_submit(clock::now(), command, submission)?;
         self.drain()

@@ -368,7 +368,7 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
 
 /// Notes what is in the folder and is nothing of ours.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: [&str; 18] = [
+    const KNOWN: &[&str] = &[
         "format",
         "cluster",
         "lock",
@@ -381,6 +381,10 @@ fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyEr
         "state.current",
         EVIDENCE,
         HANDOVERS,
+        crate::host::folder::ALLOW_ADMIN,
+        crate::host::first_start::QUARANTINE,
+        crate::host::first_start::ISOLATED,
+        crate::host::first_start::REJOIN,
         "erased",
         "cache",
         "scrub",

@@ -1,0 +1,65 @@
+//! The methods of [`Node`] for restores: the quarantine of a copy, and what a running group knows about a restored root.
+
+use types::groups::{GroupInfo, GroupState};
+use types::limits::{MEMBERS_MAX, MESH_WELCOME_LEN_MAX};
+use types::state::ReadError;
+use types::{GroupId, ReplicaId};
+
+use super::Node;
+use crate::error::WriteError;
+use crate::host::folder::ALLOW_ADMIN;
+use crate::jobs::restored;
+
+/// Bytes of [`Node::running_groups`]. A welcome carries them in hex, beside up to 30 KiB of rotated keys.
+const RUNNING_GROUPS_LEN_MAX: usize = MESH_WELCOME_LEN_MAX / 4;
+
+impl Node {
+    /// Whether this group is a restored copy that was not released, by the local state.
+    #[must_use]
+    pub fn is_quarantined(&self) -> bool {
+        self.group().cluster.is_quarantined()
+    }
+
+    /// Ends this group's quarantine, and returns whether there was one.
+    pub async fn release(&self, principal: &str) -> Result<bool, WriteError> {
+        Box::pin(restored::release(self.group(), principal)).await
+    }
+
+    /// Whether an operator with access to the data directory accepts the administrator keys of an outdated copy.
+    #[must_use]
+    pub fn allows_stale_administration(&self) -> bool {
+        self.config().data.join(ALLOW_ADMIN).exists()
+    }
+
+    /// Outside the root: the first member of the root's generation that this group follows. A restore has replaced all nodes of
+    /// the root with lower numbers.
+    pub fn root_founder(&self) -> Result<ReplicaId, ReadError> {
+        let generation = self.standing()?.and_then(|standing| standing.position.term.generation);
+        Ok(generation.map(|generation| generation.founder).unwrap_or_default())
+    }
+
+    /// Outside the root: the encoded groups that have nodes, for a restored root. Each has as many members as fit.
+    pub fn running_groups(&self) -> Result<Vec<u8>, ReadError> {
+        let (map, own, membership) = (self.map(), self.group_id(), self.membership());
+        // This group may have moved since the root was lost.
+        let nodes = self.nodes()?.into_iter().map(|row| row.node);
+        let members = nodes.filter(|node| membership.has(node.member.replica)).collect();
+        let profile = self.standing()?.and_then(|standing| standing.profile);
+        let name = profile.map_or_else(|| format!("group-{own}"), |profile| profile.name);
+        let others = map
+            .groups
+            .iter()
+            .filter(|info| ![GroupId::ROOT, own].contains(&info.id) && info.state != GroupState::Waiting);
+        let mut groups: Vec<GroupInfo> = others.map(|info| GroupInfo { regions: Vec::new(), ..info.clone() }).collect();
+        groups.push(GroupInfo { id: own, name, regions: Vec::new(), state: GroupState::Complete, members });
+        let mut encoded = Vec::new();
+        for members_max in (0..=MEMBERS_MAX).rev() {
+            groups.iter_mut().for_each(|info| info.members.truncate(members_max));
+            encoded = minicbor::to_vec(&groups).expect("writing to a vector cannot fail");
+            if encoded.len() <= RUNNING_GROUPS_LEN_MAX {
+                break;
+            }
+        }
+        Ok(encoded)
+    }
+}
