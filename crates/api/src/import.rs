@@ -29,6 +29,9 @@ pub struct NewVersion {
     pub verify_etag: bool,
     /// The order key of the version that must be current; absent if the key must have none.
     pub follows: Option<String>,
+    /// The name of the store that it comes from. Since 0.4.0; see [`Page::records_sources`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
     /// Its tags and locks.
     #[serde(default)]
     pub attributes: Attributes,
@@ -108,6 +111,9 @@ pub struct Page {
     pub keys: Vec<KeyState>,
     /// The key after which a listing continues.
     pub next: Option<String>,
+    /// In a listing: the bucket accepts [`NewVersion::source`], which needs cluster version 7. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records_sources: Option<bool>,
 }
 
 /// A key with its versions.
@@ -132,6 +138,9 @@ pub struct Version {
     pub version_id: String,
     /// Its version ID in the source, which may be `null`; absent if it was not imported.
     pub source_version_id: Option<String>,
+    /// The name of the store that it came from, if its import recorded one. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
     /// It is a delete marker.
     pub marker: bool,
     /// Its `Last-Modified`.

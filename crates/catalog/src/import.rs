@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use types::attributes::{Attributes, ChangeObject, ObjectChange};
 use types::command::Versioning;
 use types::fact::{Effect, Fact, FactKind};
-use types::import::{ImportChange, Imported, Origin, SOURCE_VERSION_LEN_MAX};
+use types::import::{ImportChange, Imported, Origin, SOURCE_NAME_LEN_MAX, SOURCE_VERSION_LEN_MAX};
 use types::limits::{COMMAND_ROWS_MAX, ETAG_LEN_MAX, RETAIN_UNTIL_MS_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
@@ -25,6 +25,8 @@ use crate::{fact, ops};
 
 /// The cluster version that knows imports.
 pub const LOGIC_WITH_IMPORTS: u32 = 6;
+/// The cluster version that records which store a version came from.
+pub const LOGIC_WITH_SOURCES: u32 = 7;
 
 const TOMBSTONE: &[u8] = b"It";
 
@@ -65,14 +67,18 @@ pub fn key_state(
     Ok(found)
 }
 
-/// Whether an operation is part of an import.
-pub(crate) fn is_import(op: &Op) -> bool {
-    match op {
-        Op::PutObject(put) => put.attributes.imported.is_some(),
-        Op::CreateUpload(create) => create.attributes.imported.is_some(),
-        Op::ChangeObject(change) => matches!(change.change, ObjectChange::Import(_)),
-        _ => false,
-    }
+/// The cluster version that an operation needs, if it is part of an import.
+pub(crate) fn logic_needed(op: &Op) -> Option<u32> {
+    let imported = match op {
+        Op::PutObject(put) => put.attributes.imported.as_deref()?,
+        Op::CreateUpload(create) => create.attributes.imported.as_deref()?,
+        Op::ChangeObject(ChangeObject { change: ObjectChange::Import(change), .. }) => match &**change {
+            ImportChange::Marker(imported) => imported,
+            ImportChange::Update { .. } | ImportChange::Remove(_) => return Some(LOGIC_WITH_IMPORTS),
+        },
+        _ => return None,
+    };
+    Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
 }
 
 /// Checks the attribute of a command.
@@ -85,6 +91,8 @@ pub(crate) fn check_imported(imported: &Imported) -> Result<(), Refusal> {
     let version = imported.origin.version.as_deref();
     ensure(version.is_none_or(|id| is_plain(id, SOURCE_VERSION_LEN_MAX)), "the source's version ID is malformed")?;
     ensure(imported.etag.as_deref().is_none_or(|tag| is_plain(tag, ETAG_LEN_MAX)), "the source's ETag is malformed")?;
+    let source = imported.source.as_deref();
+    ensure(source.is_none_or(|name| is_plain(name, SOURCE_NAME_LEN_MAX)), "the source's name is malformed")?;
     ensure(imported.origin.modified_ms <= RETAIN_UNTIL_MS_MAX, "the source's date is after the year 9999")?;
     ensure(!imported.changed && !imported.restored, "a new version cannot be marked as changed")
 }
@@ -200,7 +208,7 @@ pub(crate) fn change(
 pub(crate) fn restored(mut imported: Box<Imported>, now: Timestamp) -> Option<Box<Imported>> {
     imported.etag.as_ref()?;
     imported.origin = Origin { version: None, modified_ms: now.unix_ms() };
-    (imported.changed, imported.restored) = (true, true);
+    (imported.changed, imported.restored, imported.source) = (true, true, None);
     Some(imported)
 }
 

@@ -99,8 +99,8 @@ pub(crate) fn principal_len_max(command: &Command) -> usize {
 /// The version that a group must go by before this may be proposed: older builds would execute it in another way, or not at all.
 #[must_use]
 pub fn logic_needed(op: &Op) -> u32 {
-    if crate::import::is_import(op) {
-        return crate::import::LOGIC_WITH_IMPORTS;
+    if let Some(needed) = crate::import::logic_needed(op) {
+        return needed;
     }
     if has_additional_checksum(op)
         || matches!(op, Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Inert(..), .. }))

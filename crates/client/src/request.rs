@@ -209,6 +209,11 @@ impl Client {
         Some(format!("{}{}?{query}", self.endpoint(), encode_path(path)))
     }
 
+    /// The signed head of a request, for sending it with another HTTP client. Its URI has only the path and the query.
+    pub fn sign(&self, request: Request) -> Result<http::request::Parts, Error> {
+        Ok(self.prepare(request)?.into_parts().0)
+    }
+
     fn prepare(&self, request: Request) -> Result<http::Request<Full<Bytes>>, Error> {
         let Request { method, path, query, mut headers, body, payload } = request;
         let malformed = |error: &dyn std::fmt::Display| Error::Malformed(error.to_string());

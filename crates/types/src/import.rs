@@ -7,6 +7,8 @@ use crate::attributes::{Retention, is_default};
 
 /// Bytes of a version ID of the source.
 pub const SOURCE_VERSION_LEN_MAX: usize = 256;
+/// Bytes of the name of a source.
+pub const SOURCE_NAME_LEN_MAX: usize = 300;
 
 /// What identifies a version in the store that it came from.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
@@ -40,6 +42,9 @@ pub struct Imported {
     /// Only in a stored version: a rollback, a restore or a fork wrote it. It is a local write, and has the attribute for its ETag.
     #[cbor(n(5), skip_if = "is_default")]
     pub restored: bool,
+    /// The name of the store that it came from. Needs cluster version 7.
+    #[n(6)]
+    pub source: Option<String>,
 }
 
 /// What an import does besides writing objects. See [`crate::attributes::ObjectChange::Import`].

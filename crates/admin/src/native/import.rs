@@ -8,7 +8,7 @@ use api::import::{
     Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, Page, Retention, Upload, Uploads,
     Version,
 };
-use catalog::import::LOGIC_WITH_IMPORTS;
+use catalog::import::{LOGIC_WITH_IMPORTS, LOGIC_WITH_SOURCES};
 use catalog::query::{self, ListUploads, ListVersions};
 use catalog::rows::{BucketRow, ObjectRow};
 use http::{Method, StatusCode, Uri};
@@ -52,7 +52,12 @@ impl NativeRoutes {
                     return json(StatusCode::OK, &shards.list().await?);
                 }
                 let (prefix, after) = listing_parameters(&request.uri)?;
-                self.read_import(bucket, move |state, bucket| list(state, bucket, &prefix, after.as_deref())).await
+                let membership = self.node.membership();
+                let records_sources = Some(membership.logic >= LOGIC_WITH_SOURCES || membership.members.len() == 1);
+                self.read_import(bucket, move |state, bucket| {
+                    Ok(Page { records_sources, ..list(state, bucket, &prefix, after.as_deref())? })
+                })
+                .await
             }
             (Method::POST, "lookup") => {
                 let Lookup { keys } = document(context, ("lookup", DOCUMENT_LEN_MAX))?;
@@ -62,8 +67,10 @@ impl NativeRoutes {
                 if let Some(shards) = shards {
                     return json(StatusCode::OK, &shards.look_up(keys).await?);
                 }
-                self.read_import(bucket, |state, bucket| Ok(Page { keys: look_up(state, bucket, keys)?, next: None }))
-                    .await
+                self.read_import(bucket, |state, bucket| {
+                    Ok(Page { keys: look_up(state, bucket, keys)?, next: None, records_sources: None })
+                })
+                .await
             }
             (Method::GET, "uploads") => match shards {
                 Some(shards) => json(StatusCode::OK, &shards.uploads().await?),
@@ -152,7 +159,7 @@ fn list(
     let mut keys = look_up(state, bucket, names)?;
     let next = keys.last().filter(|_| page.next.is_some() || keys.len() < listed).map(|last| last.key.clone());
     keys.retain(|key| key.versions.iter().any(|version| version.source_version_id.is_some()));
-    Ok(Page { keys, next })
+    Ok(Page { keys, next, records_sources: None })
 }
 
 fn look_up(state: &dyn StateRead, bucket: (&str, &BucketRow), keys: Vec<String>) -> Result<Vec<KeyState>, ReadError> {
@@ -184,6 +191,7 @@ fn describe(row: &ObjectRow) -> Version {
         order: row.order.to_hex(),
         version_id: row.version_text(),
         source_version_id: row.source_version().map(str::to_owned),
+        source: imported.and_then(|imported| imported.source.clone()),
         marker: row.marker,
         modified_ms: row.modified_ms(),
         size: row.len,

@@ -211,3 +211,14 @@ fn lifecycle_rules_count_from_the_imported_dates() {
     let Outcome::Deleted(results) = world.run(delete_all(BUCKET, due)) else { panic!("no results") };
     assert_eq!(results.iter().map(|result| result.refused.clone()).collect::<Vec<_>>(), [None, None]);
 }
+
+#[test]
+fn the_name_of_the_source_needs_cluster_version_7() {
+    let unnamed = Imported { origin: Origin { version: None, modified_ms: 1 }, ..Imported::default() };
+    let named = Imported { source: Some("s".to_owned()), ..unnamed.clone() };
+    assert_eq!(minicbor::to_vec(&unnamed).unwrap(), [0x81, 0x82, 0xf6, 1]);
+    let encoded = minicbor::to_vec(&named).unwrap();
+    assert_eq!(encoded, [0x87, 0x82, 0xf6, 1, 0xf6, 0xf4, 0xf4, 0xf6, 0xf4, 0x61, b's']);
+    assert_eq!(minicbor::decode::<Imported>(&encoded).unwrap(), named);
+    assert_eq!([unnamed, named].map(|imported| catalog::logic_needed(&put_with(attributes(imported)))), [6, 7]);
+}

@@ -24,10 +24,11 @@ impl Shards<'_> {
     pub(super) async fn list(&self) -> S3Result<Page> {
         let pages: Vec<Page> = self.get_all().await?;
         let next = pages.iter().filter_map(|page| page.next.clone()).min();
+        let records_sources = Some(pages.iter().all(|page| page.records_sources == Some(true)));
         let mut keys: Vec<KeyState> = pages.into_iter().flat_map(|page| page.keys).collect();
         keys.retain(|state| next.as_ref().is_none_or(|next| state.key <= *next));
         keys.sort_by(|a, b| a.key.cmp(&b.key));
-        Ok(Page { keys, next })
+        Ok(Page { keys, next, records_sources })
     }
 
     /// Like the response of one group, this has the first keys of the request, in their order.
@@ -44,7 +45,7 @@ impl Shards<'_> {
         let mut found: BTreeMap<GroupId, VecDeque<KeyState>> =
             try_join_all(owned.into_iter().map(ask)).await?.into_iter().collect();
         let keys = keys.iter().map_while(|key| found.get_mut(&self.route.owner(key))?.pop_front()).collect();
-        Ok(Page { keys, next: None })
+        Ok(Page { keys, next: None, records_sources: None })
     }
 
     pub(super) async fn uploads(&self) -> S3Result<Uploads> {
