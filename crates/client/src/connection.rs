@@ -17,6 +17,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Error};
 
+/// Headers of a response. An object with much user metadata exceeds hyper's default of 100.
+const HEADERS_MAX: usize = 160;
 /// Idle connections that are kept; further ones are closed.
 const IDLE_MAX: usize = 256;
 /// How long to wait for a connection.
@@ -90,8 +92,11 @@ impl Pool {
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
         T: hyper::rt::Read + hyper::rt::Write + Send + Unpin + 'static,
     {
-        let (sender, driver) =
-            http1::handshake(io).await.map_err(|source| Error::Http { endpoint: self.endpoint.clone(), source })?;
+        let (sender, driver) = http1::Builder::new()
+            .max_headers(HEADERS_MAX)
+            .handshake(io)
+            .await
+            .map_err(|source| Error::Http { endpoint: self.endpoint.clone(), source })?;
         // The driver ends when the connection does; what went wrong is told to the request that it hit.
         tokio::spawn(async move {
             let _ = driver.await;
