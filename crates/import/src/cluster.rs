@@ -1,15 +1,17 @@
 //! The cluster's routes for imports.
 
-use api::import::{Change, Changed, KeyState, Lookup, Page, Uploads};
+use std::time::UNIX_EPOCH;
+
+use api::import::{Attributes, Change, Changed, KeyState, Lookup, Page, Uploads, Version};
 use client::{Error, Request};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::Target;
 use crate::job::Job;
 use crate::store::{Fault, get};
+use crate::{Target, plan};
 
 const ROUTE: &str = "/_entangle/v1/imports";
 
@@ -28,7 +30,7 @@ pub(crate) async fn look_up(job: &Job, keys: Vec<String>) -> Result<Vec<KeyState
         return Ok(keys.into_iter().map(|key| KeyState { key, ..KeyState::default() }).collect());
     }
     let lookup = Lookup { keys };
-    let page: Page = call(job, post(job, "/lookup", &lookup)?).await.map_err(Fault::Target)?;
+    let page: Page = call(&job.import.target, post(job, "/lookup", &lookup)?).await.map_err(Fault::Target)?;
     let matches = page.keys.iter().zip(&lookup.keys).all(|(state, key)| state.key == *key);
     if !matches || !(1..=lookup.keys.len()).contains(&page.keys.len()) {
         return Err(Fault::Target(Error::Unexpected("a lookup returned other keys".to_owned())));
@@ -42,13 +44,49 @@ pub(crate) async fn state(job: &Job, key: &str) -> Result<KeyState, Fault> {
 }
 
 /// A page of the keys that have imported versions.
-pub(crate) async fn imported(job: &Job, after: &str) -> Result<Page, Fault> {
-    call(job, get(&format!("{ROUTE}/{}", job.bucket), &[("after", after)])).await.map_err(Fault::Target)
+pub(crate) async fn imported(target: &Target, bucket: &str, after: &str) -> Result<Page, Fault> {
+    call(target, get(&format!("{ROUTE}/{bucket}"), &[("after", after)])).await.map_err(Fault::Target)
 }
 
-/// Makes a change, and returns its order key.
+/// The first keys that have imported versions, if there are any within so many pages.
+pub(crate) async fn first_imported(target: &Target, bucket: &str, pages_max: usize) -> Result<Vec<KeyState>, Fault> {
+    let mut after = String::new();
+    for _ in 0..pages_max {
+        let page = imported(target, bucket, &after).await?;
+        match page.next {
+            Some(next) if page.keys.is_empty() => after = next,
+            _ => return Ok(page.keys),
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Whether the bucket's versions can record their source.
+pub(crate) async fn records_sources(target: &Target, bucket: &str) -> Result<bool, Fault> {
+    // The page after the last character is empty, and so costs nothing.
+    Ok(imported(target, bucket, "\u{10ffff}").await?.records_sources == Some(true))
+}
+
+/// Gives a version other tags and locks, or removes it if there are none. A dry run fails where the cluster would refuse.
+pub(crate) async fn amend(job: &Job, key: &str, version: &Version, new: Option<Attributes>) -> Result<(), Fault> {
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1000;
+    if job.import.options.dry_run && plan::is_locked(&version.attributes, new.as_ref(), now_ms) {
+        return Err(Fault::locked());
+    }
+    let (key, order) = (key.to_owned(), version.order.clone());
+    let amendment = match new {
+        Some(attributes) => Change::Update { key, order, attributes },
+        None => Change::Remove { key, order },
+    };
+    change(job, &amendment).await.map(drop)
+}
+
+/// Makes a change, and returns its order key. A dry run sends nothing.
 pub(crate) async fn change(job: &Job, change: &Change) -> Result<String, Fault> {
-    let changed: Changed = call(job, post(job, "", change)?).await.map_err(Fault::of_write)?;
+    if job.import.options.dry_run {
+        return Ok(String::new());
+    }
+    let changed: Changed = call(&job.import.target, post(job, "", change)?).await.map_err(Fault::of_write)?;
     Ok(changed.order)
 }
 
@@ -56,7 +94,7 @@ pub(crate) async fn change(job: &Job, change: &Change) -> Result<String, Fault> 
 pub(crate) async fn abort_leftovers(job: &Job) -> Result<(), Fault> {
     loop {
         let request = get(&format!("{ROUTE}/{}/uploads", job.bucket), &[]);
-        let Uploads { uploads } = call(job, request).await.map_err(Fault::Target)?;
+        let Uploads { uploads } = call(&job.import.target, request).await.map_err(Fault::Target)?;
         if uploads.is_empty() {
             return Ok(());
         }
@@ -80,7 +118,7 @@ fn post(job: &Job, route: &str, body: &impl Serialize) -> Result<Request, Fault>
     Ok(request.header(CONTENT_TYPE, HeaderValue::from_static("application/json")).body(body))
 }
 
-async fn call<T: DeserializeOwned>(job: &Job, request: Request) -> Result<T, Error> {
-    let body = job.import.target.send(request).await?;
+async fn call<T: DeserializeOwned>(target: &Target, request: Request) -> Result<T, Error> {
+    let body = target.send(request).await?;
     serde_json::from_slice(&body).map_err(|error| Error::Unexpected(error.to_string()))
 }

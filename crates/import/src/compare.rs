@@ -1,44 +1,50 @@
 //! The second pass for one key: removes stale versions if that was asked for, and compares the two sides.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::import::{Change, Version};
-use client::{Request, Response};
+use api::import::{KeyState, Version};
+use client::Request;
 use http::Method;
 
 use crate::job::Job;
-use crate::listing::Listed;
+use crate::listing::{Listed, NULL};
 use crate::plan::{self, Plan};
 use crate::store::{Fault, retry};
 use crate::walk::Pair;
-use crate::{Comparison, Mapping, Severity, cluster, copy, details, sync};
+use crate::{Comparison, Mapping, Severity, attributes, cluster, copy, details, provenance, sync};
 
-/// Compares a key. A dry run only looks for stale versions.
+/// Compares a key. A dry run reports the differences that the run would leave.
 pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
-    if sync::exceeded_limit(&pair).is_some() {
-        return Ok(());
-    }
-    // No version counts as gone before the source has confirmed that in a listing of this key alone.
-    if has_stale(&pair) || pair.has_doubtful_etag() {
-        let was_listed = !pair.source.versions.is_empty();
+    let is_listed = !pair.source.versions.is_empty();
+    let is_doubtful = !is_listed || !Plan::of(&pair.source.versions, &pair.state).stale.is_empty();
+    if (is_doubtful || pair.has_doubtful_etag()) && sync::exceeded_limit(&pair).is_none() {
         job.import.pace_version().await;
         pair.refresh(&job).await?;
-        if !was_listed && !pair.source.versions.is_empty() || sync::exceeded_limit(&pair).is_some() {
-            return Ok(());
-        }
-        if handle_stale(&job, &pair).await? {
-            pair.state = cluster::state(&job, &pair.source.key).await?;
-        }
     }
-    if job.import.options.dry_run {
+    if let Some(message) = sync::exceeded_limit(&pair) {
+        // The first pass has reported the keys of the listing.
+        if !is_listed {
+            job.report(Severity::Skipped, "over_limit", &pair.source.key, message);
+        }
         return Ok(());
     }
     let (key, plan) = (pair.source.key.as_str(), Plan::of(&pair.source.versions, &pair.state));
-    record_mapping(&job, &pair);
-    // The first pass has reported what a local write keeps out.
-    if !plan.is_local {
-        compare_order(&job, &pair, &plan);
+    let surplus = plan.surplus();
+    // A store that does not list in byte order has this key elsewhere in its listing.
+    if !is_listed && surplus.is_empty() && plan.missing().next().is_none() {
+        return Ok(());
     }
+    let mut removed = BTreeSet::new();
+    if plan.is_local {
+        report_local(&job, &plan, &pair.state);
+    } else if let Some(message) = provenance::foreign(&job, &surplus).await? {
+        job.report(Severity::Skipped, "other_source", key, message);
+    } else {
+        removed = remove_surplus(&job, &plan, &pair.state).await?;
+        compare_order(&job, &pair, &plan, &removed);
+    }
+    record_mapping(&job, &pair.state, &removed);
     for (listed, version) in plan.matched {
         match compare_version(&job, key, listed, version).await {
             Ok(None) => {}
@@ -55,50 +61,74 @@ pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
             }
             Err(fault) => return Err(fault),
         }
-        job.count(|counts| counts.compared += 1);
+        job.count(|counts| counts.compared += u64::from(!job.import.options.dry_run));
     }
     Ok(())
 }
 
-fn has_stale(pair: &Pair) -> bool {
-    let plan = Plan::of(&pair.source.versions, &pair.state);
-    !plan.stale.is_empty() && !plan.is_local
+/// Reports how a key that clients have changed in Entangle differs from the source.
+fn report_local(job: &Job, plan: &Plan<'_>, state: &KeyState) {
+    let report = |code, message: &str| job.report(Severity::Skipped, code, &state.key, message);
+    let never_imported =
+        plan.missing().filter(|listed| state.removed_until_ms.is_none_or(|until| listed.modified_ms > until)).count();
+    let is_overwritten = state.versions.first().is_some_and(|current| current.source_version_id.is_none());
+    if never_imported > 0 {
+        let message = format!(
+            "it was written, changed or deleted in Entangle, so {never_imported} version(s) of the source are not copied"
+        );
+        report("conflict", &message);
+    } else if plan.missing().next().is_some() || is_overwritten {
+        report(
+            "kept_local",
+            "it was replaced, deleted or rolled back in Entangle after its import, and stays so; to start again, delete the bucket in Entangle",
+        );
+    } else if !plan.surplus().is_empty() {
+        report("kept_local", "it was changed in Entangle, so it keeps versions that the source does not list");
+    }
 }
 
-/// Removes or reports the stale versions. Returns whether it tried to remove one.
-async fn handle_stale(job: &Job, Pair { source, state }: &Pair) -> Result<bool, Fault> {
-    let (options, plan) = (&job.import.options, Plan::of(&source.versions, state));
-    let (key, mut has_written) = (source.key.as_str(), false);
-    if plan.is_local {
-        return Ok(false);
-    }
-    for version in plan.stale {
+/// Removes or reports the versions that the source does not list. Returns the order keys of those that are removed.
+async fn remove_surplus<'a>(job: &Job, plan: &Plan<'a>, state: &KeyState) -> Result<BTreeSet<&'a str>, Fault> {
+    let (key, mut removed) = (state.key.as_str(), BTreeSet::new());
+    for &version in &plan.stale {
         let id = version.source_version_id.as_deref().unwrap_or_default();
-        let report =
-            |severity, code, message: &str| job.report(severity, code, key, format!("version {id}: {message}"));
-        if version.changed {
-            report(Severity::Note, "kept_local", "the source no longer has it, but it was changed in Entangle");
-        } else if !options.delete {
-            report(Severity::Note, "not_in_source", "the source no longer has it; --delete removes it");
-        } else if options.dry_run {
-            job.count(|counts| counts.deleted += 1);
+        // The source would serve its other version `null`, which is reported as missing.
+        if id == NULL && plan.passed.iter().any(|listed| listed.id == NULL) {
+            continue;
+        }
+        let report = |code, message: &str| job.report(Severity::Skipped, code, key, format!("version {id}: {message}"));
+        if details::existence(job, key, id).await.known().map_err(Fault::Source)?.is_some() {
+            report("not_listed", "the source serves it but does not list it, so its copy is kept and not compared");
+        } else if version.changed {
+            report("kept_local", "the source no longer has it, but it was changed in Entangle");
+        } else if !job.import.options.delete {
+            report("not_in_source", "the source no longer has it; --delete removes it");
         } else {
-            has_written = true;
-            match cluster::change(job, &Change::Remove { key: key.to_owned(), order: version.order.clone() }).await {
-                Ok(_) => job.count(|counts| counts.deleted += 1),
-                Err(Fault::Unsupported(code, message)) => report(Severity::Skipped, code, &message),
-                Err(Fault::Changed) => report(Severity::Note, "kept_local", "the key has just changed in Entangle"),
+            match cluster::amend(job, key, version, None).await {
+                Ok(()) => {
+                    job.count(|counts| counts.deleted += 1);
+                    removed.insert(version.order.as_str());
+                }
+                Err(Fault::Unsupported(code, message)) => report(code, &message),
+                Err(Fault::Changed) => report("kept_local", "the key has just changed in Entangle"),
                 Err(fault) => return Err(fault),
             }
         }
     }
-    Ok(has_written)
+    let is_up_to_date = plan.new.is_empty() && removed.len() == plan.stale.len();
+    for &placeholder in &plan.placeholders {
+        if is_up_to_date {
+            cluster::amend(job, key, placeholder, None).await?;
+            removed.insert(placeholder.order.as_str());
+        }
+    }
+    Ok(removed)
 }
 
-fn record_mapping(job: &Job, Pair { state, .. }: &Pair) {
+fn record_mapping(job: &Job, state: &KeyState, removed: &BTreeSet<&str>) {
     let Some(observer) = &job.import.mapping else { return };
-    for version in &state.versions {
-        if let Some(source_version_id) = &version.source_version_id {
+    for version in state.versions.iter().filter(|version| !removed.contains(version.order.as_str())) {
+        if let Some(source_version_id) = version.source_version_id.as_deref().filter(|id| *id != plan::PLACEHOLDER) {
             observer(&Mapping {
                 bucket: &job.bucket,
                 key: &state.key,
@@ -109,16 +139,16 @@ fn record_mapping(job: &Job, Pair { state, .. }: &Pair) {
     }
 }
 
-fn compare_order(job: &Job, Pair { source, state }: &Pair, plan: &Plan<'_>) {
+fn compare_order(job: &Job, Pair { source, state }: &Pair, plan: &Plan<'_>, removed: &BTreeSet<&str>) {
     let report = |code, message: String| job.report(Severity::Different, code, &source.key, message);
-    for listed in plan.missing() {
+    for listed in plan.missing().filter(|_| !job.import.options.dry_run) {
         report("missing", format!("version {} is not in Entangle; if the source is in use, run again", listed.id));
     }
     if plan.is_reordered {
         report("different", "its versions have another order".to_owned());
     }
-    let current = state.versions.first();
-    let is_stale = current.is_some_and(|current| plan.stale.last().is_some_and(|stale| stale.order == current.order));
+    let current = state.versions.iter().find(|version| !removed.contains(version.order.as_str()));
+    let is_stale = current.is_some_and(|current| plan.stale.iter().any(|stale| stale.order == current.order));
     if is_stale && plan.new.is_empty() && source.versions.first().is_some_and(|latest| !latest.marker) {
         report("different", "a version that the source no longer has hides the current one".to_owned());
     }
@@ -129,7 +159,7 @@ async fn compare_version(job: &Job, key: &str, listed: &Listed, version: &Versio
     if let Some(what) = plan::difference(listed, version) {
         return Ok(Some(what.to_owned()));
     }
-    if listed.marker {
+    if listed.marker || job.import.options.dry_run {
         return Ok(None);
     }
     let reads_all = job.import.options.comparison == Comparison::Bytes;
@@ -140,24 +170,36 @@ async fn compare_version(job: &Job, key: &str, listed: &Listed, version: &Versio
         );
         job.report(Severity::Note, "etag_unverified", key, message);
     }
-    let is_listed = listed.tags.is_some() && (listed.locks.is_some() || !job.prepared.locked);
-    let compares_attributes = !version.changed && (is_listed || reads_all);
-    if compares_attributes && details::attributes(job, key, listed, None).await? != version.attributes {
+    let compares_attributes = !version.changed && (attributes::are_listed(job, listed) || reads_all);
+    let ours = &version.attributes;
+    if compares_attributes && attributes::of_imported(job, key, listed, ours, !reads_all).await? != *ours {
         return Ok(Some("tags or locks".to_owned()));
     }
     if !reads_all {
         return Ok(None);
     }
     job.import.pace_version().await;
+    if job.survey.reads_acls
+        && attributes::is_shared(&job.import.source, details::request(job, key, &listed.id)).await?
+    {
+        let message = format!("version {}: its ACL grants access to others, but the copy is private", listed.id);
+        job.report(Severity::Skipped, "object_acl", key, message);
+    }
     let _stream = copy::stream_permit(job, listed.size).await;
     retry(|| compare_content(job, key, listed, version)).await
 }
 
 async fn compare_content(job: &Job, key: &str, listed: &Listed, version: &Version) -> Result<Option<String>, Fault> {
-    let mut theirs = job.import.source.open(details::request(job, key, listed)).await.map_err(Fault::of_read)?;
+    let mut theirs =
+        details::open(job, details::request(job, key, &listed.id), listed).await.map_err(Fault::of_read)?;
     let request = Request::new(Method::GET, job.path(key)).query("versionId", &version.version_id);
-    let mut ours = job.import.target.client().send_ok(request).await.map_err(Fault::Target)?;
-    let [expected, found] = [&theirs, &ours].map(|response: &Response| details::comparable_headers(&response.headers));
+    let mut ours = job.import.target.client().send_ok(details::with_checksum(request)).await.map_err(Fault::Target)?;
+    // Release 0.3.0 stored damaged bytes, without their checksum. The source may still serve the same damage.
+    let is_unproven = version.etag_unverified && !copy::share_checksum(&theirs.headers, &ours.headers);
+    if is_unproven && !listed.etag.contains('-') && copy::is_etag_binding(job, listed, &theirs.headers) {
+        return Ok(Some("bytes, which contradict its ETag".to_owned()));
+    }
+    let [expected, found] = [&theirs.headers, &ours.headers].map(details::comparable_headers);
     if let Some(name) = expected.keys().chain(found.keys()).find(|name| expected.get(*name) != found.get(*name)) {
         return Ok(Some(format!("header {name}")));
     }

@@ -1,19 +1,21 @@
-//! The headers, tags and locks of a version in the source.
+//! Reads a version from the source, and parses its headers.
 
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
-use api::import::{Attributes, Retention};
+use api::import::Retention;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use client::{Error, Request};
+use http::header::{ACCEPT_ENCODING, RANGE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use percent_encoding::percent_decode_str;
 
+use crate::fact::Fact;
 use crate::job::Job;
-use crate::listing::Listed;
+use crate::listing::{Listed, NULL};
+use crate::source::Response;
 use crate::store::{Fault, retry};
-use crate::xml::Element;
 
 pub(crate) type Tags = BTreeMap<String, String>;
 
@@ -55,55 +57,51 @@ impl Locks {
 }
 
 /// A GET of a version in the source.
-pub(crate) fn request(job: &Job, key: &str, version: &Listed) -> Request {
+pub(crate) fn request(job: &Job, key: &str, id: &str) -> Request {
     let request = Request::new(Method::GET, job.path(key));
-    if job.prepared.versioned { request.query("versionId", &version.id) } else { request }
+    if job.survey.versioned || id != NULL { request.query("versionId", id) } else { request }
 }
 
-/// The tags and locks of a version. It asks the source only for what neither the listing nor `headers` tell.
-pub(crate) async fn attributes(
-    job: &Job,
-    key: &str,
-    version: &Listed,
-    headers: Option<&HeaderMap>,
-) -> Result<Attributes, Fault> {
-    let locks = match (version.locks, headers) {
-        _ if !job.prepared.locked => Locks::default(),
-        (Some(locks), _) => locks,
-        (None, Some(headers)) => Locks::read(|name| text(headers, name))?,
-        (None, None) => {
-            job.import.pace_version().await;
-            let headers = retry(|| job.import.source.head(request(job, key, version))).await.map_err(Fault::of_read)?;
-            Locks::read(|name| text(&headers, name))?
-        }
-    };
-    let count = headers.map(|headers| text(headers, "x-amz-tagging-count").map_or(Some(0), |text| text.parse().ok()));
-    let tags = match (&version.tags, count) {
-        // MinIO leaves the tags out of a listing if the key may not read them.
-        (Some(tags), None) => tags.clone(),
-        (Some(tags), Some(Some(count))) if count <= tags.len() => tags.clone(),
-        (None, Some(Some(0))) => Tags::new(),
-        _ => {
-            if headers.is_none() {
-                job.import.pace_version().await;
-            }
-            read_tags(job, key, version).await?
-        }
-    };
-    Ok(Attributes { tags, retention: locks.retention, legal_hold: locks.legal_hold })
+/// Opens a version, or a part of it, as it is stored.
+///
+/// Google Cloud Storage and Cloudflare R2 unpack a gzip object unless the request accepts gzip. Only a second request does,
+/// because a proxy would otherwise compress objects that are stored plain.
+pub(crate) async fn open(job: &Job, request: Request, listed: &Listed) -> Result<Response, Error> {
+    let request = with_checksum(request);
+    let response = job.import.source.open(request.clone()).await?;
+    if !is_unpacked(&response.headers, listed) {
+        return Ok(response);
+    }
+    drop(response);
+    job.import.source.open(request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"))).await
 }
 
-async fn read_tags(job: &Job, key: &str, version: &Listed) -> Result<Tags, Fault> {
-    let mut query = vec![("tagging", "")];
-    query.extend(job.prepared.versioned.then_some(("versionId", version.id.as_str())));
-    let body = match job.import.source.document(&job.path(key), &query).await {
-        Err(Error::Refused(refused)) if refused.status == 501 || refused.code == "NoSuchTagSet" => {
-            return Ok(Tags::new());
-        }
-        result => result.map_err(Fault::of_read)?,
-    };
-    let tag = |tag: &Element| Ok((tag.required("Key")?.to_owned(), tag.value("Value").unwrap_or_default().to_owned()));
-    Element::parse(&body)?.items("TagSet").iter().map(tag).collect()
+/// Whether a response may have the unpacked form of a gzip object.
+pub(crate) fn is_unpacked(headers: &HeaderMap, listed: &Listed) -> bool {
+    let has_other_len = text(headers, "content-length").is_some_and(|len| len.parse() != Ok(listed.size));
+    !headers.contains_key("content-encoding")
+        && (text(headers, "x-goog-stored-content-encoding") == Some("gzip")
+            || text(headers, "etag").is_some_and(|etag| etag.starts_with("W/"))
+            || has_other_len && !headers.contains_key("content-range"))
+}
+
+/// Whether the source has a version that its listing lacks. HEAD would not tell the store's 404 from a proxy's.
+pub(crate) async fn existence(job: &Job, key: &str, id: &str) -> Fact<()> {
+    // A delete marker, an empty object and an archived one.
+    const EXISTING: [&str; 3] = ["MethodNotAllowed", "InvalidRange", "InvalidObjectState"];
+    let request = first_byte(request(job, key, id));
+    match retry(|| job.import.source.open(request.clone())).await {
+        Err(Error::Refused(refused)) if EXISTING.contains(&refused.code.as_str()) => Fact::Present(()),
+        response => Fact::of(response.map(drop), &["NoSuchKey", "NoSuchVersion"]),
+    }
+}
+
+pub(crate) fn with_checksum(request: Request) -> Request {
+    request.header(HeaderName::from_static("x-amz-checksum-mode"), HeaderValue::from_static("ENABLED"))
+}
+
+pub(crate) fn first_byte(request: Request) -> Request {
+    request.header(RANGE, HeaderValue::from_static("bytes=0-0"))
 }
 
 /// The headers that are stored with an object, in UTF-8.

@@ -9,7 +9,10 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::listing::Listing;
+use crate::provenance::Provenance;
 use crate::settings::Prepared;
+use crate::survey::Survey;
 use crate::{Findings, Severity, Source, Target};
 
 /// A transfer waits for this many bytes of the rate limit at a time, so that no other transfer stalls for long.
@@ -30,6 +33,14 @@ pub struct Options {
     pub switch_over: bool,
     /// What the final comparison reads.
     pub comparison: Comparison,
+    /// Do not request the tags and locks of versions that the listing shows as unchanged.
+    pub skip_unchanged: bool,
+    /// Leave out archived versions, and copy the newer versions of their keys.
+    pub skip_archived: bool,
+    /// Copy a version whose ETag looks like an MD5 sum, but is not that of its bytes.
+    pub accept_etag_mismatch: bool,
+    /// Other names under which earlier runs recorded this source.
+    pub same_source: Vec<String>,
     /// Keys in progress at once. A quarter as many large objects or parts are transferred at once.
     pub parallel: usize,
     /// The limit on bytes read from the source.
@@ -80,6 +91,8 @@ pub struct Counts {
     pub deleted: u64,
     /// Versions that were compared.
     pub compared: u64,
+    /// Versions whose tags and locks were not read, because of [`Options::skip_unchanged`].
+    pub not_compared: u64,
     /// Differences that the comparison found.
     pub differences: u64,
 }
@@ -171,9 +184,15 @@ pub(crate) struct Job {
     pub(crate) import: Arc<Import>,
     pub(crate) bucket: String,
     pub(crate) prepared: Prepared,
+    pub(crate) survey: Survey,
+    pub(crate) provenance: Provenance,
 }
 
 impl Job {
+    pub(crate) fn listing(&self) -> Listing<'_> {
+        Listing::new(&self.import.source, &self.bucket, self.survey.versioned, self.survey.is_minio)
+    }
+
     pub(crate) fn count(&self, change: impl FnOnce(&mut Counts)) {
         change(&mut self.import.progress.lock().counts);
     }

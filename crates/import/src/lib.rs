@@ -6,27 +6,35 @@
 //! | module | job |
 //! | --- | --- |
 //! | `run` | the order of the steps, and the report |
+//! | `source`, `store` | requests to the source and to the cluster; faults and retries |
+//! | `survey` | what is read before the first write: the buckets, and the rights of the source's key |
+//! | `fact`, `provenance` | the two conditions of a removal: confirmed absence, and the same source |
 //! | `walk` | pairs each key of the source with its state in the cluster, and runs tasks on the pairs |
 //! | `listing`, `cluster` | the two sides of those pairs |
 //! | `plan` | what a pair needs; no IO |
 //! | `sync`, `compare` | the tasks of the two passes |
-//! | `copy`, `details` | the transfer of one version; its headers, tags and locks |
+//! | `copy`, `details`, `attributes` | the transfer of one version; its headers; its tags and locks |
 //! | `settings`, [`identities`] | bucket settings; MinIO's users |
 //! | `minio_policy` | the translation of MinIO's policies, for both |
 
+mod attributes;
 mod cluster;
 mod compare;
 mod copy;
 mod details;
+mod fact;
 mod findings;
 pub mod identities;
 mod job;
 mod listing;
 mod minio_policy;
 mod plan;
+mod provenance;
 mod run;
 mod settings;
+mod source;
 mod store;
+mod survey;
 mod sync;
 mod walk;
 mod xml;
@@ -34,4 +42,5 @@ mod xml;
 pub use findings::{EXAMPLES_MAX, Finding, Findings, Severity, Summary};
 pub use job::{Comparison, Counts, Import, Mapping, MappingObserver, Options, Phase, Progress};
 pub use run::{BucketReport, ImportError, Report, run};
-pub use store::{Source, Target};
+pub use source::{Profile, ProfileError, Source};
+pub use store::Target;

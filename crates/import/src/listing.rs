@@ -14,6 +14,8 @@ use crate::xml::Element;
 
 /// The ID of a version that was written without versioning.
 pub(crate) const NULL: &str = "null";
+/// Bytes of a version ID or an ETag in a listing. It bounds the memory of a key with many versions.
+const FIELD_LEN_MAX: usize = 1024;
 
 /// A version or delete marker, as the source lists it.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -54,6 +56,9 @@ pub(crate) struct Listing<'a> {
     source: &'a Source,
     bucket: &'a str,
     versioned: bool,
+    is_minio: bool,
+    /// Ask for short pages.
+    is_sample: bool,
     /// Only this key is wanted.
     only: Option<&'a str>,
     /// `None` after the last page.
@@ -64,8 +69,31 @@ pub(crate) struct Listing<'a> {
 
 impl<'a> Listing<'a> {
     /// A bucket that never had versioning is listed with ListObjectsV2, which every store has.
-    pub(crate) fn new(source: &'a Source, bucket: &'a str, versioned: bool) -> Self {
-        Self { source, bucket, versioned, only: None, next: Some(Marker::default()), open: None }
+    pub(crate) fn new(source: &'a Source, bucket: &'a str, versioned: bool, is_minio: bool) -> Self {
+        Self {
+            source,
+            bucket,
+            versioned,
+            is_minio,
+            is_sample: false,
+            only: None,
+            next: Some(Marker::default()),
+            open: None,
+        }
+    }
+
+    /// The first few keys that have an object, each with its newest one.
+    pub(crate) async fn sample(mut self) -> Result<Vec<(String, Listed)>, Fault> {
+        self.is_sample = true;
+        while let Some(keys) = self.page().await? {
+            let object = |key: SourceKey| Some((key.key, key.versions.into_iter().find(|listed| !listed.marker)?));
+            let objects: Vec<_> = keys.into_iter().chain(self.open.take()).filter_map(object).collect();
+            if !objects.is_empty() {
+                return Ok(objects);
+            }
+            self.is_sample = false;
+        }
+        Ok(Vec::new())
     }
 
     /// Lists one key anew. It has no versions if the source does not have it.
@@ -101,8 +129,10 @@ impl<'a> Listing<'a> {
     /// The complete keys of the next page, in byte order. `None` only once the source has said that the listing is complete.
     pub(crate) async fn page(&mut self) -> Result<Option<Vec<SourceKey>>, Fault> {
         let Some(marker) = self.next.clone() else { return Ok(None) };
-        // `metadata` is MinIO's extension, which saves a request for each version. Other stores ignore it.
-        let mut query = vec![("encoding-type", "url"), ("metadata", "true")];
+        let mut query = vec![("encoding-type", "url")];
+        // MinIO's extension saves a request for each version. Cloudflare R2 refuses a listing that has it.
+        query.extend(self.is_minio.then_some(("metadata", "true")));
+        query.extend(self.is_sample.then_some(("max-keys", "20")));
         query.push(if self.versioned { ("versions", "") } else { ("list-type", "2") });
         if !marker.key.is_empty() {
             query.push((if self.versioned { "key-marker" } else { "continuation-token" }, marker.key.as_str()));
@@ -126,6 +156,11 @@ type Page = (Vec<SourceKey>, Option<SourceKey>, Option<Marker>);
 
 fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Page, Fault> {
     let root = Element::parse(body)?;
+    let is_generation = |entry: &Element| entry.child("Generation").is_some() && entry.child("VersionId").is_none();
+    if versioned && root.children.iter().any(is_generation) {
+        let message = "the source lists generations in place of S3 versions, so only its live objects are imported";
+        return Err(Fault::Unsupported("generations", message.to_owned()));
+    }
     let is_encoded = root.value("EncodingType") == Some("url");
     let name = |text: &str| if is_encoded { details::url_decoded(text) } else { Ok(text.to_owned()) };
     let next = match root.required("IsTruncated")? {
@@ -154,6 +189,9 @@ fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Pa
 }
 
 fn read_entry(entry: &Element) -> Result<Listed, Fault> {
+    if ["VersionId", "ETag"].into_iter().filter_map(|name| entry.value(name)).any(|text| text.len() > FIELD_LEN_MAX) {
+        return Err(Fault::malformed(format!("a version ID or an ETag is longer than {FIELD_LEN_MAX} bytes")));
+    }
     let marker = entry.name == "DeleteMarker";
     let mut listed = Listed {
         id: entry.value("VersionId").unwrap_or(NULL).to_owned(),

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api::import::{KeyState, Version};
+use api::import::{Attributes, KeyState, Version};
 
 use crate::listing::{Listed, NULL};
+
+/// The source version ID of a delete marker that stands in for a current version that cannot be imported.
+pub(crate) const PLACEHOLDER: &str = "entangle-placeholder";
 
 /// How the two sides of a key relate. All lists are oldest first.
 #[derive(Debug, Default)]
@@ -17,6 +20,10 @@ pub(crate) struct Plan<'a> {
     pub(crate) passed: Vec<&'a Listed>,
     /// Imported versions that the source no longer has.
     pub(crate) stale: Vec<&'a Version>,
+    /// The imported version `null`, if a new one replaces it.
+    pub(crate) replaced: Option<&'a Version>,
+    /// See [`PLACEHOLDER`].
+    pub(crate) placeholders: Vec<&'a Version>,
     /// The matched versions have another order in the cluster.
     pub(crate) is_reordered: bool,
     /// A client has written to the key or removed a version of it, so versions are neither added nor removed.
@@ -30,6 +37,10 @@ impl<'a> Plan<'a> {
         let mut imported: BTreeMap<&str, (usize, &Version)> =
             imported.filter_map(|(at, version)| Some((version.source_version_id.as_deref()?, (at, version)))).collect();
         let (mut plan, mut previous) = (Self::default(), None);
+        if imported.remove(PLACEHOLDER).is_some() {
+            let is_placeholder = |version: &&Version| version.source_version_id.as_deref() == Some(PLACEHOLDER);
+            plan.placeholders = state.versions.iter().rev().filter(is_placeholder).collect();
+        }
         for listed in source.iter().rev() {
             // The ID `null` is used again by every write without versioning.
             let found = imported.get(listed.id.as_str()).copied();
@@ -45,6 +56,7 @@ impl<'a> Plan<'a> {
             }
         }
         let replaced = plan.new.iter().any(|listed| listed.id == NULL).then(|| imported.remove(NULL)).flatten();
+        plan.replaced = replaced.map(|(_, version)| version);
         plan.is_local = state.removed_until_ms.is_some()
             || state.versions.first().is_some_and(|current| current.source_version_id.is_none())
             || replaced.is_some_and(|(_, version)| version.changed);
@@ -58,6 +70,20 @@ impl<'a> Plan<'a> {
     pub(crate) fn missing(&self) -> impl Iterator<Item = &'a Listed> {
         self.passed.iter().chain(&self.new).copied()
     }
+
+    /// The imported versions that the source does not list.
+    pub(crate) fn surplus(&self) -> Vec<&'a Version> {
+        self.stale.iter().chain(&self.replaced).chain(&self.placeholders).copied().collect()
+    }
+}
+
+/// Whether the cluster refuses to give a version the `new` tags and locks, or to remove it if there are none.
+pub(crate) fn is_locked(old: &Attributes, new: Option<&Attributes>, now_ms: u64) -> bool {
+    let retention = old.retention.filter(|retention| retention.until_ms > now_ms);
+    let Some(new) = new else { return retention.is_some() || old.legal_hold == Some(true) };
+    retention.is_some_and(|old| {
+        old.compliance && new.retention.is_none_or(|new| !new.compliance || new.until_ms < old.until_ms)
+    })
 }
 
 /// The first listed property in which an imported version differs from its source.
@@ -116,6 +142,7 @@ mod tests {
             ("null@2 b", "b null@1", "+null"),
             ("b null@1", "b null@1", ""),
             ("b a", "local a", "+b local"),
+            ("b a", "entangle-placeholder a", "+b"),
             ("", "null", "-null"),
         ] {
             assert_eq!(plan(source, cluster), expected, "{source} against {cluster}");

@@ -1,20 +1,19 @@
-//! The steps of an import: users, and then for each bucket its creation, the copy, the comparison and its settings.
+//! The steps of an import: the survey, users, and then for each bucket its creation, the copy, the comparison and its settings.
 
 use std::sync::Arc;
 
-use client::{Error, Request};
-use http::Method;
+use client::Error;
 use serde::Serialize;
 
+use crate::fact::Fact;
 use crate::identities::{self, Export};
 use crate::job::Job;
-use crate::store::{Fault, Transient as _, retry};
+use crate::provenance::{self, Provenance};
+use crate::store::{Fault, Transient as _, is_expired};
+use crate::survey::{self, Survey};
 use crate::walk::{Keys, walk};
 use crate::xml::Element;
-use crate::{Counts, Import, Phase, Severity, Source, Summary, cluster, compare, settings, sync};
-
-/// Buckets that a source may list.
-const BUCKETS_MAX: usize = 100_000;
+use crate::{Counts, Import, Phase, Severity, Summary, cluster, compare, settings, sync};
 
 /// What a run did.
 #[derive(Debug, Serialize)]
@@ -58,37 +57,63 @@ pub enum ImportError {
 pub async fn run(import: &Arc<Import>, users: Option<&Export>) -> Result<Report, ImportError> {
     let dry_run = import.options.dry_run;
     cluster::probe(&import.target).await.map_err(ImportError::Target)?;
-    let names = bucket_names(&import.source, &import.options.buckets).await?;
+    let mut surveys = Vec::new();
+    for bucket in survey::buckets(&import.source, &import.options.buckets).await? {
+        let survey = Box::pin(survey::bucket(import, &bucket)).await;
+        let survey = unless_failed(import, &bucket.name, "it is not imported", survey)?;
+        surveys.push((bucket.name, survey));
+    }
     // Bucket policies may name the users' keys.
     let users = match users {
         Some(export) => Some(Box::pin(identities::import(export, &import.target, dry_run, &import.findings)).await),
         None => None,
     };
-    let (mut buckets, total) = (Vec::new(), names.len());
-    for name in names {
+    let (mut buckets, total) = (Vec::new(), surveys.len());
+    for (name, survey) in surveys {
         {
             let mut progress = import.progress.lock();
             progress.bucket.clone_from(&name);
             (progress.position, progress.phase) = ((buckets.len() + 1, total), Phase::Copy);
             progress.counts = Counts::default();
         }
-        match Box::pin(bucket(import, &name)).await {
-            Ok(()) => {}
-            Err(Fault::Source(error)) if is_outage(&error) => return Err(ImportError::Source(error)),
-            Err(Fault::Target(error)) if is_outage(&error) => return Err(ImportError::Target(error)),
-            Err(fault) => import.findings.add(Severity::Failed, "bucket_failed", &name, format!("incomplete: {fault}")),
+        if let Some(survey) = survey {
+            let result = Box::pin(bucket(import, &name, survey)).await;
+            unless_failed(import, &name, "incomplete", result)?;
         }
         buckets.push(BucketReport { name, counts: import.progress().counts });
+    }
+    if import.options.buckets.is_empty() {
+        let listed = buckets.iter().map(|bucket| bucket.name.as_str()).collect();
+        let result = provenance::report_removed_buckets(import, &listed).await;
+        unless_failed(import, "*", "it is unknown whether the source has removed buckets", result)?;
     }
     Ok(Report { dry_run, buckets, users, findings: import.findings.summary() })
 }
 
-/// A store that still responds may fail for one bucket only.
-fn is_outage(error: &Error) -> bool {
-    error.is_transient() && !matches!(error, Error::Refused(refused) if refused.status == 500)
+/// Turns the failure of a bucket into a finding, unless every other bucket would fail too.
+fn unless_failed<T>(
+    import: &Import,
+    name: &str,
+    effect: &str,
+    result: Result<T, Fault>,
+) -> Result<Option<T>, ImportError> {
+    match result {
+        Ok(done) => Ok(Some(done)),
+        Err(Fault::Source(error)) if is_outage(&error) => Err(ImportError::Source(error)),
+        Err(Fault::Target(error)) if is_outage(&error) => Err(ImportError::Target(error)),
+        Err(fault) => {
+            import.findings.add(Severity::Failed, "bucket_failed", name, format!("{effect}: {fault}"));
+            Ok(None)
+        }
+    }
 }
 
-async fn bucket(import: &Arc<Import>, name: &str) -> Result<(), Fault> {
+/// A store that still responds may fail for one bucket only.
+fn is_outage(error: &Error) -> bool {
+    is_expired(error) || error.is_transient() && !matches!(error, Error::Refused(refused) if refused.status == 500)
+}
+
+async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), Fault> {
     let Import { source, target, options, findings, .. } = &**import;
     let mut settings =
         settings::Bucket { source, target, name, dry_run: options.dry_run, switch_over: false, findings };
@@ -103,21 +128,20 @@ async fn bucket(import: &Arc<Import>, name: &str) -> Result<(), Fault> {
             return Ok(());
         }
     };
-    let job = Arc::new(Job { import: Arc::clone(import), bucket: name.to_owned(), prepared });
-    if !options.dry_run {
-        cluster::abort_leftovers(&job).await?;
+    if (prepared.versioned, prepared.locked) != survey.settings {
+        return Err(Fault::malformed("the bucket's versioning or object lock differed between two reads; run again"));
     }
-    // Nothing is deleted unless this pass has listed the source to its end.
-    let copied = walk(&job, Keys::Listed, sync::key).await?;
-    import.progress.lock().phase = Phase::Compare;
-    let compared = if prepared.exists { walk(&job, Keys::ListedAndImported, compare::key).await?.failed } else { 0 };
-    if copied.may_have_acls {
-        let message =
-            "ACLs of single objects are not read, so the copies are private; grant access with a bucket policy";
-        findings.add(Severity::Note, "object_acls", name, message);
-    }
-    report_uploads(&job).await;
-    let is_complete = copied.failed + compared + import.progress().counts.differences == 0;
+    let is_recorded = !prepared.exists || cluster::records_sources(target, name).await?;
+    let provenance = Provenance::new(survey.source_name.clone(), is_recorded);
+    let job = Arc::new(Job { import: Arc::clone(import), bucket: name.to_owned(), prepared, survey, provenance });
+    provenance::admit(&job).await?;
+    let copied = match objects(&job).await {
+        Err(fault) if matches!(&fault, Fault::Source(error) | Fault::Target(error) if is_outage(error)) => {
+            return Err(fault);
+        }
+        copied => copied,
+    };
+    let is_complete = matches!(copied, Ok(true));
     settings.switch_over = options.switch_over && is_complete;
     if options.switch_over && !is_complete {
         let message =
@@ -125,57 +149,42 @@ async fn bucket(import: &Arc<Import>, name: &str) -> Result<(), Fault> {
         findings.add(Severity::Skipped, "not_switched_over", name, message);
     }
     settings::finish(&settings).await;
-    Ok(())
+    copied.map(drop)
 }
 
-/// S3 offers no way to read the parts of an unfinished upload. A store that cannot list uploads has none to report.
+/// Copies and compares the objects. Returns whether no key failed or differs.
+async fn objects(job: &Arc<Job>) -> Result<bool, Fault> {
+    let import = &job.import;
+    if !import.options.dry_run {
+        cluster::abort_leftovers(job).await?;
+    }
+    // Nothing is deleted unless this pass has listed the source to its end.
+    let mut failed = walk(job, Keys::Listed, sync::key).await?;
+    import.progress.lock().phase = Phase::Compare;
+    if job.prepared.exists {
+        failed += walk(job, Keys::ListedAndImported, compare::key).await?;
+    }
+    let Counts { not_compared, differences, .. } = import.progress().counts;
+    if not_compared > 0 {
+        let message = format!(
+            "--skip-unchanged: the tags, retention and legal holds of {not_compared} unchanged version(s) were not compared"
+        );
+        import.findings.add(Severity::Note, "not_compared", &job.bucket, message);
+    }
+    report_uploads(job).await;
+    Ok(failed + differences == 0)
+}
+
+/// S3 offers no way to read the parts of an unfinished upload.
 async fn report_uploads(job: &Job) {
     let listed =
         job.import.source.document(&format!("/{}", job.bucket), &[("uploads", ""), ("max-uploads", "1")]).await;
-    if listed.is_ok_and(|body| Element::parse(&body).is_ok_and(|root| root.child("Upload").is_some())) {
-        let message = "it has unfinished multipart uploads, which cannot be copied; finish them and run again";
-        job.import.findings.add(Severity::Note, "unfinished_uploads", &job.bucket, message);
-    }
-}
-
-async fn bucket_names(source: &Source, named: &[String]) -> Result<Vec<String>, ImportError> {
-    if named.is_empty() {
-        return all_buckets(source).await.map_err(|fault| match fault {
-            Fault::Source(error) => ImportError::Source(error),
-            other => ImportError::Source(Error::Unexpected(other.to_string())),
-        });
-    }
-    let mut names: Vec<String> = Vec::new();
-    for name in named {
-        match retry(|| source.head(Request::new(Method::HEAD, format!("/{name}")))).await {
-            Err(Error::Refused(refused)) if refused.status == 404 => {
-                return Err(ImportError::NoSuchBucket(name.clone()));
-            }
-            Err(error) => return Err(ImportError::Source(error)),
-            Ok(_) if names.contains(name) => {}
-            Ok(_) => names.push(name.clone()),
+    let message = match Fact::of_setting(listed) {
+        Fact::Present(body) if Element::parse(&body).is_ok_and(|root| root.child("Upload").is_some()) => {
+            "it has unfinished multipart uploads, which cannot be copied; finish them and run again".to_owned()
         }
-    }
-    Ok(names)
-}
-
-async fn all_buckets(source: &Source) -> Result<Vec<String>, Fault> {
-    let (mut names, mut token) = (Vec::new(), None::<String>);
-    loop {
-        let query: Vec<(&str, &str)> = token.iter().map(|token| ("continuation-token", token.as_str())).collect();
-        let root = Element::parse(&source.document("/", &query).await.map_err(Fault::Source)?)?;
-        if root.name != "ListAllMyBucketsResult" {
-            return Err(Fault::malformed("it is not a list of buckets; name the S3 port of the source"));
-        }
-        for bucket in root.items("Buckets") {
-            names.push(bucket.required("Name")?.to_owned());
-        }
-        match root.value("ContinuationToken") {
-            None => return Ok(names),
-            Some(next) if token.as_deref() == Some(next) || names.len() > BUCKETS_MAX => {
-                return Err(Fault::malformed("the list of buckets does not end"));
-            }
-            Some(next) => token = Some(next.to_owned()),
-        }
-    }
+        Fact::Unknown(error) => format!("it may have unfinished multipart uploads, which cannot be copied: {error}"),
+        Fact::Present(_) | Fact::Absent => return,
+    };
+    job.import.findings.add(Severity::Note, "unfinished_uploads", &job.bucket, message);
 }

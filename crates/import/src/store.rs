@@ -1,9 +1,9 @@
-//! The two ends of an import, with retries. The source's type has no method that writes.
+//! Requests to the cluster, the faults of both stores, and retries.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, Error, Request, Response};
+use client::{Client, Error, Request};
 use http::Method;
 
 /// The longest XML or JSON document that is read.
@@ -11,36 +11,6 @@ const DOCUMENT_LEN_MAX: usize = 64 << 20;
 /// Attempts of a request that fails for a transient reason. The pauses between them add up to 12.7 s.
 const ATTEMPTS_MAX: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-
-/// The store that is imported.
-#[derive(Clone)]
-pub struct Source(Client);
-
-impl Source {
-    /// Wraps a client, which only sends GET and HEAD from now on.
-    #[must_use]
-    pub fn new(client: Client) -> Self {
-        Self(client)
-    }
-
-    /// Reads a document, such as `("/photos", &[("lifecycle", "")])`.
-    pub async fn document(&self, path: &str, query: &[(&str, &str)]) -> Result<Bytes, Error> {
-        document(&self.0, get(path, query)).await
-    }
-
-    /// Sends a GET once, and leaves the body to the caller.
-    pub(crate) async fn open(&self, request: Request) -> Result<Response, Error> {
-        self.0.send_ok(Request { method: Method::GET, ..request }).await
-    }
-
-    /// Sends a HEAD once.
-    pub(crate) async fn head(&self, request: Request) -> Result<http::HeaderMap, Error> {
-        let mut response = self.0.send_ok(Request { method: Method::HEAD, ..request }).await?;
-        // Reading to the end returns the connection to the pool.
-        response.chunk().await?;
-        Ok(response.headers)
-    }
-}
 
 /// The Entangle cluster.
 #[derive(Clone)]
@@ -82,9 +52,15 @@ pub(crate) enum Fault {
     /// The key has changed on one side since it was listed.
     #[error("the key changed while it was read")]
     Changed,
-    /// The bytes, or the layout of the parts, do not give the source's ETag or checksum.
-    #[error("the bytes do not match the source's ETag or checksum")]
-    Unverified,
+    /// The bytes do not give the source's ETag or checksum, or two reads of them differ.
+    #[error(
+        "the source's bytes contradict its ETag or checksum; repair or delete the version there, or use \
+         --accept-etag-mismatch if the store's ETags are not MD5 sums"
+    )]
+    Damaged,
+    /// The source does not serve the version in the parts that its ETag counts.
+    #[error("the source's parts do not add up to the object")]
+    Layout,
     /// The version can never be imported. The fields are the code and the message of the finding.
     #[error("{1}")]
     Unsupported(&'static str, String),
@@ -94,6 +70,13 @@ impl Fault {
     /// A response of the source that cannot be understood.
     pub(crate) fn malformed(what: impl Into<String>) -> Self {
         Self::Source(Error::Unexpected(what.into()))
+    }
+
+    /// A removal or a change that a lock in the cluster forbids.
+    pub(crate) fn locked() -> Self {
+        let message =
+            "the source has removed the version or shortened its retention, but it is still locked in Entangle";
+        Self::Unsupported("locked", message.to_owned())
     }
 
     /// Classifies the error of reading a version that the source has listed.
@@ -109,18 +92,20 @@ impl Fault {
         let Error::Refused(refused) = &error else { return Self::Target(error) };
         match refused.code.as_str() {
             "PreconditionFailed" | "NoSuchUpload" => Self::Changed,
-            "BadDigest" | "EntityTooSmall" => Self::Unverified,
-            "ObjectLocked" => Self::Unsupported(
-                "locked",
-                "the source has removed the version or shortened its retention, but it is still locked in Entangle"
-                    .to_owned(),
-            ),
+            "BadDigest" => Self::Damaged,
+            "EntityTooSmall" => Self::Layout,
+            "ObjectLocked" => Self::locked(),
             "MetadataTooLarge" | "KeyTooLongError" | "InvalidArgument" | "NotImplemented" => {
                 Self::Unsupported("refused", format!("Entangle cannot store it: {refused}"))
             }
             _ => Self::Target(error),
         }
     }
+}
+
+/// Whether temporary credentials have run out, so that every further request would fail too.
+pub(crate) fn is_expired(error: &Error) -> bool {
+    matches!(error, Error::Refused(refused) if matches!(&*refused.code, "ExpiredToken" | "InvalidTokenId"))
 }
 
 /// An error that may pass by itself.

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::import::{Change, KEY_VERSIONS_MAX, KeyState, Version};
+use api::import::{KEY_VERSIONS_MAX, KeyState, Version};
 use types::limits::KEY_LEN_MAX;
 
 use crate::job::Job;
 use crate::listing::Listed;
-use crate::plan::Plan;
+use crate::plan::{PLACEHOLDER, Plan};
 use crate::store::Fault;
 use crate::walk::Pair;
-use crate::{Severity, cluster, copy, details};
+use crate::{Comparison, Severity, attributes, cluster, copy, provenance};
 
 /// How often a key is read again after it has changed under the import.
 const ROUNDS_MAX: usize = 4;
@@ -58,9 +58,8 @@ struct Round<'a> {
 impl Round<'_> {
     async fn run(&mut self, Pair { source, state }: &Pair) -> Result<(), Fault> {
         let plan = Plan::of(&source.versions, state);
-        if plan.is_local {
-            self.report_local(&plan, state);
-        } else {
+        // The comparison reports the keys that are left alone.
+        if !plan.is_local && provenance::foreign(self.job, &plan.surplus()).await?.is_none() {
             self.add(&plan, state).await?;
         }
         for (listed, version) in plan.matched {
@@ -80,61 +79,83 @@ impl Round<'_> {
                 self.finish(listed, Err(Fault::Unsupported("out_of_order", message.to_owned())))?;
             }
         }
-        let mut current = state.versions.first().map(|version| version.order.clone());
+        let job = self.job;
+        let mut current = state.versions.first().map(|version| (version.order.clone(), version.marker));
+        let mut has_newest = true;
         for &listed in &plan.new {
+            has_newest = false;
             if self.is_done(listed) {
                 continue;
             }
-            self.job.import.pace_version().await;
-            let result = copy::version(self.job, self.key, listed, current.as_deref()).await.map(|order| {
-                current = Some(order);
-                self.job.count(|counts| {
-                    counts.copied += 1;
-                    counts.copied_bytes += listed.size;
-                });
-            });
-            self.finish(listed, result)?;
+            job.import.pace_version().await;
+            let follows = current.as_ref().map(|(order, _)| order.as_str());
+            match copy::version(job, self.key, listed, follows).await {
+                Ok(order) => {
+                    (current, has_newest) = (Some((order, listed.marker)), true);
+                    job.count(|counts| {
+                        counts.copied += 1;
+                        counts.copied_bytes += listed.size;
+                    });
+                    self.finish(listed, Ok(()))?;
+                }
+                Err(Fault::Unsupported(copy::ARCHIVED, reason)) if !job.import.options.skip_archived => {
+                    let message = format!(
+                        "version {}: {reason}, and any newer versions wait for it; restore it in the source, or leave it out with --skip-archived",
+                        listed.id
+                    );
+                    job.report(Severity::Skipped, copy::ARCHIVED, self.key, message);
+                    break;
+                }
+                Err(fault) => self.finish(listed, Err(fault))?,
+            }
         }
+        match (plan.new.last(), current) {
+            (Some(newest), Some((order, false))) if !has_newest => self.hide_superseded(newest, &order).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Keeps clients from reading an old version as the current one.
+    async fn hide_superseded(&self, newest: &Listed, current: &str) -> Result<(), Fault> {
+        let message = if self.job.survey.versioned {
+            let (id, modified_ms) = (PLACEHOLDER.to_owned(), newest.modified_ms);
+            let marker = Listed { id, marker: true, modified_ms, ..Listed::default() };
+            copy::version(self.job, self.key, &marker, Some(current)).await?;
+            "its current version is not imported, so a delete marker hides the older ones"
+        } else {
+            "the object that replaced it in the source is not imported, so Entangle still serves the earlier copy"
+        };
+        self.job.report(Severity::Skipped, "superseded", self.key, message);
         Ok(())
     }
 
     async fn update(&self, listed: &Listed, version: &Version) -> Result<(), Fault> {
-        let job = self.job;
-        let attributes = if listed.marker {
+        let (job, options) = (self.job, &self.job.import.options);
+        let wanted = if listed.marker {
+            version.attributes.clone()
+        } else if options.skip_unchanged && !attributes::are_listed(job, listed) {
+            job.count(|counts| counts.not_compared += 1);
             version.attributes.clone()
         } else {
-            details::attributes(job, self.key, listed, None).await?
+            // What the comparison of bytes would find, this pass must be able to correct.
+            let trusts_listing = options.comparison == Comparison::Listing;
+            attributes::of_imported(job, self.key, listed, &version.attributes, trusts_listing).await?
         };
-        if attributes == version.attributes {
+        if wanted == version.attributes {
             job.count(|counts| counts.unchanged += 1);
-        } else if version.changed {
-            let message = format!("version {}: its tags or locks were changed in Entangle, and are kept", listed.id);
-            job.report(Severity::Note, "kept_local", self.key, message);
-        } else {
-            if !job.import.options.dry_run {
-                job.import.pace_version().await;
-                let change = Change::Update { key: self.key.to_owned(), order: version.order.clone(), attributes };
-                cluster::change(job, &change).await?;
-            }
-            job.count(|counts| counts.updated += 1);
+            return Ok(());
         }
+        if version.changed {
+            let message = "its tags or locks were changed in Entangle, and are kept";
+            return Err(Fault::Unsupported("kept_local", message.to_owned()));
+        }
+        if let Some(message) = provenance::foreign(job, &[version]).await? {
+            return Err(Fault::Unsupported("other_source", message));
+        }
+        job.import.pace_version().await;
+        cluster::amend(job, self.key, version, Some(wanted)).await?;
+        job.count(|counts| counts.updated += 1);
         Ok(())
-    }
-
-    fn report_local(&self, plan: &Plan<'_>, state: &KeyState) {
-        let never_imported = plan
-            .missing()
-            .filter(|listed| state.removed_until_ms.is_none_or(|until| listed.modified_ms > until))
-            .count();
-        if never_imported > 0 {
-            let message = format!(
-                "it was written, changed or deleted in Entangle, so {never_imported} version(s) of the source are not copied"
-            );
-            self.job.report(Severity::Skipped, "conflict", self.key, message);
-        } else if plan.missing().next().is_some() {
-            let message = "it was replaced or deleted in Entangle after its import, and stays so";
-            self.job.report(Severity::Note, "kept_local", self.key, message);
-        }
     }
 
     fn is_done(&self, listed: &Listed) -> bool {

@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::job::Job;
-use crate::listing::{Listing, NULL, SourceKey};
-use crate::store::{Fault, Transient as _};
+use crate::listing::{NULL, SourceKey};
+use crate::store::{Fault, Transient as _, is_expired};
 use crate::{Severity, cluster, plan};
 
 /// Keys that wait for a task. The next page is listed while they last.
@@ -40,8 +40,7 @@ impl Pair {
     /// Reads both sides again.
     pub(crate) async fn refresh(&mut self, job: &Job) -> Result<(), Fault> {
         self.state = cluster::state(job, &self.source.key).await?;
-        self.source =
-            Listing::new(&job.import.source, &job.bucket, job.prepared.versioned).key(&self.state.key).await?;
+        self.source = job.listing().key(&self.state.key).await?;
         Ok(())
     }
 }
@@ -55,17 +54,8 @@ pub(crate) enum Keys {
     ListedAndImported,
 }
 
-/// What a pass saw.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Walked {
-    /// Keys whose task failed. Each has a finding.
-    pub(crate) failed: u64,
-    /// The source has objects, and is not MinIO.
-    pub(crate) may_have_acls: bool,
-}
-
-/// Runs `task` for every key. An error means that the pass is incomplete.
-pub(crate) async fn walk<F>(job: &Arc<Job>, keys: Keys, task: fn(Arc<Job>, Pair) -> F) -> Result<Walked, Fault>
+/// Runs `task` for every key, and returns how many failed; each of those has a finding. An error means that the pass is incomplete.
+pub(crate) async fn walk<F>(job: &Arc<Job>, keys: Keys, task: fn(Arc<Job>, Pair) -> F) -> Result<u64, Fault>
 where
     F: Future<Output = Result<(), Fault>> + Send + 'static,
 {
@@ -73,15 +63,13 @@ where
     // Dropping a set aborts its tasks.
     let (mut feeder, mut tasks) = (JoinSet::new(), JoinSet::new());
     feeder.spawn(feed(Arc::clone(job), keys, sender));
-    let mut outcomes = Outcomes { job, walked: Walked::default(), in_a_row: 0 };
+    let mut outcomes = Outcomes { job, failed: 0, in_a_row: 0 };
     while let Some(pair) = queue.recv().await {
         if tasks.len() >= job.import.options.parallel
             && let Some(ended) = tasks.join_next().await
         {
             outcomes.note(joined(ended))?;
         }
-        outcomes.walked.may_have_acls |=
-            pair.source.versions.iter().any(|listed| !listed.marker && listed.locks.is_none());
         let (key, work) = (pair.source.key.clone(), Box::pin(task(Arc::clone(job), pair)));
         tasks.spawn(async move { (key, work.await) });
     }
@@ -89,12 +77,12 @@ where
         outcomes.note(joined(ended))?;
     }
     feeder.join_next().await.map_or(Ok(()), joined)?;
-    Ok(outcomes.walked)
+    Ok(outcomes.failed)
 }
 
 struct Outcomes<'a> {
     job: &'a Job,
-    walked: Walked,
+    failed: u64,
     in_a_row: usize,
 }
 
@@ -107,11 +95,12 @@ impl Outcomes<'_> {
         };
         self.in_a_row += usize::from(fault.is_transient());
         let is_down = matches!(fault, Fault::Source(Error::Connect { .. }) | Fault::Target(Error::Connect { .. }));
-        if is_down || self.in_a_row >= FAILURES_MAX {
+        if is_down || matches!(&fault, Fault::Source(error) if is_expired(error)) || self.in_a_row >= FAILURES_MAX {
             return Err(fault);
         }
-        self.walked.failed += 1;
-        self.job.report(Severity::Failed, "object_failed", &key, fault.to_string());
+        self.failed += 1;
+        let code = if matches!(fault, Fault::Damaged) { "damaged" } else { "object_failed" };
+        self.job.report(Severity::Failed, code, &key, fault.to_string());
         Ok(())
     }
 }
@@ -122,7 +111,7 @@ fn joined<T>(result: Result<T, JoinError>) -> T {
 }
 
 async fn feed(job: Arc<Job>, keys: Keys, queue: mpsc::Sender<Pair>) -> Result<(), Fault> {
-    let mut listing = Listing::new(&job.import.source, &job.bucket, job.prepared.versioned);
+    let mut listing = job.listing();
     let has_imported = keys == Keys::ListedAndImported && job.prepared.exists;
     let mut imported = Imported { page: VecDeque::new(), next: has_imported.then(String::new) };
     // Sending fails only when the pass has stopped, and this task is then aborted.
@@ -165,7 +154,7 @@ impl Imported {
         while self.page.is_empty()
             && let Some(after) = self.next.take()
         {
-            let page = cluster::imported(job, &after).await?;
+            let page = cluster::imported(&job.import.target, &job.bucket, &after).await?;
             (self.page, self.next) = (page.keys.into(), page.next);
         }
         Ok(self.page.pop_front_if(|state| last.is_none_or(|last| state.key.as_str() <= last)))

@@ -7,6 +7,8 @@ use quick_xml::events::{BytesStart, Event};
 use crate::store::Fault;
 
 const DEPTH_MAX: usize = 16;
+/// An element takes many times more memory than its tags do. A page of a listing has about 20,000.
+const ELEMENTS_MAX: usize = 500_000;
 
 /// An element without its attributes.
 #[derive(Debug, Default)]
@@ -23,10 +25,15 @@ impl Element {
         let mut reader = Reader::from_str(std::str::from_utf8(bytes).map_err(|error| invalid(&error))?);
         reader.config_mut().expand_empty_elements = true;
         let mut open: Vec<Self> = Vec::new();
+        let mut elements = 0;
         loop {
             let text = match reader.read_event().map_err(|error| invalid(&error))? {
                 Event::Start(_) if open.len() == DEPTH_MAX => return Err(invalid(&"it is nested too deeply")),
+                Event::Start(_) if elements == ELEMENTS_MAX => {
+                    return Err(Fault::malformed(format!("the XML document has more than {ELEMENTS_MAX} elements")));
+                }
                 Event::Start(start) => {
+                    elements += 1;
                     open.push(Self::named(&start));
                     continue;
                 }

@@ -25,10 +25,16 @@ pub(crate) struct ImportArgs {
     /// Location of the buckets that the import creates. An existing bucket in another location is not imported
     #[arg(long, value_name = "NAME")]
     pub(crate) location: Option<String>,
-    /// File with the source's key, in the format of the AWS credentials file
+    /// File with the source's key, in the format of the AWS credentials file. It is read again when the key expires
     #[arg(long, value_name = "FILE")]
     pub(crate) source_credentials: Option<PathBuf>,
-    /// Region of the source
+    /// Profile in that file [default: the profile named default, or the only one]
+    #[arg(long, value_name = "NAME", requires = "source_credentials")]
+    pub(crate) source_profile: Option<String>,
+    /// Name under which earlier runs recorded this source, as the report shows it; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) same_source: Vec<String>,
+    /// Region of the source. A bucket in another region is followed there
     #[arg(long, value_name = "REGION", default_value = "us-east-1")]
     pub(crate) source_region: String,
     /// Certificates (PEM) to trust for the source, instead of the system's
@@ -49,6 +55,15 @@ pub(crate) struct ImportArgs {
     /// What the final comparison reads: the listings, or also every header and byte
     #[arg(long, value_name = "MODE", default_value = "listing")]
     pub(crate) compare: CompareMode,
+    /// Send no request for a version that the listing shows as unchanged. Its tags and locks are then not compared
+    #[arg(long)]
+    pub(crate) skip_unchanged: bool,
+    /// Leave out archived versions, and copy the newer versions of their keys
+    #[arg(long)]
+    pub(crate) skip_archived: bool,
+    /// Copy versions whose ETag looks like an MD5 sum but does not match their bytes
+    #[arg(long)]
+    pub(crate) accept_etag_mismatch: bool,
     /// Keys in progress at once; a quarter as many large objects or parts
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) parallel: u16,

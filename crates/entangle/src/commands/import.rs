@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytesize::ByteSize;
-use client::{Client, Credentials, Endpoint, Error};
+use client::{Credentials, Endpoint, Error};
 use import::identities::Export;
 use import::{
     Comparison, EXAMPLES_MAX, Finding, Findings, Import, ImportError, Mapping, MappingObserver, Options, Phase,
-    Severity, Source, Target,
+    Profile, Severity, Source, Target,
 };
 use serde::Serialize;
 
@@ -37,6 +37,9 @@ struct Printed<'a> {
 
 pub(super) async fn run(args: &ImportArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     crate::remote::refuse_group(&args.remote)?;
+    if args.skip_unchanged && matches!(args.compare, CompareMode::Bytes) {
+        return Err(Failure::usage("--compare bytes reads every version; leave out --skip-unchanged").into());
+    }
     let remote = Remote::open(&args.remote, environment)?;
     let credentials = source_credentials(args, environment)?;
     let source_key = credentials.as_ref().map(Credentials::access_key);
@@ -82,6 +85,10 @@ fn options(args: &ImportArgs) -> Options {
             CompareMode::Listing => Comparison::Listing,
             CompareMode::Bytes => Comparison::Bytes,
         },
+        skip_unchanged: args.skip_unchanged,
+        skip_archived: args.skip_archived,
+        accept_etag_mismatch: args.accept_etag_mismatch,
+        same_source: args.same_source.clone(),
         parallel: args.parallel.into(),
         bytes_per_second: args.limit_rate,
         versions_per_second: args.limit_objects,
@@ -90,9 +97,11 @@ fn options(args: &ImportArgs) -> Options {
 
 /// The `AWS_*` variables are not read, because they name the key for Entangle.
 fn source_credentials(args: &ImportArgs, environment: &Environment) -> Result<Option<Credentials>, Failure> {
-    let credentials = if let Some(path) = &args.source_credentials {
-        let read = server::credentials::read(path)?;
-        read.ok_or_else(|| Failure::usage(format!("--source-credentials: {} does not exist", path.display())))?
+    let credentials = if let Some(profile) = profile(args) {
+        profile.read().map_err(|error| {
+            let exit = if error.is_usage() { Exit::Usage } else { Exit::Failed };
+            Failure::new(exit, format!("--source-credentials {}: {error}", profile.path.display()))
+        })?
     } else {
         match (environment.get("ENTANGLE_SOURCE_ACCESS_KEY"), environment.get("ENTANGLE_SOURCE_SECRET_KEY")) {
             (Some(access_key), Some(secret_key)) => Credentials::new(access_key, secret_key),
@@ -101,9 +110,13 @@ fn source_credentials(args: &ImportArgs, environment: &Environment) -> Result<Op
         }
     };
     Ok(Some(match environment.get("ENTANGLE_SOURCE_SESSION_TOKEN") {
-        Some(token) => credentials.with_session_token(token),
-        None => credentials,
+        Some(token) if credentials.session_token().is_none() => credentials.with_session_token(token),
+        _ => credentials,
     }))
+}
+
+fn profile(args: &ImportArgs) -> Option<Profile> {
+    args.source_credentials.clone().map(|path| Profile { path, name: args.source_profile.clone() })
 }
 
 fn open_source(args: &ImportArgs, credentials: Option<Credentials>, target: &Endpoint) -> Result<Source, Failure> {
@@ -119,8 +132,8 @@ fn open_source(args: &ImportArgs, credentials: Option<Credentials>, target: &End
         return Err(Failure::usage(format!("--bucket: {name:?} is not the name of a bucket")));
     }
     let (region, ca) = (args.source_region.clone(), args.source_ca.clone());
-    let client = Client::new(client::Options { credentials, region, ca, ..client::Options::new(endpoint) });
-    client.map(Source::new).map_err(|error| Failure::usage(format!("the source: {error}")))
+    let options = client::Options { credentials, region, ca, ..client::Options::new(endpoint) };
+    Source::new(options, profile(args)).map_err(|error| Failure::usage(format!("the source: {error}")))
 }
 
 fn read_export(path: &Path, source_key: Option<&str>) -> Result<Export, Failure> {
@@ -205,6 +218,9 @@ fn describe(report: &import::Report, seconds: f64, console: Console) -> String {
     let verdict = match (report.dry_run, report.findings.worst) {
         (true, None | Some(Severity::Note)) => "Dry run: nothing was written. Everything can be carried over.",
         (true, _) => "Dry run: nothing was written. Not everything can be carried over.",
+        (false, Some(Severity::Note)) if report.buckets.iter().any(|bucket| bucket.counts.not_compared > 0) => {
+            "All versions are imported. The tags and locks of unchanged ones were not compared."
+        }
         (false, None | Some(Severity::Note)) => "The import is complete.",
         (false, Some(Severity::Different)) => "The comparison found differences.",
         (false, _) => "Not everything was carried over.",

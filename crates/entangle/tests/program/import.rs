@@ -1,5 +1,8 @@
 //! `entangle import`, with another node as the source. `tests/import` has the tests against other stores.
 
+mod sources;
+mod stand_in;
+
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;

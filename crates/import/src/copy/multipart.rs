@@ -9,9 +9,10 @@ use http::header::RANGE;
 use http::{HeaderMap, HeaderValue, Method};
 use types::limits::PARTS_MAX;
 
-use super::{RESPONSE_LEN_MAX, Transfer, order_of};
+use super::{Checks, RESPONSE_LEN_MAX, Transfer, order_of};
 use crate::cluster;
 use crate::details::text;
+use crate::source::Response;
 use crate::store::{Fault, retry};
 use crate::xml::Element;
 
@@ -27,26 +28,28 @@ enum Layout {
     Ranges(u64),
 }
 
-/// `parts` is the number in the source's ETag, if the layout is to be kept.
-pub(super) async fn copy(copy: Transfer<'_>, parts: Option<u16>) -> Result<String, Fault> {
+pub(super) async fn copy(copy: Transfer<'_>) -> Result<String, Fault> {
     let size = copy.listed.size;
     let headers = retry(|| copy.head(copy.read())).await?;
-    let layout = match parts {
+    let layout = match copy.parts {
         Some(1) => Layout::Ranges(size.max(1)),
-        Some(parts) if parts <= PARTS_MAX => Layout::Numbered(parts),
-        _ => Layout::Ranges(size.div_ceil(u64::from(PARTS_MAX)).max(RANGE_LEN_MIN)),
+        Some(parts) => Layout::Numbered(parts),
+        None => Layout::Ranges(size.div_ceil(u64::from(PARTS_MAX)).max(RANGE_LEN_MIN)),
     };
-    let mut start = copy.write(Method::POST, &headers, parts.is_some()).await?.query("uploads", "");
-    if let Some((_, algorithm, value)) = copy.checksum(&headers) {
-        // The cluster computes the checksum again, from the parts.
-        let is_composite = value.as_bytes().contains(&b'-') || algorithm.starts_with("SHA");
-        let kind = if is_composite && algorithm != "CRC64NVME" { "COMPOSITE" } else { "FULL_OBJECT" };
-        start.headers.insert("x-amz-checksum-algorithm", HeaderValue::from_static(algorithm));
+    let checks = copy.checks(&headers);
+    let mut start = copy.write(Method::POST, &headers, checks.etag).await?.query("uploads", "");
+    if let Some(checksum) = &checks.checksum {
+        // Only a single PUT can check the SHA of a whole object.
+        if !checksum.is_composite && checksum.algorithm.starts_with("SHA") {
+            return Err(Fault::Layout);
+        }
+        let kind = if checksum.is_composite { "COMPOSITE" } else { "FULL_OBJECT" };
+        start.headers.insert("x-amz-checksum-algorithm", HeaderValue::from_static(checksum.algorithm));
         start.headers.insert("x-amz-checksum-type", HeaderValue::from_static(kind));
     }
     let started = copy.job.import.target.send(start).await.map_err(Fault::of_write)?;
     let id = Element::parse(&started)?.required("UploadId")?.to_owned();
-    let result = Upload { copy, id: &id, layout }.run().await;
+    let result = Upload { copy, id: &id, layout, checks: &checks }.run().await;
     if result.is_ok() {
         copy.report_changes(&headers);
     } else {
@@ -61,6 +64,7 @@ struct Upload<'a> {
     copy: Transfer<'a>,
     id: &'a str,
     layout: Layout,
+    checks: &'a Checks,
 }
 
 impl Upload<'_> {
@@ -79,15 +83,18 @@ impl Upload<'_> {
         for (number, bytes, etag) in parts {
             // An ETag that cannot be computed would not reveal a gap or an overlap.
             if bytes.start != end {
-                return Err(Fault::Unverified);
+                return Err(Fault::Layout);
             }
             end = bytes.end;
             let _ = write!(document, "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
         }
         if end != size {
-            return Err(Fault::Unverified);
+            return Err(Fault::Layout);
         }
-        let request = self.request(Method::POST).body(document + "</CompleteMultipartUpload>");
+        let mut request = self.request(Method::POST).body(document + "</CompleteMultipartUpload>");
+        if let Some(checksum) = &self.checks.checksum {
+            request.headers.insert(checksum.header, checksum.value.clone());
+        }
         retry(|| self.complete(request.clone())).await
     }
 
@@ -98,12 +105,23 @@ impl Upload<'_> {
     }
 
     async fn try_part(self, number: u64) -> Result<(u64, Range<u64>, String), Fault> {
+        let mut request = self.request(Method::PUT).query("partNumber", number.to_string());
+        if self.checks.reads_twice {
+            let (body, bytes) = self.open_part(number).await?;
+            request.headers.insert("content-md5", self.copy.md5_of(body, bytes.end - bytes.start).await?);
+        }
+        let (body, bytes) = self.open_part(number).await?;
+        let written = self.copy.relay(body, bytes.end - bytes.start, request).await?;
+        Ok((number, bytes, text(&written, "etag").unwrap_or_default().to_owned()))
+    }
+
+    async fn open_part(self, number: u64) -> Result<(Response, Range<u64>), Fault> {
         let (copy, size) = (self.copy, self.copy.listed.size);
-        let (body, bytes) = match self.layout {
+        Ok(match self.layout {
             Layout::Numbered(_) => {
                 let body =
                     copy.open(copy.read().query("partNumber", number.to_string())).await.map_err(no_such_part)?;
-                let bytes = content_range(&body.headers).ok_or(Fault::Unverified)?;
+                let bytes = content_range(&body.headers).ok_or(Fault::Layout)?;
                 (body, bytes)
             }
             Layout::Ranges(len) if len >= size => (copy.open(copy.read()).await?, 0..size),
@@ -117,17 +135,17 @@ impl Upload<'_> {
                 }
                 (body, bytes)
             }
-        };
-        let request = self.request(Method::PUT).query("partNumber", number.to_string());
-        let written = copy.relay(body, bytes.end - bytes.start, request).await?;
-        Ok((number, bytes, text(&written, "etag").unwrap_or_default().to_owned()))
+        })
     }
 
     async fn complete(self, request: Request) -> Result<String, Fault> {
         let response = self.copy.job.import.target.client().send_ok(request).await.map_err(Fault::of_write)?;
         let order = order_of(&response.headers);
-        response.bytes(RESPONSE_LEN_MAX).await.map_err(Fault::Target)?;
-        // A slow completion sends its headers early and its result late. The key's state tells how it ended.
+        let body = response.bytes(RESPONSE_LEN_MAX).await.map_err(Fault::Target)?;
+        // A slow completion sends its headers early and its result late. The key's state tells whether it succeeded.
+        if Element::parse(&body).is_ok_and(|root| root.value("Code") == Some("BadDigest")) {
+            return Err(Fault::Damaged);
+        }
         order.map_err(|_| Fault::Changed)
     }
 
@@ -139,8 +157,8 @@ impl Upload<'_> {
 /// A store may not serve parts at all, or the numbers of the parts may have gaps.
 fn no_such_part(fault: Fault) -> Fault {
     match &fault {
-        Fault::Source(Error::Refused(refused)) if matches!(refused.status, 400 | 416 | 501) => Fault::Unverified,
-        Fault::Unsupported(..) => Fault::Unverified,
+        Fault::Source(Error::Refused(refused)) if matches!(refused.status, 400 | 416 | 501) => Fault::Layout,
+        Fault::Unsupported(..) => Fault::Layout,
         _ => fault,
     }
 }
