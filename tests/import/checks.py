@@ -17,8 +17,10 @@ import fill
 import servers
 import users
 from compare import compare
+from faults import faults
 from s3 import Client
 from servers import Import, cli, until
+from upgrade import upgrade
 
 KEYS = int(os.environ.get("IMPORT_KEYS", "2000"))
 started = time.monotonic()
@@ -260,7 +262,7 @@ def weaker_key(work, source, target):
 
 
 if __name__ == "__main__":
-    checks = {check.__name__: check for check in (settings, identities, minio, memory, seaweedfs)}
+    checks = {check.__name__: check for check in (settings, identities, minio, memory, seaweedfs, faults, upgrade)}
     for name in sys.argv[1:] or checks:
         with tempfile.TemporaryDirectory(prefix="entangle-import-") as directory:
             checks[name](Path(directory))

@@ -7,6 +7,8 @@
 #   minio       an import under writes is killed twice; compare.py then finds no difference
 #   memory      the peak memory of the import for a small and a large bucket
 #   seaweedfs   the same comparison after an import from SeaweedFS
+#   faults      IMPORT_SEEDS (200) small buckets change between imports through a proxy that injects faults
+#   upgrade     continues an import that release 0.3.0 began; OLD_BINARY names an existing build of it
 #
 # NODE_BINARY names the binary; the default is that of `cargo build --release`. IMPORT_KEYS sets the keys in MinIO (2000).
 # IMPORT_MINIO_DIR keeps MinIO's data there, so that only the first run fills it.
@@ -16,6 +18,10 @@ NODE_BINARY=$(realpath -m "${NODE_BINARY:-${CARGO_TARGET_DIR:-$here/../../target
 tools=${IMPORT_TOOLS_DIR:-$HOME/.cache/entangle-import}/env
 if [[ ! -x $tools/bin/weed ]]; then
     micromamba create --yes --quiet --prefix "$tools" --channel conda-forge minio-server minio-client seaweedfs rclone </dev/null
+fi
+if [[ $# == 0 || $* == *upgrade* ]]; then
+    OLD_BINARY=${OLD_BINARY:-$(bash "$here/../cluster/old-binary.sh" 0.3.0)}
+    export OLD_BINARY
 fi
 export NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/bin:$PATH
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
