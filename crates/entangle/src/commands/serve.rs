@@ -11,7 +11,7 @@ use crate::cli::ServeArgs;
 use crate::console::{Console, Report, columns};
 use crate::exit::Failure;
 use crate::logs;
-use crate::settings::{Environment, Settings, root_key};
+use crate::settings::{Environment, Settings, minio, root_key};
 use crate::signals::Shutdown;
 
 pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -20,6 +20,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     let given = root_key::from_environment(environment)?;
     logs::start(&settings.log_filter, settings.log_format)?;
     warn_of_measurements(&settings);
+    minio::warn_of_variables(environment);
     #[cfg(feature = "faults")]
     faults(environment)?;
     // Before a bootstrap or a join writes to the keys directory of that restore.
@@ -224,8 +225,11 @@ fn aws_lines(settings: &Settings, root_key: &RootKey, endpoint: &str) -> [String
             format!("export AWS_SHARED_CREDENTIALS_FILE={}", quoted(&absolute(path).display().to_string()))
         }
         RootKey::Given(_) => {
-            "export AWS_ACCESS_KEY_ID=\"$ENTANGLE_ACCESS_KEY\" AWS_SECRET_ACCESS_KEY=\"$ENTANGLE_SECRET_KEY\""
-                .to_owned()
+            let [id, secret] = ["ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"].map(|name| {
+                let is_in_file = std::env::var_os(format!("{name}_FILE")).is_some_and(|path| !path.is_empty());
+                if is_in_file { format!("$(cat \"${name}_FILE\")") } else { format!("${name}") }
+            });
+            format!("export AWS_ACCESS_KEY_ID=\"{id}\" AWS_SECRET_ACCESS_KEY=\"{secret}\"")
         }
         RootKey::Unknown => "export AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…".to_owned(),
     };

@@ -1,6 +1,6 @@
 //! The environment: every `ENTANGLE_*` variable is known, or refused by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{TABLE, nearest};
 use crate::exit::Failure;
@@ -10,6 +10,8 @@ const OTHERS: &[&str] = &[
     "ENTANGLE_CONFIG",
     "ENTANGLE_ACCESS_KEY",
     "ENTANGLE_SECRET_KEY",
+    "ENTANGLE_ACCESS_KEY_FILE",
+    "ENTANGLE_SECRET_KEY_FILE",
     "ENTANGLE_SOURCE_ACCESS_KEY",
     "ENTANGLE_SOURCE_SECRET_KEY",
     "ENTANGLE_SOURCE_SESSION_TOKEN",
@@ -38,6 +40,7 @@ const FOREIGN: &[&str] = &[
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(crate) struct Environment {
     variables: BTreeMap<String, String>,
+    minio_variables: BTreeSet<String>,
 }
 
 impl Environment {
@@ -45,9 +48,12 @@ impl Environment {
     pub(crate) fn new(
         variables: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
     ) -> Result<Self, Failure> {
-        let mut known = BTreeMap::new();
+        let (mut known, mut minio_variables) = (BTreeMap::new(), BTreeSet::new());
         for (name, value) in variables {
             let Ok(name) = name.into_string() else { continue };
+            if name.starts_with("MINIO_") && !value.is_empty() && !is_service_link(&name) {
+                minio_variables.insert(name.clone());
+            }
             if !name.starts_with("ENTANGLE_") && !FOREIGN.contains(&name.as_str()) {
                 continue;
             }
@@ -65,7 +71,15 @@ impl Environment {
                 known.insert(name, value);
             }
         }
-        Ok(Self { variables: known })
+        for name in ["ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"] {
+            read_from_file(&mut known, name)?;
+        }
+        Ok(Self { variables: known, minio_variables })
+    }
+
+    /// The names of the `MINIO_*` variables that are set.
+    pub(super) fn minio_variables(&self) -> &BTreeSet<String> {
+        &self.minio_variables
     }
 
     /// The value of a variable, if it is set to something.
@@ -77,6 +91,22 @@ impl Environment {
     pub(crate) fn first<'a>(&self, names: &[&'a str]) -> Option<(&'a str, &str)> {
         names.iter().find_map(|name| self.get(name).map(|value| (*name, value)))
     }
+}
+
+/// Sets `name` from the file in `NAME_FILE`. Docker mounts secrets readable by everyone, so the file's mode is not checked.
+fn read_from_file(variables: &mut BTreeMap<String, String>, name: &str) -> Result<(), Failure> {
+    let Some(path) = variables.get(&format!("{name}_FILE")) else { return Ok(()) };
+    if variables.contains_key(name) {
+        return Err(Failure::usage(format!("{name} and {name}_FILE are both set; unset one of them")));
+    }
+    // The path is not shown, because the variable may hold the secret by mistake.
+    let unreadable = |error| Failure::usage(format!("the file in {name}_FILE cannot be read: {error}; check its path"));
+    let text = files::read_text(path).map_err(unreadable)?;
+    if text.trim().lines().count() != 1 {
+        return Err(Failure::usage(format!("the file in {name}_FILE must have one line; write only the key to it")));
+    }
+    variables.insert(name.to_owned(), text.trim().to_owned());
+    Ok(())
 }
 
 fn is_known(name: &str) -> bool {

@@ -8,6 +8,7 @@ mod environment;
 mod file;
 mod links;
 mod memory;
+pub(crate) mod minio;
 mod parse;
 pub(crate) mod root_key;
 mod server;

@@ -39,5 +39,6 @@ mod salvage;
 mod serving;
 mod snapshots;
 mod tcp_fallback;
+mod variables;
 mod watch;
 mod witness;
