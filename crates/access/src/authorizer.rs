@@ -26,7 +26,7 @@ use crate::context::RequestContext;
 use crate::decision::Verdict;
 use crate::limits::RULES_CACHE_LEN_MAX;
 use crate::permission::{ObjectTags, Permission};
-use crate::policy::Observed;
+use crate::policy::{Observed, Policy};
 use crate::principal::{Principal, account};
 use crate::rules::{Rules, acl_lets_read};
 
@@ -130,7 +130,7 @@ impl Authorizer {
             let shown = match (shown, &permission.object_tags) {
                 (None, ObjectTags::Of(object)) => Some(Arc::clone(object)),
                 // If the point cannot be read, the operation says so.
-                (None, _) if reads_object_tags(principal, rules) => {
+                (None, _) if reads_object_tags(principal, rules) || reads_version_id(principal, rules) => {
                     self.node.object_at(&permission.bucket, key, point).ok().flatten()
                 }
                 (shown, _) => shown,
@@ -138,8 +138,11 @@ impl Authorizer {
             let Some(shown) = shown else { return Ok(permission.evaluate(principal, rules, self.observed(&[]))) };
             return self.verdict_at_point(permission, principal, rules, &shown.row);
         }
+        let needs_row = || {
+            reads_object_tags(principal, rules) || (permission.version.is_some() && reads_version_id(principal, rules))
+        };
         let object = match (shown, &permission.object) {
-            (None, Some(key)) if reads_object_tags(principal, rules) => match &permission.object_tags {
+            (None, Some(key)) if needs_row() => match &permission.object_tags {
                 ObjectTags::Stored => self.object(&permission.bucket, key, permission.version)?,
                 ObjectTags::Of(object) => Some(Arc::clone(object)),
                 ObjectTags::Lost => {
@@ -149,8 +152,7 @@ impl Authorizer {
             },
             (shown, _) => shown,
         };
-        let object_tags = object.as_ref().map_or(&[][..], |object| &object.row.attributes.tags);
-        Ok(permission.evaluate(principal, rules, self.observed(object_tags)))
+        Ok(permission.evaluate(principal, rules, self.observed_of(object.as_ref().map(|object| &object.row))))
     }
 
     /// Evaluates a permission to read `row` at a point. Conditions must hold for the tags that the key has now too: otherwise an object
@@ -163,8 +165,8 @@ impl Authorizer {
         row: &ObjectRow,
     ) -> S3Result<Verdict> {
         let of_version = permission.clone().of_version(Some(row.selector()));
-        let is_granted = |row: &ObjectRow| {
-            let observed = self.observed(&row.attributes.tags);
+        let is_granted = |tagged: &ObjectRow| {
+            let observed = Observed { object_tags: &tagged.attributes.tags, ..self.observed_of(Some(row)) };
             [permission, &of_version].iter().all(|asked| asked.evaluate(principal, rules, observed) == Verdict::Granted)
         };
         let mut live = Vec::new();
@@ -182,7 +184,12 @@ impl Authorizer {
     }
 
     pub(crate) fn observed<'a>(&self, object_tags: &'a [(String, String)]) -> Observed<'a> {
-        Observed { now_secs: dates::now_secs(), object_tags, lacks_object_tags: false, account: self.account }
+        Observed { now_secs: dates::now_secs(), object_tags, account: self.account, ..Observed::default() }
+    }
+
+    pub(crate) fn observed_of<'a>(&self, row: Option<&'a ObjectRow>) -> Observed<'a> {
+        let tags = row.map_or(&[][..], |row| &row.attributes.tags);
+        Observed { source_version: row.and_then(ObjectRow::source_version), ..self.observed(tags) }
     }
 
     pub(crate) fn object(
@@ -233,7 +240,7 @@ impl Authorizer {
         }
         let object = permission.object.as_deref();
         let resource = Resource::S3 { bucket: &permission.bucket, object, rules: rules.as_deref() };
-        let observed = self.observed(&shown.row.attributes.tags);
+        let observed = self.observed_of(Some(&shown.row));
         let context = Context { operation: action, condition_values: &permission.condition_values, observed };
         authorize(&principal, action, resource, context).verdict() == Verdict::Granted
     }
@@ -293,20 +300,9 @@ impl Authorizer {
         row: &ObjectRow,
     ) -> bool {
         if permission.point.is_none() {
-            return self.grants_for_tags(permission, principal, rules, &row.attributes.tags);
+            return permission.evaluate(principal, rules, self.observed_of(Some(row))) == Verdict::Granted;
         }
         matches!(self.verdict_at_point(permission, principal, rules, row), Ok(Verdict::Granted))
-    }
-
-    /// The same for a live object version that has these tags.
-    pub fn grants_for_tags(
-        &self,
-        permission: &Permission,
-        principal: &Principal,
-        rules: Option<&Rules>,
-        tags: &[(String, String)],
-    ) -> bool {
-        permission.evaluate(principal, rules, self.observed(tags)) == Verdict::Granted
     }
 }
 
@@ -318,6 +314,11 @@ pub fn denied() -> S3Error {
 /// Whether a policy of the principal or the bucket has a condition on object tags.
 pub fn reads_object_tags(principal: &Principal, rules: Option<&Rules>) -> bool {
     principal.reads_object_tags() || rules.is_some_and(Rules::reads_object_tags)
+}
+
+fn reads_version_id(principal: &Principal, rules: Option<&Rules>) -> bool {
+    let of_bucket = rules.and_then(|rules| rules.policy.as_ref());
+    [principal.own_policy(), principal.session_policy(), of_bucket].into_iter().flatten().any(Policy::reads_version_id)
 }
 
 /// Whether an error reveals that a key or a version does not exist, or is a delete marker.

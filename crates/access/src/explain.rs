@@ -103,7 +103,7 @@ impl Authorizer {
         let attributes = object.as_ref().map(|object| &object.row.attributes);
         let is_signed = principal.identity.is_some();
         let is_public = attributes.is_some_and(|attributes| acl_lets_read(attributes.acl, is_signed));
-        let observed = self.observed(attributes.map_or(&[][..], |attributes| &attributes.tags));
+        let observed = self.observed_of(object.as_ref().map(|object| &object.row));
         let context =
             Context { operation: permission.actions[0], condition_values: &permission.condition_values, observed };
         let find = |&action: &Action| {

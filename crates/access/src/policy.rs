@@ -76,6 +76,8 @@ pub struct Observed<'a> {
     pub object_tags: &'a [(String, String)],
     /// The version is no longer stored. A denial that depends on its tags then applies, and an allowance does not.
     pub lacks_object_tags: bool,
+    /// The ID that the version had before it was imported. Conditions on `s3:VersionId` match it too.
+    pub source_version: Option<&'a str>,
     /// The cluster's account ID.
     pub account: u64,
 }
@@ -317,6 +319,10 @@ impl Policy {
         self.statements.iter().any(|statement| {
             statement.resources.reads_object_tags() || statement.conditions.iter().any(Condition::reads_object_tags)
         })
+    }
+
+    pub(crate) fn reads_version_id(&self) -> bool {
+        self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::reads_version_id)
     }
 
     /// The lowest cluster version whose members all evaluate it as this build does; 0 if every build that knows policies does.

@@ -181,6 +181,7 @@ interface Usage {
   quota: { bytes: number | null; objects: number | null };
   public?: { list: boolean; read: boolean; write: boolean };
   inline_limit?: number | null;
+  ignores_leading_slash?: boolean;
   location?: string;
   shards?: { group: GroupName }[];
 }

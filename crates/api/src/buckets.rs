@@ -1,4 +1,4 @@
-//! The routes `usage`, `quotas` and `inline-limits`.
+//! The routes `usage`, `quotas`, `inline-limits` and `leading-slashes`.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,9 @@ pub struct Bucket {
     pub public: Option<Public>,
     /// The bytes up to which new objects are stored on every member; `null` is the default of 128 KiB. Since 0.3.0.
     pub inline_limit: Option<u32>,
+    /// Whether S3 requests for `/key` address `key`; absent if that was never set. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ignores_leading_slash: Option<bool>,
     /// The location in which it was created; absent if it has none. Since 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
@@ -103,4 +106,12 @@ pub struct SetQuota {
 pub struct SetInlineLimit {
     /// At most 131,072. Without it, the bucket returns to that default.
     pub bytes: Option<u64>,
+}
+
+/// The body of `PUT leading-slashes/BUCKET`, which responds with the [`Bucket`]. Since 0.4.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetLeadingSlash {
+    /// Whether S3 requests for `/key` address `key`, as in MinIO.
+    pub ignore: bool,
 }

@@ -315,6 +315,7 @@ fn bucket_change(change: &BucketChange) -> Checked {
         | BucketChange::Lifecycle(None)
         | BucketChange::Encrypted(_)
         | BucketChange::Inert(..)
+        | BucketChange::IgnoreLeadingSlash(_)
         | BucketChange::Acl(_)
         | BucketChange::Quota(_)
         | BucketChange::Ownership(_) => Ok(()),

@@ -57,6 +57,8 @@ pub const LOGIC_WITH_GROUPS: u32 = 6;
 pub(crate) const LOGIC_WITH_GENERATIONS: u32 = 7;
 /// The version in which a bucket can lower its inline limit.
 const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
+/// The version in which a bucket can ignore the leading slash of a key.
+const LOGIC_WITH_LEADING_SLASHES: u32 = 7;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -142,6 +144,9 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
         Op::ConfigureBucket(ConfigureBucket { change: BucketChange::InlineLimit(_), .. }) => {
             return LOGIC_WITH_INLINE_LIMITS;
+        }
+        Op::ConfigureBucket(ConfigureBucket { change: BucketChange::IgnoreLeadingSlash(_), .. }) => {
+            return LOGIC_WITH_LEADING_SLASHES;
         }
         Op::ConfigureBucket(_) | Op::ChangeObject(_) | Op::Transact(_) => false,
         Op::CreateBucket(create) => {

@@ -279,6 +279,20 @@ pub fn stored_object(
     }
 }
 
+/// Visits the stored versions and delete markers of a key, newest first.
+pub fn visit_versions(
+    state: &dyn StateRead,
+    bucket: &str,
+    key: &str,
+    mut visit: impl FnMut(&ObjectRow) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    if stored_object(state, bucket, key, None)?.is_none_or(|current| visit(&current).is_break()) {
+        return Ok(());
+    }
+    let start = key::versions_of(bucket, key);
+    visit_range(state, (&start, &key::successor(&start)), |_, value| Ok(visit(&ObjectRow::from_value(value)?)))
+}
+
 /// Whether a version of the key, or a delete marker, is left that was written before an order key.
 pub fn has_version_before(state: &dyn StateRead, bucket: &str, key: &str, before: OrderKey) -> Result<bool, ReadError> {
     if !possible(bucket, key) {

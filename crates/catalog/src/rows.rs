@@ -232,6 +232,9 @@ pub struct BucketRow {
     /// Present if it has a location.
     #[n(13)]
     pub hosting: Option<Box<Hosting>>,
+    /// Whether S3 requests for `/key` address `key`, if that was ever set. Nodes apply it before they propose.
+    #[n(14)]
+    pub ignores_leading_slash: Option<bool>,
 }
 
 impl BucketRow {

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use api::audit::{LogPage, LogQuery};
 use api::autopilot::{Explanation, History, ModeSet, Overview, SetMode, Trace};
-use api::buckets::{Bucket, SetInlineLimit, SetQuota, Usage};
+use api::buckets::{Bucket, SetInlineLimit, SetLeadingSlash, SetQuota, Usage};
 use api::check::{AccessCheck, AccessResult};
 use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetZone, Token, TokenRequest, Zones};
 use api::disks::{DiskChange, Disks};
@@ -243,6 +243,11 @@ impl Api<'_> {
     /// Replaces the quota of a bucket.
     pub async fn set_quota(self, bucket: &str, request: &SetQuota) -> Result<Parsed<Bucket>, Error> {
         self.send(Method::PUT, &format!("quotas/{bucket}"), request).await
+    }
+
+    /// Sets whether a bucket ignores the leading slash of a key.
+    pub async fn set_leading_slash(self, bucket: &str, request: &SetLeadingSlash) -> Result<Parsed<Bucket>, Error> {
+        self.send(Method::PUT, &format!("leading-slashes/{bucket}"), request).await
     }
 
     /// Sets or removes the inline limit of a bucket.

@@ -24,6 +24,7 @@ mod health;
 mod hosts;
 mod keep_alive;
 pub mod limits;
+mod minio_admin;
 mod pipeline;
 mod ports;
 mod response;

@@ -22,7 +22,7 @@ use s3wire::groups::{GROUP_HEADER, no_such_group};
 use s3wire::host::Domains;
 use s3wire::limits::{DOCUMENT_LEN_MAX, UNRESERVED_LEN_MAX};
 use s3wire::names::is_bucket_name;
-use s3wire::request::{Address, Query, RequestIds, Resource, normalize};
+use s3wire::request::{Address, Query, RequestIds, Resource, find, normalize};
 use s3wire::response::of_error;
 use s3wire::signature;
 use s3wire::summary::HeadSummary;
@@ -36,7 +36,7 @@ use crate::documents::Documents;
 use crate::error_fields::Target;
 use crate::limits::KEEP_ALIVE_INTERVAL;
 use crate::response::{self, CountedBody};
-use crate::{health, hosts, keep_alive};
+use crate::{health, hosts, keep_alive, minio_admin};
 
 /// Serves the requests of this group.
 #[derive(Clone)]
@@ -82,6 +82,8 @@ enum Plan {
     CallLong,
     /// A PUT of a bucket with a document. The tags of CreateBucket take a second command, which a disconnect must not prevent.
     CallDetached,
+    /// A request that names a version by this ID from before an import. The response repeats it.
+    CallOldVersion(HeaderValue),
     /// A form upload, rewritten as a PutObject.
     CallForm(Box<form::Success>),
 }
@@ -121,6 +123,13 @@ impl PipelineService {
             Plan::Call => Box::pin(pipeline.call(head, &context)).await,
             Plan::CallLong => Box::pin(self.call_long(head, &context, &target)).await,
             Plan::CallDetached => Box::pin(self.call_detached(head, &context)).await,
+            Plan::CallOldVersion(id) => {
+                let mut response = Box::pin(pipeline.call(head, &context)).await;
+                if let Some(shown) = response.headers_mut().get_mut(s3s::header::X_AMZ_VERSION_ID) {
+                    *shown = id;
+                }
+                response
+            }
             Plan::CallForm(success) => {
                 let response = Box::pin(pipeline.call(head, &context)).await;
                 context.set_operation("PostObject");
@@ -180,7 +189,7 @@ impl Pipeline {
         let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
             Plan::Respond(response) => response,
             Plan::CallSimple(request) => self.s3.serve_simple(request, head, &context).await,
-            Plan::Call | Plan::CallLong | Plan::CallDetached | Plan::CallForm(_) => {
+            Plan::Call | Plan::CallLong | Plan::CallDetached | Plan::CallOldVersion(_) | Plan::CallForm(_) => {
                 Box::pin(self.call(head, &context)).await
             }
         };
@@ -272,6 +281,9 @@ impl Pipeline {
             context.set_operation("Health");
             return Ok(Plan::Respond(response));
         }
+        if address.host_bucket.is_none() && head.uri.path().starts_with(minio_admin::PREFIX) {
+            Box::pin(minio_admin::refuse(&self.node, head)).await?;
+        }
         let forwarded = head.extensions.get::<Forwarded>();
         let secure = forwarded.map_or(self.is_secure, |forwarded| forwarded.is_secure);
         let source = head.extensions.get::<Peer>().map(|peer| peer.0);
@@ -304,6 +316,9 @@ impl Pipeline {
         let signer = context.signer.as_ref();
         context.removed_headers = normalize(head, &query, signer, &self.owner_id)?;
         context.summary = HeadSummary::of(&head.headers, signer)?;
+        if head.method == Method::PUT && find(&head.headers, "x-amz-copy-source").is_some() {
+            Box::pin(self.s3.rewrite_copy_source(&mut head.headers, context)).await?;
+        }
         // A request that another node has made has the values of its client's request.
         let relayed = if is_signed_in { head.extensions.remove::<ConditionValues>() } else { None };
         let condition_values =
@@ -316,8 +331,31 @@ impl Pipeline {
         {
             return Box::pin(self.listen(head, address, &query, context)).await.map(Plan::Respond);
         }
+        self.plan_operation(plan, head, (&address, &query), context).await
+    }
+
+    /// Brings the key and the version of a normalized request into their stored form, reads its document, and chooses how to run it.
+    async fn plan_operation(
+        &self,
+        mut plan: Plan,
+        head: &mut Parts,
+        (address, query): (&Address, &Query),
+        context: &mut RequestContext,
+    ) -> S3Result<Plan> {
         if address.resource == Resource::NativeObject {
             rewrite_object_request(head, context)?;
+        }
+        if matches!(address.resource, Resource::Object | Resource::NativeObject) {
+            let host_bucket = address.host_bucket.as_deref();
+            // Only such a path can have a key that starts with a slash.
+            if head.uri.path().as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"%2")) {
+                Box::pin(self.s3.rewrite_key(head, host_bucket)).await?;
+            }
+            if query.get("versionId").is_some()
+                && let Some(id) = Box::pin(self.s3.rewrite_version(head, host_bucket, context)).await?
+            {
+                plan = Plan::CallOldVersion(id);
+            }
         }
         if matches!(plan, Plan::Call)
             && let Some(request) = SimpleRequest::of(head, address.host_bucket.as_deref())
@@ -325,7 +363,7 @@ impl Pipeline {
             return Ok(Plan::CallSimple(request));
         }
         let is_completion = head.method == Method::POST && query.get("uploadId").is_some();
-        if address.takes_document(&head.method, &query) && context.inbound.is_unread() {
+        if address.takes_document(&head.method, query) && context.inbound.is_unread() {
             let document = Box::pin(self.documents.read(&head.headers, context, is_completion)).await?;
             context.set_document(document);
             if head.method == Method::PUT && address.resource == Resource::Bucket {
@@ -335,7 +373,7 @@ impl Pipeline {
         let is_copy = head.method == Method::PUT && head.headers.contains_key("x-amz-copy-source");
         // Clients of the native routes rely on the status.
         if address.resource == Resource::Object
-            && !address.takes_document(&Method::PUT, &query)
+            && !address.takes_document(&Method::PUT, query)
             && (is_copy || is_completion)
         {
             plan = Plan::CallLong;

@@ -238,6 +238,8 @@ impl Visit<'_> {
         }
         let node = &self.pipeline.node;
         let row = node.bucket(self.bucket).map_err(|error| error::read(&error))?;
+        let stored = row.as_ref().and_then(|row| s3wire::leading_slash::stored_key(row, key));
+        let key = stored.as_deref().unwrap_or(key);
         Ok(row.is_some_and(|row| row.route().is_some_and(|route| route.owner(key) != node.group_id())))
     }
 

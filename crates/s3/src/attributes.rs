@@ -7,6 +7,7 @@ use s3s::{S3Result, s3_error};
 use s3wire::body::{ALGORITHMS, checksum_name};
 use s3wire::outcome::version_selector;
 use s3wire::reads;
+use s3wire::summary::PayloadHash;
 use types::attributes::{Attributes, ChangeObject, ObjectChange, Retention, RetentionMode};
 use types::command::{VersionSelector, Versioning};
 use types::{Op, Outcome};
@@ -89,12 +90,17 @@ pub(crate) fn locks(attributes: &Attributes, bucket: &BucketRow) -> bool {
     attributes.retention.is_some() || attributes.legal_hold.is_some() || by_default
 }
 
-/// As in AWS, a body that will be locked needs a checksum, because a corrupted upload could not be deleted. `what` names the operation
-/// in the error message.
-pub(crate) fn expect_checksum(headers: &HeaderMap, what: &str) -> S3Result<()> {
-    let has = |name: &str| headers.get(name).is_some_and(|value| !value.is_empty());
+/// As in AWS, a body that will be locked needs a checksum, because a corrupted upload could not be deleted. As in MinIO, the SHA-256
+/// of a signature counts too. `what` names the operation in the error message.
+pub(crate) fn expect_checksum(call: &Call, what: &str) -> S3Result<()> {
+    let has = |name: &str| call.headers.get(name).is_some_and(|value| !value.is_empty());
     let named = ALGORITHMS.into_iter().map(checksum_name).chain(["content-md5", "x-amz-trailer"]).any(has);
-    if named {
+    let is_hashed = match &call.context.summary.payload {
+        PayloadHash::Sha256(_) => true,
+        PayloadHash::Chunked(chunking) => chunking.signed.is_some(),
+        PayloadHash::Unsigned => false,
+    };
+    if named || is_hashed {
         return Ok(());
     }
     Err(s3_error!(

@@ -6,7 +6,7 @@ use access::{Action, ObjectTags, Permission, Principal, Rules, reads_object_tags
 use node::CachedObject;
 use s3s::{S3Result, s3_error};
 use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
-use s3wire::{error, reads};
+use s3wire::{error, old_versions, reads};
 use types::OrderKey;
 use types::attributes::CannedAcl;
 use types::command::{AccessVersion, DeleteItem, Source};
@@ -20,7 +20,7 @@ use crate::tags::Tags;
 
 impl S3Api {
     /// Authorizes reading the source of a copy, and adds that permission to those that are checked again with the write. A source in
-    /// another group is left to that group. Replaces an alias in `source` with the real bucket.
+    /// another group is left to that group. Replaces an alias in `source` with the real bucket, and an old version ID with the real one.
     pub(crate) async fn authorize_source(&self, call: &mut Call, source: &mut Source) -> S3Result<SourcePlace> {
         let mut point = None;
         if let Some(alias) = addressed(&call.context, &source.bucket, &call.headers, COPY_SOURCE_SNAPSHOT_HEADER)? {
@@ -29,6 +29,8 @@ impl S3Api {
         if self.is_foreign(&call.context, source)? {
             return Ok(SourcePlace { point, is_foreign: true });
         }
+        source.version =
+            old_versions::resolve(&self.node, (&source.bucket, &source.key), point.as_ref(), source.version).await?;
         let action = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         let permission = call.context.permission()?.to(action, &source.bucket, &source.key).of_version(source.version);
         let permission = permission.at(point.clone());

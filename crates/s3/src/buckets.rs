@@ -106,7 +106,14 @@ impl S3Api {
     ) -> S3Result<S3Response<DeleteBucketOutput>> {
         let call = Call::of(&mut request)?;
         let op = Op::DeleteBucket(DeleteBucket { bucket: request.input.bucket });
-        let (_, headers) = self.write(&call, op).await?;
+        let (_, headers) = self.write(&call, op).await.map_err(|mut error| {
+            if error.code().as_str() == "BucketNotEmpty" && crate::delete::is_forced(&call.headers) {
+                error.set_message(
+                    "The bucket is not empty, and x-minio-force-delete is not implemented. Empty it first.",
+                );
+            }
+            error
+        })?;
         Ok(S3Response::with_headers(DeleteBucketOutput {}, headers))
     }
 

@@ -117,6 +117,7 @@ impl S3Api {
     pub(crate) async fn serve_source(&self, context: &RequestContext, query: SourceQuery) -> S3Result<Response<Body>> {
         let SourceQuery { source: Source { bucket, key, version, .. }, point, extent } = query;
         context.set_target(&bucket, Some(&key));
+        let version = s3wire::old_versions::resolve(&self.node, (&bucket, &key), point.as_ref(), version).await?;
         let base = context.permission()?;
         let to = |action| base.to(action, &bucket, &key).of_version(version).at(point.clone());
         let (read, read_tags) = match version {

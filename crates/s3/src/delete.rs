@@ -12,8 +12,8 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::{version_selector, version_text};
-use s3wire::{error, groups, reads};
-use types::command::{Condition, DeleteItem, DeleteObjects, EtagMatch};
+use s3wire::{error, groups, leading_slash, old_versions, reads};
+use types::command::{Condition, DeleteItem, DeleteObjects, EtagMatch, VersionSelector};
 use types::groups::Route;
 use types::limits::{DELETE_ITEMS_MAX, KEY_LEN_MAX};
 use types::outcome::DeleteResult;
@@ -23,7 +23,10 @@ use crate::call::Call;
 use crate::conditions::{self, etag_match, unix_secs};
 use crate::shard_pages::sharded;
 use crate::state::S3Api;
+use crate::unimplemented;
 use crate::write::{rules_keep_changing, unexpected};
+
+const FORCE_HEADER: &str = "x-minio-force-delete";
 
 /// The headers that apply to each group's part of a DeleteObjects.
 const PASSED_HEADERS: [&str; 3] = ["amz-sdk-invocation-id", "x-entangle-request-id", "x-entangle-wait"];
@@ -40,6 +43,7 @@ impl S3Api {
         mut request: S3Request<DeleteObjectInput>,
     ) -> S3Result<S3Response<DeleteObjectOutput>> {
         let call = Call::of(&mut request)?;
+        refuse_force(&call.headers)?;
         let input = request.input;
         let condition = Condition {
             if_match: input.if_match.as_ref().map(etag_match),
@@ -75,6 +79,7 @@ impl S3Api {
         mut request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let call = Call::of(&mut request)?;
+        refuse_force(&call.headers)?;
         let input = request.input;
         let named = input.delete.objects;
         if named.is_empty() || named.len() > DELETE_ITEMS_MAX {
@@ -85,7 +90,12 @@ impl S3Api {
         let mut errors = Vec::new();
         let mut items = Vec::with_capacity(named.len());
         let mut requested = Vec::with_capacity(named.len());
-        for object in named {
+        let ignores_slash = named.iter().any(|object| object.key.starts_with('/'))
+            && self.ignores_leading_slash(&input.bucket, false).await?;
+        for mut object in named {
+            if ignores_slash && object.key.starts_with('/') {
+                object.key = leading_slash::strip(&object.key);
+            }
             match item(&object) {
                 Ok(item) => {
                     items.push(DeleteItem { bypass, ..item });
@@ -100,7 +110,7 @@ impl S3Api {
             let parts = match sharded(&row) {
                 Some(route) => Box::pin(delete_in_shards(&call, &input.bucket, route, &items)).await?,
                 None => {
-                    vec![((0..items.len()).collect(), Ok(self.delete_granted(&call, &input.bucket, &items).await?))]
+                    vec![((0..items.len()).collect(), Ok(self.delete_granted(&call, &input.bucket, items).await?))]
                 }
             };
             let results = in_order(&parts);
@@ -125,9 +135,15 @@ impl S3Api {
     }
 
     /// Deletes the items that the caller may delete. The result for every other item is `None`.
-    pub(crate) async fn delete_granted(&self, call: &Call, bucket: &str, items: &[DeleteItem]) -> S3Result<Deletions> {
+    pub(crate) async fn delete_granted(
+        &self,
+        call: &Call,
+        bucket: &str,
+        mut items: Vec<DeleteItem>,
+    ) -> S3Result<Deletions> {
+        old_versions::resolve_items(&self.node, bucket, &mut items).await?;
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
-            let (versions, granted) = self.authorize_deletions(call, bucket, items).await?;
+            let (versions, granted) = self.authorize_deletions(call, bucket, &items).await?;
             let items: Vec<DeleteItem> =
                 items.iter().zip(&granted).filter(|(_, granted)| **granted).map(|(item, _)| item.clone()).collect();
             if items.is_empty() {
@@ -171,7 +187,11 @@ async fn delete_in_group(
     headers: &HeaderMap,
     part: &DeleteObjects,
 ) -> S3Result<Deletions> {
-    let request = groups::internal_request(Method::POST, "delete", headers, part)?;
+    // An earlier release would report an old version ID as deleted, and keep the version. It refuses the second name.
+    let is_old =
+        |item: &DeleteItem| matches!(item.version, Some(VersionSelector::Id(id)) if old_versions::is_placeholder(id));
+    let name = if part.items.iter().any(is_old) { "delete-imported" } else { "delete" };
+    let request = groups::internal_request(Method::POST, name, headers, part)?;
     let response = call.context.call_group(group, request).await?;
     let (head, results) = groups::decode_response::<Vec<Option<DeleteResult>>>(response).await?.into_parts();
     if results.len() != part.items.len() {
@@ -189,6 +209,15 @@ fn in_order(parts: &[Part]) -> Vec<Result<Option<&DeleteResult>, &S3Error>> {
     }
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// With this header MinIO deletes a whole prefix with all its versions. An ordinary deletion would report success and keep them.
+fn refuse_force(headers: &HeaderMap) -> S3Result<()> {
+    if is_forced(headers) { Err(unimplemented::header(FORCE_HEADER)) } else { Ok(()) }
+}
+
+pub(crate) fn is_forced(headers: &HeaderMap) -> bool {
+    headers.get(FORCE_HEADER).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"false"))
 }
 
 fn size(size: i64) -> S3Result<u64> {

@@ -9,8 +9,8 @@ use catalog::rows::{BodyAt, ObjectRow};
 use http::{HeaderMap, Response};
 use node::ReadView;
 use s3s::{Body, S3Result, s3_error};
-use s3wire::error;
 use s3wire::groups::{self, decode, encode};
+use s3wire::{error, leading_slash};
 use types::command::DeleteObjects;
 use types::object::Metadata;
 use types::state::ReadError;
@@ -37,12 +37,12 @@ impl S3Api {
                 let page = self.list_shard(context, &headers, decode(&arguments)?).await?;
                 Ok(Response::new(Body::from(encode(&page))))
             }
-            "delete" => {
+            "delete" | "delete-imported" => {
                 context.set_operation("GroupDelete");
                 let DeleteObjects { bucket, items } = decode(&arguments)?;
                 context.set_target(&bucket, None);
                 let call = Call::new(Arc::clone(context), headers)?;
-                let (results, headers) = self.delete_granted(&call, &bucket, &items).await?;
+                let (results, headers) = self.delete_granted(&call, &bucket, items).await?;
                 let mut response = Response::new(Body::from(encode(&results)));
                 *response.headers_mut() = headers;
                 Ok(response)
@@ -51,17 +51,35 @@ impl S3Api {
                 context.set_operation("GroupCopySource");
                 self.serve_source(context, decode(&arguments)?).await
             }
+            "leading-slash" => {
+                context.set_operation("GroupLeadingSlash");
+                let is_ignored = self.ignores_leading_slash(&decode::<String>(&arguments)?, false).await?;
+                Ok(Response::new(Body::from(encode(&is_ignored))))
+            }
+            "slashed-keys" => {
+                context.set_operation("GroupLeadingSlash");
+                let has_any = leading_slash::has_slashed_keys(&self.node, &decode::<String>(&arguments)?).await?;
+                Ok(Response::new(Body::from(encode(&has_any))))
+            }
             _ => Err(s3_error!(NotImplemented, "A node of another group needs a newer release of this one.")),
         }
     }
 
     /// The coordinator has authorized the listing: its group holds a shard, and so has the bucket's rules.
-    async fn list_shard(&self, context: &RequestContext, headers: &HeaderMap, query: PageQuery) -> S3Result<ShardPage> {
+    async fn list_shard(
+        &self,
+        context: &RequestContext,
+        headers: &HeaderMap,
+        mut query: PageQuery,
+    ) -> S3Result<ShardPage> {
         context.set_target(&query.bucket, None);
         let view = self.view(context, headers, &query.bucket, &query.prefix).await?;
         let row = self.node.bucket(&query.bucket).map_err(|error| error::read(&error))?;
         let row = row.filter(|row| row.created == query.created).ok_or_else(groups::wrong_group)?;
         row.admits(None).map_err(|refusal| error::refusal(&refusal))?;
+        if query.kind == Kind::Versions {
+            self.resolve_marker(&query.bucket, None, query.after.as_mut()).await?;
+        }
         of_view(view, move |view| {
             let mut page = read_page(view, &query)?;
             for (_, item) in &mut page.entries {

@@ -19,6 +19,9 @@ pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     storage_class::of_headers(headers)?;
     for (name, value) in headers {
         let name = name.as_str();
+        if name == "x-minio-extract" && value == "true" {
+            return Err(unimplemented::header(name).field("Header", name));
+        }
         let Some(rest) = name.strip_prefix("x-amz-") else { continue };
         let value = value.as_bytes();
         if rest == "server-side-encryption" {

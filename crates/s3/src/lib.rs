@@ -47,6 +47,7 @@ mod simple;
 pub mod site;
 mod state;
 mod storage_class;
+mod stored_names;
 mod tags;
 mod transaction;
 mod unimplemented;

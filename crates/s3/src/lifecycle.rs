@@ -197,7 +197,7 @@ fn rule(dto: RuleDto) -> S3Result<LifecycleRule> {
 }
 
 fn positive(days: Option<i32>, name: &str, action: &str) -> S3Result<u32> {
-    let days = days.ok_or_else(|| s3_error!(MalformedXML))?;
+    let days = days.ok_or_else(|| s3_error!(MalformedXML, "The {action} action needs '{name}', of at least 1."))?;
     u32::try_from(days)
         .ok()
         .filter(|days| *days > 0)

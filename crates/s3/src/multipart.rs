@@ -96,7 +96,7 @@ impl S3Api {
         self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
         if attributes::locks(&row.attributes, &*reads::expect_bucket(&self.node, &input.bucket).await?) {
-            attributes::expect_checksum(&call.headers, "Put Part")?;
+            attributes::expect_checksum(&call, "Put Part")?;
         }
         let default = row.checksum.map(|(algorithm, _)| algorithm);
         let encryption = Encryption { by_node: row.encrypted, customer_key: customer_key.as_ref() };

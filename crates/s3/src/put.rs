@@ -107,7 +107,7 @@ impl S3Api {
         let Put { mut call, object, asks_for_encryption, customer_key, checksum } = put;
         let bucket = reads::expect_bucket(&self.node, &object.bucket).await?;
         if attributes::locks(&object.attributes, &bucket) {
-            attributes::expect_checksum(&call.headers, "Put Object")?;
+            attributes::expect_checksum(&call, "Put Object")?;
         }
         let encryption =
             Encryption { by_node: bucket.encrypted || asks_for_encryption, customer_key: customer_key.as_ref() };

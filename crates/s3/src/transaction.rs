@@ -7,7 +7,7 @@ use http::HeaderMap;
 use s3s::{S3Request, S3Result, s3_error};
 use s3wire::body::{DigestChoice, Sink, Stored};
 use s3wire::transaction::{Transactions, abort_error, failed_header};
-use s3wire::{error, reads};
+use s3wire::{error, old_versions, reads};
 use types::command::{CopyObject, PutObject};
 use types::limits::{INLINE_BODY_LEN_MAX, JUDGED_MAX, TRANSACTION_LEN_MAX};
 use types::object::{Body, ChecksumAlgorithm};
@@ -21,6 +21,7 @@ use crate::call::Call;
 use crate::copy::Derived;
 use crate::put::checksum_of;
 use crate::state::S3Api;
+use crate::stored_names::unreachable_key;
 use crate::tags::Tags;
 use crate::write::unexpected;
 
@@ -33,6 +34,7 @@ impl Transactions for S3Api {
     ) -> S3Result<(Vec<Changed>, HeaderMap)> {
         let mut call = Call::of(&mut request)?;
         check(&op)?;
+        self.resolve_names(&mut op).await?;
         call.others = permissions(call.context.permission()?, &op);
         // Authorize first, so that nothing is read or stored for a caller who will be refused.
         self.authorize_write(&call).await?;
@@ -63,6 +65,28 @@ impl Transactions for S3Api {
 }
 
 impl S3Api {
+    /// Replaces old version IDs, and refuses keys that S3 requests could not reach.
+    async fn resolve_names(&self, op: &mut Transact) -> S3Result<()> {
+        let slashed: BTreeSet<&str> =
+            op.keys().filter(|(_, key)| key.starts_with('/')).map(|(bucket, _)| bucket).collect();
+        for bucket in slashed {
+            if self.ignores_leading_slash(bucket, false).await? {
+                return Err(unreachable_key(bucket));
+            }
+        }
+        for operation in &mut op.operations {
+            let (bucket, key, version) = match operation {
+                Operation::Put(_) => continue,
+                Operation::Delete { bucket, item } => (bucket.as_str(), item.key.as_str(), &mut item.version),
+                Operation::Copy(CopyObject { source, .. }) => {
+                    (source.bucket.as_str(), source.key.as_str(), &mut source.version)
+                }
+            };
+            *version = old_versions::resolve(&self.node, (bucket, key), None, *version).await?;
+        }
+        Ok(())
+    }
+
     /// The permissions for the tags that the transaction's copies take along.
     async fn tag_permissions(&self, base: &Permission, op: &Transact) -> S3Result<Vec<Permission>> {
         let mut permissions = Vec::new();
@@ -100,7 +124,7 @@ impl S3Api {
     async fn place(&self, call: &Call, put: &mut PutObject) -> S3Result<()> {
         let bucket = self.node.bucket(&put.bucket).map_err(|error| error::read(&error))?;
         if bucket.as_ref().is_some_and(|bucket| attributes::locks(&put.attributes, bucket)) {
-            attributes::expect_checksum(&call.headers, "transaction")?;
+            attributes::expect_checksum(call, "transaction")?;
         }
         let Body::Inline(bytes) = core::mem::take(&mut put.body) else { return Err(s3_error!(InternalError)) };
         let wanted = DigestChoice { payload_sha256: false, checksum: Some(ChecksumAlgorithm::Crc64Nvme) };

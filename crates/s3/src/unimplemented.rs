@@ -38,6 +38,8 @@ pub(crate) fn feature(name: &str) -> S3Error {
 pub(crate) fn header(name: &str) -> S3Error {
     let advice = match name.strip_prefix("x-amz-").unwrap_or(name) {
         "write-offset-bytes" => "Write the whole object, or use a multipart upload with UploadPartCopy.",
+        "x-minio-force-delete" => "List the versions and delete each, as `mc rm --recursive --versions --force` does.",
+        "x-minio-extract" => "Download the archive, or read its entries with ranges.",
         "acl" => "Set the ACL with PutObjectAcl or PutBucketAcl.",
         rest if rest.starts_with("grant-") => "Use a canned ACL or a bucket policy.",
         rest if rest.contains("server-side-encryption") => {

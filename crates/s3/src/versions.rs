@@ -6,7 +6,9 @@ use http::HeaderMap;
 use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
-use s3wire::{error, reads};
+use s3wire::{error, old_versions, reads};
+use types::command::VersionSelector;
+use types::history::Point;
 
 use crate::convert::{etag, len_i64, selector_text, timestamp};
 use crate::list::{Encoding, of_view, page_len};
@@ -74,12 +76,13 @@ impl S3Api {
         headers: &HeaderMap,
         query: PageQuery,
     ) -> S3Result<VersionsPage> {
-        let PageQuery { bucket, prefix, delimiter, after, max, .. } = query;
+        let PageQuery { bucket, prefix, delimiter, mut after, max, .. } = query;
         let (view, position) = match &context.permission()?.point {
             None => (self.node.read_prefix(&bucket, &prefix).await.map_err(|error| error::write(&error))?, None),
             Some(point) => self.view_at(context, headers, (&bucket, point)).await.map(|(view, at)| (view, Some(at)))?,
         };
         self.expect_unsharded(&bucket)?;
+        self.resolve_marker(&bucket, context.permission()?.point.as_ref(), after.as_mut()).await?;
         of_view(view, move |view| {
             let list = query::ListVersions {
                 bucket: &bucket,
@@ -95,6 +98,21 @@ impl S3Api {
             }
         })
         .await
+    }
+
+    /// Replaces the ID of another store in a marker. Clients delete what they have listed, so a missing local ID starts no search.
+    pub(crate) async fn resolve_marker(
+        &self,
+        bucket: &str,
+        point: Option<&Point>,
+        marker: Option<&mut Marker>,
+    ) -> S3Result<()> {
+        if let Some(marker) = marker
+            && matches!(marker.id, Some(VersionSelector::Id(id)) if old_versions::is_placeholder(id))
+        {
+            marker.id = old_versions::resolve_local(&self.node, (bucket, &marker.name), point, marker.id).await?;
+        }
+        Ok(())
     }
 
     fn version(&self, entry: VersionEntry, encoding: Encoding) -> ObjectVersion {

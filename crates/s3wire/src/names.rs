@@ -32,7 +32,8 @@ pub fn is_readable_name(name: &str) -> bool {
 }
 
 /// The bucket and the point in `BUCKET--POINT-s3alias`. A point contains no `--`, but a bucket name may.
-pub(crate) fn split_alias(name: &str) -> Option<(&str, &str)> {
+#[must_use]
+pub fn split_alias(name: &str) -> Option<(&str, &str)> {
     name.strip_suffix(ALIAS_SUFFIX)?.rsplit_once("--")
 }
 

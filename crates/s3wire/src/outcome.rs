@@ -6,6 +6,7 @@ use types::OrderKey;
 use types::command::VersionSelector;
 
 use crate::error_fields::ErrorFields as _;
+use crate::old_versions;
 
 /// Base64 of the commit receipt.
 const RECEIPT_HEADER: HeaderName = HeaderName::from_static("x-entangle-receipt");
@@ -29,13 +30,13 @@ pub fn receipt_headers(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
     headers
 }
 
-/// Parses a `versionId`.
+/// Parses a `versionId`. One of another store names no version until [`old_versions::resolve`] has replaced it.
 pub fn version_selector(text: Option<&str>) -> S3Result<Option<VersionSelector>> {
     match text {
         None => Ok(None),
         Some("") => Err(s3_error!(InvalidArgument, "Version id cannot be the empty string").argument("versionId", "")),
         Some("null") => Ok(Some(VersionSelector::Null)),
-        Some(text) => match OrderKey::from_hex(text) {
+        Some(text) => match old_versions::parse(text) {
             Some(order) => Ok(Some(VersionSelector::Id(order))),
             None => Err(s3_error!(InvalidArgument, "Invalid version id specified").argument("versionId", text)),
         },

@@ -241,6 +241,9 @@ pub enum BucketChange {
     /// Sets the bytes up to which a new body travels in its command, or returns to the default. From cluster version 6 on.
     #[n(190)]
     InlineLimit(#[n(0)] Option<u32>),
+    /// Whether S3 requests for `/key` address `key`, as in MinIO. From cluster version 7 on.
+    #[n(200)]
+    IgnoreLeadingSlash(#[n(0)] bool),
 }
 
 /// A bucket setting that has no effect here. It is stored because tools such as Terraform compare what they read with what they wrote.
@@ -288,7 +291,7 @@ impl BucketChange {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
             Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
-            Self::InlineLimit(_) => false,
+            Self::InlineLimit(_) | Self::IgnoreLeadingSlash(_) => false,
             Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) | Self::Notifications(_) => false,
         }
     }

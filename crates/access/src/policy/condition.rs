@@ -107,6 +107,10 @@ impl Condition {
             || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(has_variable))
     }
 
+    pub(super) fn reads_version_id(&self) -> bool {
+        matches!(self.key, Key::Named("versionId", _))
+    }
+
     pub(super) fn reads_object_tags(&self) -> bool {
         matches!(self.key, Key::ExistingTag(_))
             || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(Template::reads_object_tags))

@@ -160,6 +160,7 @@ impl Key {
     pub(super) fn other_spelling(&self, value: &str, query: &PolicyQuery<'_>) -> Option<String> {
         match self {
             Self::Named("x-amz-copy-source", _) => Some(format!("/{value}")),
+            Self::Named("versionId", _) => query.observed.source_version.map(str::to_owned),
             Self::Caller(CallerKey::Arn) => query.key.map(|name| arn("", name)),
             _ => None,
         }

@@ -139,6 +139,23 @@ export function settingsTab({ session, signal }, bucket, usage) {
           session.admin && button("Edit", () => editInlineLimit(bucket, own), { about: "inline limit" }),
         ];
       }),
+      row("Ignore leading slashes", "A request for /key addresses key, as in MinIO.", async () => {
+        const known = await usage;
+        if (!known) return [h("span", "muted", "Unknown")];
+        const isOn = !!known.ignores_leading_slash;
+        const change = () => saved(native("PUT", `leading-slashes/${encode(bucket)}`, { ignore: !isOn }));
+        const turnOff = () =>
+          confirm(
+            { title: "Keep leading slashes?", action: "Turn off" },
+            "Applications that send keys with a leading slash will no longer find their objects.",
+            change,
+          );
+        const about = "ignoring leading slashes";
+        return [
+          toggle(isOn),
+          session.admin && button(isOn ? "Turn off" : "Turn on", isOn ? turnOff : change, { about }),
+        ];
+      }),
       session.monitor &&
         row("Placement", "Where objects over the inline limit are stored.", async () => {
           /** @type {StorageDocument} */

@@ -8,10 +8,10 @@ use access::{
 use api::check::{self as wire, AccessCheck, AccessResult, PolicyKind};
 use http::StatusCode;
 use s3s::{Body, S3Response, S3Result, s3_error};
-use s3wire::error;
 use s3wire::names::is_bucket_name;
 use s3wire::outcome::version_selector;
 use s3wire::request::dates;
+use s3wire::{error, old_versions};
 use types::Refusal;
 use types::identity::ROLE_PREFIX;
 use types::limits::KEY_LEN_MAX;
@@ -30,6 +30,8 @@ impl NativeRoutes {
         if check.key.len() > KEY_LEN_MAX {
             return Err(s3_error!(KeyTooLongError));
         }
+        let version = version_selector(check.version_id.as_deref())?;
+        let version = old_versions::resolve(&self.node, (&check.bucket, &check.key), None, version).await?;
         let subject = check.context.get(SUBJECT).cloned();
         let (principal, refusal) = self.principal_named(&check.principal, subject)?;
         let is_signed = principal.identity.is_some();
@@ -45,7 +47,7 @@ impl NativeRoutes {
             action: &check.action,
             bucket: &check.bucket,
             key: &check.key,
-            version: version_selector(check.version_id.as_deref())?,
+            version,
             defaults,
             context: values.filter(|(name, _)| *name != SUBJECT).collect(),
         };

@@ -30,6 +30,17 @@ impl NativeRoutes {
             })
         };
         let change = BucketChange::InlineLimit(bytes.map(checked).transpose()?);
+        self.configure_bucket(context, others, bucket, change).await
+    }
+
+    /// Changes a setting as an administrator, and responds with the bucket.
+    pub(super) async fn configure_bucket(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        bucket: &str,
+        change: BucketChange,
+    ) -> S3Result<S3Response<Body>> {
         let request = WriteRequest {
             principal: context.caller.name().to_owned(),
             request: None,

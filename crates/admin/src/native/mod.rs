@@ -11,6 +11,7 @@ mod groups;
 mod import;
 mod inline_limit;
 mod keys;
+mod leading_slash;
 mod locations;
 mod members;
 mod objects;
@@ -108,6 +109,7 @@ enum Route<'a> {
     Quota(&'a str),
     Snapshots(&'a str),
     InlineLimit(&'a str),
+    LeadingSlash(&'a str),
     Groups,
     Group(&'a str),
     GroupNames,
@@ -183,6 +185,7 @@ impl<'a> Route<'a> {
                 Some(("snapshots", path)) => Self::Snapshots(path),
                 Some(("imports", bucket)) => Self::Import(bucket),
                 Some(("inline-limits", bucket)) => Self::InlineLimit(bucket),
+                Some(("leading-slashes", bucket)) => Self::LeadingSlash(bucket),
                 Some(("autopilot", part)) => Self::Autopilot(part),
                 _ => return None,
             },
@@ -210,6 +213,7 @@ impl<'a> Route<'a> {
             Self::Quota(_) => "NativeQuota",
             Self::Snapshots(_) => "NativeSnapshots",
             Self::InlineLimit(_) => "NativeInlineLimit",
+            Self::LeadingSlash(_) => "NativeLeadingSlash",
             Self::Groups | Self::Group(_) | Self::GroupNames | Self::BucketGroups(_) => "NativeGroups",
             Self::Locations | Self::Location(_) => "NativeLocations",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
@@ -248,7 +252,9 @@ impl<'a> Route<'a> {
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Groups | Self::BucketGroups(_) | Self::Locations => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) => Right::Administer,
-            Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) => Right::Administer,
+            Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
+                Right::Administer
+            }
             Self::Scrub | Self::Autopilot(_) | Self::Tokens | Self::Token(_) => Right::Administer,
             Self::Keys | Self::Key(_) | Self::Roles | Self::Role(_) | Self::Targets => Right::MonitorToRead,
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
@@ -334,6 +340,9 @@ impl NativeRoutes {
             (Method::GET, Route::Log) => Box::pin(self.search_log(&request.uri)).await,
             (Method::GET, Route::Usage) => Box::pin(self.list_usage(&context, others)).await,
             (Method::PUT, Route::Quota(bucket)) => Box::pin(self.put_quota(&context, others, &decode(bucket)?)).await,
+            (Method::PUT, Route::LeadingSlash(bucket)) => {
+                Box::pin(self.put_leading_slash(&context, others, &decode(bucket)?)).await
+            }
             (Method::PUT, Route::InlineLimit(bucket)) => {
                 Box::pin(self.put_inline_limit(&context, others, &decode(bucket)?)).await
             }

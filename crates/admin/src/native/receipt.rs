@@ -113,7 +113,8 @@ impl NativeRoutes {
         (bucket, key): (&str, &str),
         version: Option<&str>,
     ) -> S3Result<OrderKey> {
-        let version = version_selector(version)?;
+        let version =
+            s3wire::old_versions::resolve(&self.node, (bucket, key), None, version_selector(version)?).await?;
         reads::catch_up(&self.node, bucket, key).await?;
         // A receipt reveals as much as HeadObject, so it needs the same permission.
         let action = if version.is_some() { Action::GetObjectVersion } else { Action::GetObject };

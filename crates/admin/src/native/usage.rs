@@ -83,6 +83,7 @@ impl NativeRoutes {
                 quota: describe_quota(quota),
                 public: Some(Public::default()),
                 inline_limit: None,
+                ignores_leading_slash: None,
                 location: None,
                 shards: None,
             },
@@ -118,6 +119,7 @@ impl NativeRoutes {
             quota: describe_quota(row.quota),
             public: Some(Public { list: exposure.list, read: exposure.read, write: exposure.write }),
             inline_limit: row.inline_limit,
+            ignores_leading_slash: row.ignores_leading_slash,
             location: row.route().map(|route| route.location.clone()),
             shards: None,
         };

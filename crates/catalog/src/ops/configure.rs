@@ -49,6 +49,7 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
         BucketChange::Inert(setting, true) => row.inert |= setting.bit(),
         BucketChange::Inert(setting, false) => row.inert &= !setting.bit(),
         BucketChange::InlineLimit(len) => row.inline_limit = *len,
+        BucketChange::IgnoreLeadingSlash(ignore) => row.ignores_leading_slash = Some(*ignore),
         BucketChange::Acl(acl) => row.acl = *acl,
         BucketChange::Ownership(ownership) => row.ownership = *ownership,
     }

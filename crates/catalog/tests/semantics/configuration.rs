@@ -281,3 +281,11 @@ fn an_inline_limit_can_only_be_lower_than_the_default_and_waits_for_version_6() 
     assert_eq!(bucket(&world), before);
     assert_eq!(before.inline_len_max(), 128 * 1024);
 }
+
+#[test]
+fn ignoring_leading_slashes_waits_for_version_7() {
+    let (mut world, ignore) = (World::new(), say(BUCKET, BucketChange::IgnoreLeadingSlash(true)));
+    assert_eq!(catalog::logic_needed(&ignore), 7);
+    assert_eq!(world.run(ignore), Outcome::Done);
+    assert_eq!(bucket(&world).ignores_leading_slash, Some(true));
+}

@@ -54,6 +54,8 @@ pub(crate) enum BucketCommand {
     Quota(BucketQuotaArgs),
     /// Set the size up to which a bucket's new objects are stored on every member
     InlineLimit(BucketInlineLimitArgs),
+    /// Set whether a bucket ignores the leading slash of a key, as MinIO does
+    LeadingSlash(BucketLeadingSlashArgs),
     /// Show or set where a bucket's bodies over its inline limit are stored
     Placement(super::PlacementArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
@@ -218,6 +220,18 @@ pub(crate) struct BucketInlineLimitArgs {
     pub(crate) bucket: String,
     /// A size of at most `128KiB`, or `default`. Larger objects follow the bucket's placement
     pub(crate) size: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle bucket leading-slash`
+#[derive(Args, Debug)]
+pub(crate) struct BucketLeadingSlashArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// With `ignore`, a request for `/key` addresses `key`. With `keep`, they are two objects, as in Amazon S3
+    #[arg(value_parser = ["ignore", "keep"])]
+    pub(crate) mode: String,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -1,6 +1,6 @@
-//! `entangle bucket create`, `list`, `quota` and `inline-limit`
+//! `entangle bucket create`, `list`, `quota`, `inline-limit` and `leading-slash`
 
-use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetQuota};
+use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetLeadingSlash, SetQuota};
 use api::groups::GroupName;
 use serde_json::json;
 
@@ -29,6 +29,14 @@ pub(super) async fn run(
         BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
         BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,
+        BucketCommand::LeadingSlash(args) => {
+            let request = SetLeadingSlash { ignore: args.mode == "ignore" };
+            let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+            let remote = Remote::open(&args.remote, environment)?;
+            let bucket = remote.request(|api| api.set_leading_slash(name, &request)).await?;
+            let text = describe(std::slice::from_ref(&*bucket), console);
+            Ok(Report::done(bucket.into_json(), text))
+        }
     }
 }
 
@@ -118,7 +126,8 @@ fn describe(buckets: &[Bucket], console: Console) -> String {
         let public = describe_public(bucket.public.unwrap_or_default(), console);
         let retained = bucket.retained_bytes.filter(|len| *len > 0).map(|len| format!("  retained: {}", bytes(len)));
         let inline = bucket.inline_limit.map(|len| format!("  inline limit: {}", bytes(len.into())));
-        let notes: String = describe_location(bucket).into_iter().chain(retained).chain(inline).collect();
+        let slash = (bucket.ignores_leading_slash == Some(true)).then(|| "  ignores leading slashes".to_owned());
+        let notes: String = describe_location(bucket).into_iter().chain(retained).chain(inline).chain(slash).collect();
         (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{notes}{public}"))
     };
     columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())

@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use s3s::{S3Error, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::groups::no_such_group;
-use s3wire::{error, reads};
+use s3wire::{error, leading_slash, reads};
 use types::groups::{GroupRefusal, GroupState, Map, Route, Shard};
 use types::limits::BUCKETS_MAX;
 use types::{GroupId, OrderKey, Refusal};
@@ -97,6 +97,17 @@ impl Locator {
             }
         };
         if group == own { self.in_own_group(&located, bucket, key) } else { Ok(Step::Group(group)) }
+    }
+
+    /// The object that a request addresses, if this group knows that its bucket ignores the leading slash of its key.
+    pub(super) fn without_leading_slash(&self, need: &Need, path: &str) -> Option<Need> {
+        let Need::Object(bucket, key) = need else { return None };
+        // Other native routes than that for objects take keys as they are stored.
+        if !key.starts_with('/') || path.strip_prefix("/_entangle/").is_some_and(|route| !route.starts_with("v1/o/")) {
+            return None;
+        }
+        let row = self.row(bucket).ok()??;
+        leading_slash::stored_key(&row, key).map(|key| Need::Object(bucket.clone(), key))
     }
 
     pub(super) async fn locate(&self, bucket: &str, may_forward: bool, is_retry: bool) -> S3Result<Located> {

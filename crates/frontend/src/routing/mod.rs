@@ -7,7 +7,8 @@
 //! | the group that has it | `locate` |
 //! | the hop to that group | `relay` |
 //!
-//! A request from another node is never forwarded. It is returned as misrouted, and that node looks for the owner again.
+//! A request from another node is returned as misrouted, and that node looks for the owner again. It is forwarded only if its
+//! bucket ignores the leading slash of its key: the sender may not know that setting, and so cannot find the shard.
 
 mod locate;
 mod metrics;
@@ -155,12 +156,17 @@ impl Router {
             if number > 1 {
                 tokio::time::sleep(REROUTE_PAUSE * number.min(10)).await;
             }
-            let step =
-                self.locator.step(&plan.need, arrival.origin.as_deref(), arrival.sender != Sender::Node, number > 0);
+            let stored = self.locator.without_leading_slash(&plan.need, uri.path());
+            let step = self.locator.step(
+                stored.as_ref().unwrap_or(&plan.need),
+                arrival.origin.as_deref(),
+                arrival.sender != Sender::Node,
+                number > 0,
+            );
             let attempt = match step.await {
                 Err(error) => Attempt::Refused(error, Some(request)),
                 Ok(Step::Here) => self.serve(request, &plan.need, &arrival).await,
-                Ok(Step::Group(group)) if arrival.sender != Sender::Node => {
+                Ok(Step::Group(group)) if arrival.sender != Sender::Node || stored.is_some() => {
                     self.forward(request, group, &plan, &arrival).await
                 }
                 Ok(Step::Group(_) | Step::Wait) => Attempt::Again(request),

@@ -1,6 +1,6 @@
 //! Object Lock through S3: locked versions cannot be deleted, and the error says why.
 
-use crate::client::{Answer, Client, Request};
+use crate::client::{Answer, Client, Payload, Request};
 use crate::server::Server;
 
 const FAR: &str = "2090-01-02T03:04:05.678Z";
@@ -43,7 +43,7 @@ async fn compliance_stands_whoever_asks() {
     let put = client.put("/bkt/k").header("x-amz-object-lock-mode", "COMPLIANCE");
     let put = put.header("x-amz-object-lock-retain-until-date", FAR).header("x-amz-object-lock-legal-hold", "OFF");
     let crc = |request: Request| request.header("x-amz-checksum-crc32", "jNwWgw==");
-    put.clone().body("x").send().await.expect_error(400, "InvalidRequest");
+    put.clone().payload(Payload::Unsigned).body("x").send().await.expect_error(400, "InvalidRequest");
     let put = crc(put).body("x").send().await;
     let locked = version(&put.expect_status(200));
     for read in [client.get("/bkt/k"), client.head("/bkt/k")] {
@@ -160,14 +160,20 @@ async fn a_bucket_gets_object_lock_and_keeps_it() {
     configure(default_retention("GOVERNANCE", "<Years>1</Years>")).await.expect_status(200);
     let got = client.get("/bkt?object-lock").send().await.expect_status(200);
     assert_eq!((got.element("Mode").as_str(), got.element("Years").as_str()), ("GOVERNANCE", "1"));
-    // A default retention locks the object, so the upload needs a checksum.
-    client.put("/bkt/new").body("x").send().await.expect_error(400, "InvalidRequest");
+    // A default retention locks the object, so the upload needs a checksum or a signed hash.
+    let put = |payload| client.put("/bkt/new").payload(payload).body("x").send();
+    put(Payload::Unsigned).await.expect_error(400, "InvalidRequest");
+    put(Payload::Claim("0".repeat(64))).await.expect_error(400, "XAmzContentSHA256Mismatch");
+    put(Payload::Signed).await.expect_status(200);
+    put(Payload::SignedChunks(None)).await.expect_status(200);
     let md5 = client.put("/bkt/new").header("content-md5", "ndTkYSaMgDT1yFZOFVxnpg==").body("x");
     md5.send().await.expect_status(200);
     assert_eq!(client.head("/bkt/new").send().await.header("x-amz-object-lock-mode"), "GOVERNANCE");
     assert_eq!(client.head("/bkt/k").send().await.header("x-amz-object-lock-mode"), "", "what was there is free");
     let upload = client.post("/bkt/parts?uploads").send().await.expect_status(200).element("UploadId");
     let part = client.put("/bkt/parts?partNumber=1").query("uploadId", &upload).body("x");
+    part.clone().send().await.expect_status(200);
+    let part = part.payload(Payload::Unsigned);
     part.clone().send().await.expect_error(400, "InvalidRequest");
     part.header("content-md5", "ndTkYSaMgDT1yFZOFVxnpg==").send().await.expect_status(200);
     client.put("/bkt/copy").header("x-amz-copy-source", "bkt/k").send().await.expect_status(200);

@@ -274,6 +274,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"seal":{"name":"none"}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"unseal":{"name":"none"}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt/restore", r#"{"at":{"snapshot":"none"},"scope":{"key":"in/k"}}"#, Admin, ""),
+    ("NativeLeadingSlash", "PUT $N/leading-slashes/bkt", r#"{"ignore":false}"#, Admin, ""),
     ("NativeInlineLimit", "PUT $N/inline-limits/bkt", "{}", Admin, ""),
     // Last, because it ends the sessions.
     ("NativeRotation", "POST $N/rotation", "", Admin, ""),

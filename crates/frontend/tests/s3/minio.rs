@@ -61,3 +61,58 @@ async fn a_missing_feature_names_its_replacement() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_deletion_never_succeeds_while_data_stays() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/a/k").send().await.expect_status(200);
+    let delete = |target: &str, force: &str| client.delete(target).header("x-minio-force-delete", force).send();
+    delete("/bkt/a/", "true").await.expect_error(501, "NotImplemented");
+    assert!(delete("/bkt", "true").await.expect_error(409, "BucketNotEmpty").text().contains("x-minio-force-delete"));
+    delete("/bkt/a/k", "false").await.expect_status(204);
+    delete("/bkt", "true").await.expect_status(204);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_admin_api_is_refused_and_a_bucket_named_minio_works() {
+    let (server, client) = Server::with_bucket().await;
+    let add_user = || client.put("/minio/admin/v3/add-user");
+    assert!(add_user().send().await.expect_error(501, "NotImplemented").text().contains("entangle keys"));
+    client.put("/minio").send().await.expect_status(200);
+    add_user().header("user-agent", "MinIO madmin-go/3.0.70").send().await.expect_error(501, "NotImplemented");
+    add_user().send().await.expect_status(200);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acl_in_a_presigned_url_counts_only_for_writes_that_take_one() {
+    let (server, client) = Server::with_bucket().await;
+    for (method, status, anonymous_status) in [("PUT", 200, 200), ("GET", 200, 200), ("DELETE", 204, 403)] {
+        client.request(method, "/bkt/k?X-Amz-Acl=public-read").send_presigned(60, &[]).await.expect_status(status);
+        client.get("/bkt/k").anonymous().send().await.expect_status(anonymous_status);
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lifecycle_rule_without_days_is_told_what_it_lacks() {
+    let (server, client) = Server::with_bucket().await;
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><NoncurrentVersionExpiration>\
+        <NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+    let refused = client.put("/bkt?lifecycle").body(rules).send().await.expect_error(400, "MalformedXML");
+    assert!(refused.element("Message").contains("NoncurrentDays"));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plus_in_a_copy_source_of_the_javascript_sdk_is_a_plus() {
+    let (server, client) = Server::with_bucket().await;
+    for (agent, key) in [("MinIO (linux; x64) minio-js/8.0.7", "a+b"), ("other", "a b")] {
+        client.put(&format!("/bkt/{key}")).body(key).send().await.expect_status(200);
+        let copy = client.put("/bkt/copy").header("x-amz-copy-source", "bkt/a+b");
+        copy.header("user-agent", agent).send().await.expect_status(200);
+        assert_eq!(client.get("/bkt/copy").send().await.text(), key);
+    }
+    server.stop().await;
+}

@@ -9,7 +9,7 @@ use node::Secret;
 use serde_json::{Value, json};
 
 use crate::access::{policy, statement};
-use crate::client::{Answer, Client};
+use crate::client::{Answer, Client, Payload};
 use crate::encryption::{demand, md5};
 use crate::group;
 use crate::server::Server;
@@ -216,7 +216,13 @@ async fn what_is_locked_stays() {
     );
     client.put("/bkt?object-lock").body(rule).send().await.expect_status(200);
     let wanted = json!({"operations": [put("bkt", "new", "x")]});
-    transact(&client, &wanted).await.expect_error(400, "InvalidRequest");
+    client
+        .post(TXN)
+        .payload(Payload::Unsigned)
+        .body(wanted.to_string())
+        .send()
+        .await
+        .expect_error(400, "InvalidRequest");
     let sum = STANDARD.encode(md5(wanted.to_string().as_bytes()));
     let checked = client.post(TXN).header("content-md5", sum).body(wanted.to_string());
     checked.send().await.expect_status(200);

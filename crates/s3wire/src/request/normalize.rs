@@ -1,15 +1,15 @@
 //! The normal form of a request head. It is built after the signature has been verified, and before anything parses the head.
 
-use http::header::{AUTHORIZATION, COOKIE, Entry, IF_MODIFIED_SINCE, RANGE};
+use http::header::{AUTHORIZATION, COOKIE, Entry, IF_MODIFIED_SINCE, RANGE, USER_AGENT};
 use http::request::Parts;
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use s3s::dto::{ETagCondition, Range};
 use s3s::{S3Result, s3_error};
 
 use super::{QUERY_ESCAPES, Query, dates, grants};
-use crate::signature::{Signer, Version};
+use crate::signature::{Location, Signer, Version};
 
 const SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
@@ -98,8 +98,9 @@ pub fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>, owner
             let is_valid = lines.len() == 1 && lines[0].to_str().is_ok_and(|range| Range::parse(range).is_ok());
             headers.extend(lines.pop().filter(|_| is_valid).map(|range| (name, range)));
         } else if text == "x-amz-copy-source" {
+            let plus = plus_in_copy_source(headers, signer);
             for line in lines {
-                headers.append(&name, copy_source(&line)?);
+                headers.append(&name, copy_source(&line, plus)?);
             }
         } else {
             headers.extend(lines.into_iter().map(|line| (name.clone(), line)));
@@ -164,10 +165,17 @@ fn joined(lines: &[HeaderValue]) -> S3Result<HeaderValue> {
     HeaderValue::try_from(lines.iter().map(text).collect::<Vec<_>>().join(",")).map_err(|_| s3_error!(InvalidArgument))
 }
 
-/// AWS reads `+` in a copy source as a space. s3s would read a plus, and so copy another object.
-fn copy_source(value: &HeaderValue) -> S3Result<HeaderValue> {
+/// AWS reads `+` in a copy source as a space. s3s would read a plus, and so copy another object. MinIO's SDK for JavaScript
+/// always escapes a space and never a plus. The holder of a presigned URL must not choose the object by its user agent.
+fn plus_in_copy_source(headers: &HeaderMap, signer: Option<&Signer>) -> &'static str {
+    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    let has_key = signer.is_some_and(|signer| signer.location == Location::Header);
+    if has_key && agent.contains("minio-js/") { "%2B" } else { "%20" }
+}
+
+fn copy_source(value: &HeaderValue, plus: &str) -> S3Result<HeaderValue> {
     const ESCAPES: &AsciiSet = &CONTROLS.add(b' ');
-    let escaped = percent_encode(value.as_bytes(), ESCAPES).to_string().replace('+', "%20");
+    let escaped = percent_encode(value.as_bytes(), ESCAPES).to_string().replace('+', plus);
     HeaderValue::try_from(escaped).map_err(|_| s3_error!(InvalidArgument, "invalid header: x-amz-copy-source"))
 }
 
@@ -189,7 +197,9 @@ fn normalize_uri(
         let is_optional = OPTIONAL_PARAMETERS.contains(&name)
             || name.starts_with("response-")
             || (head.method.is_safe() && matches!(name, "versionId" | "partNumber"));
-        if lower.starts_with("x-amz-") || (is_v2 && matches!(&*lower, "content-type" | "content-md5")) {
+        if lower == "x-amz-acl" && !matches!(head.method, Method::PUT | Method::POST) {
+            // Bun's client presigns every URL with its default ACL.
+        } else if lower.starts_with("x-amz-") || (is_v2 && matches!(&*lower, "content-type" | "content-md5")) {
             // Only SigV4 signers presign a checksum that the caller did not ask for.
             if stands_for_header(&lower) || (is_v2 && lower.starts_with("x-amz-checksum-")) {
                 let header =

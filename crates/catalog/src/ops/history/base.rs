@@ -44,7 +44,11 @@ pub(super) fn fork(
     if let Some(route) = from.route() {
         routes::assign(run, bucket, route.clone(), fact)?;
     }
-    let row = BucketRow { encrypted: from.encrypted, ..bucket_row(&run.draft, bucket)? };
+    let row = BucketRow {
+        encrypted: from.encrypted,
+        ignores_leading_slash: from.ignores_leading_slash,
+        ..bucket_row(&run.draft, bucket)?
+    };
     if tasks::remote_groups(&row).is_empty() {
         run.draft.put_row(key::bucket(bucket), &row);
         return attach_fork(run, bucket, source, at).map(Outcome::Snapshot);

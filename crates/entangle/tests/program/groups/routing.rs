@@ -6,6 +6,7 @@ pub(crate) mod events;
 mod listings;
 mod objects;
 mod snapshots;
+mod stored_names;
 
 use bytes::Bytes;
 use client::{Client, Request};
