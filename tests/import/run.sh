@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `entangle import` from a real MinIO and a real SeaweedFS. Needs micromamba and Python 3.11.
 # Usage: tests/import/run.sh [CHECK...], or tests/import/run.sh speed for a benchmark beside rclone and mc.
+# tests/import/run.sh applications [javascript|java|dvc]... runs applications of MinIO against both stores.
 #
 #   settings    lifecycle rules and quotas wait for the switch-over; changed settings are kept
 #   identities  each key of MinIO's export may do what it could there, and no more
@@ -25,5 +26,6 @@ if [[ $# == 0 || $* == *upgrade* ]]; then
 fi
 export NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/bin:$PATH
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
+if [[ ${1:-} == applications ]]; then exec python3 -B "$here/applications.py" "${@:2}"; fi
 if [[ ${1:-} == speed ]]; then exec python3 -B "$here/speed.py"; fi
 exec python3 -B "$here/checks.py" "$@"
