@@ -6,7 +6,7 @@
 use types::identity::ClusterRight;
 
 use crate::action::{Action, Target};
-use crate::decision::{Decision, PolicySource};
+use crate::decision::{Decision, PolicySource, Verdict};
 use crate::policy::{ConditionValues, Effect, Observed, Policy};
 use crate::principal::Principal;
 use crate::rules::Rules;
@@ -69,9 +69,13 @@ pub(crate) fn authorize(
             | Action::GetObjectVersionAttributes
             | Action::ListenBucketNotification
     );
+    let is_strict = || match principal.identity {
+        Some(_) => principal.is_strict(),
+        None => rules.and_then(|rules| rules.policy.as_ref()).is_some_and(Policy::is_strict),
+    };
     let allowance = match (&principal.identity, own) {
         (None, _) if action == Action::ListAllMyBuckets => None,
-        _ if needs_no_allowance => Some(Decision::NotDenied),
+        _ if needs_no_allowance && !is_strict() => Some(Decision::NotDenied),
         _ if session == Some(None) => return Decision::OutsideSessionPolicy,
         (None, _) => None,
         (Some(identity), _) if identity.cluster == ClusterRight::Administer => Some(Decision::ClusterRight),
@@ -104,4 +108,18 @@ pub(crate) fn may_use(principal: &Principal, bucket: &str, rules: Option<&Rules>
     is_named
         && principal.session_policy().is_none_or(|policy| policy.reaches(&listing))
         && !basics.into_iter().all(is_denied)
+}
+
+/// [`may_use`] under a strict policy: the principal may list all buckets, or list or locate this one.
+pub(crate) fn may_see(principal: &Principal, bucket: &str, rules: Option<&Rules>, context: Context<'_>) -> bool {
+    let (prefix, delimiter) = (Some(String::new()), Some("/".to_owned()));
+    let top_level = ConditionValues { prefix, delimiter, ..context.condition_values.clone() };
+    let is_granted = |action, bucket, condition_values| {
+        let context = Context { operation: action, condition_values, observed: context.observed };
+        authorize(principal, action, Resource::S3 { bucket, object: None, rules }, context).verdict()
+            == Verdict::Granted
+    };
+    is_granted(Action::ListAllMyBuckets, "", context.condition_values)
+        || is_granted(Action::ListBucket, bucket, &top_level)
+        || is_granted(Action::GetBucketLocation, bucket, &top_level)
 }

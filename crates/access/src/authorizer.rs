@@ -21,7 +21,7 @@ use types::command::{AccessVersion, VersionSelector};
 
 use crate::action::Action;
 use crate::auth::Identities;
-use crate::authorize::{Context, Resource, authorize, may_use};
+use crate::authorize::{Context, Resource, authorize, may_see, may_use};
 use crate::context::RequestContext;
 use crate::decision::Verdict;
 use crate::limits::RULES_CACHE_LEN_MAX;
@@ -114,6 +114,9 @@ impl Authorizer {
             condition_values: &permission.condition_values,
             observed: self.observed(&[]),
         };
+        if principal.is_strict() {
+            return self.rules(bucket).is_ok_and(|rules| may_see(principal, bucket, rules.as_deref(), context));
+        }
         principal.is_administrator()
             || self.rules(bucket).is_ok_and(|rules| may_use(principal, bucket, rules.as_deref(), context))
     }

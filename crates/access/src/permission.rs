@@ -218,9 +218,14 @@ impl Permission {
         resource: Resource<'_>,
         context: Context<'_>,
     ) -> Verdict {
+        // For a strict policy this action decides which buckets are listed, and not whether the request succeeds.
+        if action == Action::ListAllMyBuckets && principal.is_strict() {
+            return Verdict::Granted;
+        }
         if self.point.is_none() {
             return authorize(principal, action, resource, context).verdict();
         }
+        let context = Context { observed: Observed { reads_history: true, ..context.observed }, ..context };
         let is_granted = [action].into_iter().chain(action.on_versions()).all(|action| {
             let decision = authorize(principal, action, resource, context);
             decision != Decision::BucketAcl && decision.verdict() == Verdict::Granted

@@ -78,6 +78,8 @@ pub struct Observed<'a> {
     pub lacks_object_tags: bool,
     /// The ID that the version had before it was imported. Conditions on `s3:VersionId` match it too.
     pub source_version: Option<&'a str>,
+    /// The request reads a snapshot or a time.
+    pub reads_history: bool,
     /// The cluster's account ID.
     pub account: u64,
 }
@@ -145,6 +147,8 @@ pub enum Effect {
 pub struct Policy {
     statements: Vec<Statement>,
     notes: Notes,
+    /// The element `Strict`.
+    is_strict: bool,
     /// The command that stored a bucket policy.
     written: Option<OrderKey>,
 }
@@ -176,7 +180,7 @@ impl Policy {
         };
         let mut notes = Notes::default();
         notes.warn("Policy", "this build cannot read it, so it denies everything");
-        Self { statements: vec![statement], notes, written: None }
+        Self { statements: vec![statement], notes, is_strict: false, written: None }
     }
 
     /// The policy as the command `order` stored it. It gives nothing to a key or a role that takes a listed name later.
@@ -268,8 +272,9 @@ impl Policy {
     fn decide_among(&self, query: &PolicyQuery<'_>, counts: impl Fn(&Statement) -> bool) -> Option<(Effect, usize)> {
         let resource = query.resource();
         let mut allowed = None;
+        let can_allow = !(self.is_strict && query.observed.reads_history);
         for (index, statement) in self.statements.iter().enumerate() {
-            let can_decide = statement.effect == Effect::Deny || allowed.is_none();
+            let can_decide = statement.effect == Effect::Deny || (can_allow && allowed.is_none());
             if can_decide
                 && statement.actions.has(query.action)
                 && counts(statement)
@@ -312,6 +317,11 @@ impl Policy {
     /// Whether AWS would call it public: it allows something to everyone, and not only from some networks or to some callers.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
+    }
+
+    /// Whether it implies nothing: its allowances exclude history, and its holder needs one for every action.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.is_strict
     }
 
     /// Whether evaluating it needs the tags of the object.

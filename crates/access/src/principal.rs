@@ -122,6 +122,11 @@ impl Principal {
         self.identity.as_ref()?.policy.as_ref()
     }
 
+    /// Whether its own policy or that of its session has the element `Strict`.
+    pub(crate) fn is_strict(&self) -> bool {
+        [self.own_policy(), self.session_policy()].into_iter().flatten().any(Policy::is_strict)
+    }
+
     pub(crate) fn session_policy(&self) -> Option<&Policy> {
         self.session.as_ref()?.policy.as_deref()
     }

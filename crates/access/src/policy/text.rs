@@ -64,7 +64,7 @@ impl Policy {
         let value: Json = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| Node::wrong_at("Policy", format!("it is not valid JSON: {error}")))?;
         let root = Node { value: &value, place: "Policy" };
-        let mut items = Vec::new();
+        let (mut items, mut is_strict) = (Vec::new(), false);
         for (name, place, value) in root.fields()? {
             let node = Node { value, place: &place };
             match name {
@@ -76,6 +76,11 @@ impl Policy {
                 "Id" => {
                     node.text()?;
                 }
+                "Strict" => {
+                    let Json::Bool(value) = value else { return Err(node.wrong("it is neither true nor false")) };
+                    is_strict = *value;
+                    notes.needs_version(7);
+                }
                 "Statement" => items = node.items(),
                 _ => return Err(node.wrong("there is no such field")),
             }
@@ -85,7 +90,7 @@ impl Policy {
         }
         let read = |(place, value): (String, &Json)| statement(Node { value, place: &place }, bucket, &mut notes);
         let statements = items.into_iter().map(read).collect::<Read<_>>()?;
-        Ok(Self { statements, notes, written: None })
+        Ok(Self { statements, notes, is_strict, written: None })
     }
 }
 

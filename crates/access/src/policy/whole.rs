@@ -3,16 +3,17 @@
 use super::{Effect, Policy, PolicyQuery, Statement};
 
 impl Policy {
-    /// Whether one statement allows the query's action on every object, or for every prefix.
+    /// Whether one statement allows the query's action on every object, or for every prefix, history included.
     pub(crate) fn allows_everywhere(&self, query: &PolicyQuery<'_>) -> bool {
-        self.statements_about(Effect::Allow, query).any(|statement| {
-            statement.resources.full_reach(query.bucket).serves(query.action)
-                && statement.conditions.iter().all(|condition| {
-                    !condition.varies_by_object()
-                        && !self.lists_predecessor(statement, condition, query)
-                        && condition.holds(query)
-                })
-        })
+        !self.is_strict
+            && self.statements_about(Effect::Allow, query).any(|statement| {
+                statement.resources.full_reach(query.bucket).serves(query.action)
+                    && statement.conditions.iter().all(|condition| {
+                        !condition.varies_by_object()
+                            && !self.lists_predecessor(statement, condition, query)
+                            && condition.holds(query)
+                    })
+            })
     }
 
     /// Whether a statement may deny the query's action on some object, or for some prefix.
