@@ -121,6 +121,21 @@ pub struct NewSecret {
     pub grace_s: u32,
 }
 
+/// The body of `POST keys/ID/secret-check`. Since 0.4.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SecretCheck {
+    /// The secret to compare.
+    pub secret_key: Secret,
+}
+
+/// The response of `POST keys/ID/secret-check`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SecretChecked {
+    /// Whether it is the key's current secret.
+    pub matches: bool,
+}
+
 /// The rights of a key or a role.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rights {

@@ -10,7 +10,9 @@ use api::check::{AccessCheck, AccessResult};
 use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetZone, Token, TokenRequest, Zones};
 use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
-use api::identity::{Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, Roles};
+use api::identity::{
+    Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, Roles, SecretCheck, SecretChecked,
+};
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
@@ -286,6 +288,11 @@ impl Api<'_> {
     /// Gives an access key a new secret.
     pub async fn rotate_secret(self, id: &str, request: &NewSecret) -> Result<Parsed<KeyWithSecret>, Error> {
         self.send(Method::POST, &format!("keys/{id}/secret"), request).await
+    }
+
+    /// Compares a secret with that of an access key, without using the key.
+    pub async fn check_secret(self, id: &str, request: &SecretCheck) -> Result<Parsed<SecretChecked>, Error> {
+        self.send(Method::POST, &format!("keys/{id}/secret-check"), request).await
     }
 
     /// Removes an access key.

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext};
 use api::cluster::Rotation;
-use api::identity::{ACCESS_KEY_EXISTS, Key, KeySummary, KeyUpdate, KeyWithSecret, Keys, NewKey, NewSecret};
+use api::identity::{
+    ACCESS_KEY_EXISTS, Key, KeySummary, KeyUpdate, KeyWithSecret, Keys, NewKey, NewSecret, SecretCheck, SecretChecked,
+};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use catalog::rows::AccessKeyRow;
 use http::StatusCode;
@@ -136,6 +139,15 @@ impl NativeRoutes {
         };
         self.change_key(context, id, false, |before| before.map(change).ok_or_else(no_such_key)).await?;
         json(StatusCode::OK, &self.describe_with_secret(id, &secret, None).await?)
+    }
+
+    /// Unlike a signed request, this works for a disabled key and does not count as a use.
+    pub(super) fn check_secret(&self, context: &RequestContext, id: &str) -> S3Result<S3Response<Body>> {
+        let SecretCheck { secret_key } = document(context, ("secret", SMALL_DOCUMENT_LEN_MAX))?;
+        let row = self.node.access_key(id).map_err(|error| error::read(&error))?.ok_or_else(no_such_key)?;
+        let secret = self.node.open_secret(id, &row.sealed).map_err(|error| error::read(&error))?;
+        let matches = verify_slices_are_equal(secret.expose().as_bytes(), secret_key.0.as_bytes()).is_ok();
+        json(StatusCode::OK, &SecretChecked { matches })
     }
 
     /// Refuses to generate a secret for an existing key while a group is away. The change would take effect, but its response

@@ -245,6 +245,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeKeys", "GET $N/keys/read", "", Monitor, ""),
     ("NativeKeys", "POST $N/keys", "{}", Admin, ""),
     ("NativeKeys", "PUT $N/keys/none", "{}", Admin, ""),
+    ("NativeKeys", "POST $N/keys/none/secret-check", "{}", Admin, ""),
     ("NativeKeys", "POST $N/keys/none/secret", "{}", Admin, ""),
     ("NativeKeys", "DELETE $N/keys/none", "", Admin, ""),
     ("NativeAccessCheck", "POST $N/access-check", "{}", Admin, ""),
