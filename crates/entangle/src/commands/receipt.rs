@@ -148,15 +148,27 @@ pub(super) fn receipt_in(bytes: &[u8]) -> Result<Receipt, String> {
 
 /// A file that somebody gave, or standard input; no more of it than what is proved can take.
 pub(super) fn read_bounded(path: &Path) -> std::io::Result<Vec<u8>> {
+    read_within(path, HISTORY_LEN_MAX)
+}
+
+/// The same for a file that had at most `issued_len_max` bytes when it was issued.
+pub(super) fn read_within(path: &Path, issued_len_max: usize) -> std::io::Result<Vec<u8>> {
     // UTF-16 and CR LF make a file more than twice as long.
-    let limit = 3 * HISTORY_LEN_MAX as u64;
+    let limit = 3 * issued_len_max as u64;
     let mut bytes = Vec::new();
     if path.as_os_str() == "-" {
-        std::io::stdin().take(limit).read_to_end(&mut bytes)?;
+        std::io::stdin().take(limit + 1).read_to_end(&mut bytes)?;
     } else {
-        std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
+        std::fs::File::open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
     }
-    Ok(as_issued(&files::decode(&bytes)))
+    // Proofs are almost all ASCII. Decoding can turn each other byte into three, and holds two copies of the result.
+    if bytes.len() as u64 > limit || bytes.iter().map(|byte| if byte.is_ascii() { 1 } else { 3 }).sum::<u64>() > limit {
+        let message = format!("it has more than {} KiB of text", issued_len_max >> 10);
+        return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, message));
+    }
+    let text = files::decode(&bytes);
+    drop(bytes);
+    Ok(as_issued(&text))
 }
 
 /// Undoes what saving does to a receipt, proof or policy: spaces at the ends of lines, blank lines around the text, a

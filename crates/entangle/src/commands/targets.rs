@@ -90,7 +90,9 @@ fn new_target(args: &TargetAddArgs) -> anyhow::Result<NewTarget> {
         user: args.user.clone(),
         password: secret(&args.password_file)?,
         credentials: secret(&args.nats_credentials)?,
-        signing_secret: secret(&args.signing_secret_file)?,
+        // `openssl rand -base64` wraps long output.
+        signing_secret: secret(&args.signing_secret_file)?
+            .map(|wrapped| Secret(wrapped.0.split_whitespace().collect())),
         ca: args.target_ca.as_deref().map(read).transpose()?,
     };
     Ok(NewTarget { name: args.target.name.clone(), settings, buckets: args.bucket.clone(), replace: args.replace })
@@ -98,5 +100,8 @@ fn new_target(args: &TargetAddArgs) -> anyhow::Result<NewTarget> {
 
 fn read(path: &Path) -> anyhow::Result<String> {
     let text = files::read_text(path).with_context(|| format!("{} cannot be read", path.display()))?;
+    if text.trim().is_empty() {
+        return Err(Failure::usage(format!("{} is empty", path.display())).into());
+    }
     Ok(text.trim().to_owned())
 }

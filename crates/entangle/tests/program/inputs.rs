@@ -58,3 +58,17 @@ fn the_default_mesh_address_serves_ipv6_and_ipv4_peers() {
     });
     crate::cluster::change(&place, &first, &["add", "six"]);
 }
+
+#[test]
+fn a_wrapped_signing_secret_is_read_and_an_empty_token_is_refused() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    let wrapped = format!("{}\r\n{}\r\n", "A".repeat(64), "A".repeat(24));
+    for (flag, text, code) in [("--token-file", "\r\n", 2), ("--signing-secret-file", wrapped.as_str(), 0)] {
+        fs::write(place.path("secret"), text).unwrap();
+        let url = node.endpoint();
+        let ended =
+            place.run(&["target", "add", "hook", url, flag, "secret", "--keys", "data-keys", "--endpoint", url]);
+        assert_eq!(ended.code, code, "{ended:?}");
+    }
+}

@@ -17,10 +17,11 @@ use md5::{Digest as _, Md5};
 use serde_json::json;
 
 use super::proof::{
-    Inventory, MANIFEST, Objects, Problem, RECEIPT, check_file, proof_file, read_customer_keys, unverified,
+    Inventory, MANIFEST, Objects, Problem, RECEIPT, RECEIPT_FILE_LEN_MAX, check_file, proof_file, read_customer_keys,
+    unverified,
 };
 use crate::cli::snapshot::ExportArgs;
-use crate::commands::receipt::read_bounded;
+use crate::commands::receipt::read_within;
 use crate::console::{Console, Report, bytes, counted};
 use crate::exit::Failure;
 use crate::progress::Progress;
@@ -84,7 +85,7 @@ impl Export<'_> {
         let receipt = retry(|| async { Ok(self.client.seal_receipt(self.bucket, self.name).await?) }).await?;
         let seal = claimed_seal(&receipt).context("the node's response is not the receipt of a seal")?;
         let (receipt_path, directory) = (proof_file(self.directory, RECEIPT), self.directory.display());
-        let earlier = receipt_path.is_file().then(|| read_bounded(&receipt_path).ok()).flatten();
+        let earlier = receipt_path.is_file().then(|| read_within(&receipt_path, RECEIPT_FILE_LEN_MAX).ok()).flatten();
         let is_resumed = earlier.is_some_and(|earlier| claimed_seal(&earlier).is_ok_and(|earlier| earlier == seal));
         std::fs::create_dir_all(self.directory).with_context(|| unwritable(self.directory))?;
         let is_empty = std::fs::read_dir(self.directory).with_context(|| unwritable(self.directory))?.next().is_none();

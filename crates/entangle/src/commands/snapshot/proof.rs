@@ -20,6 +20,8 @@ use crate::exit::{Exit, Failure};
 /// The names of the two files in [`PROOF_DIRECTORY`].
 pub(super) const RECEIPT: &str = "receipt";
 pub(super) const MANIFEST: &str = "manifest";
+/// Bytes of the file [`RECEIPT`]: a receipt in base64, and its description.
+pub(super) const RECEIPT_FILE_LEN_MAX: usize = 1 << 20;
 /// Bytes read from a file at once.
 const BUFFER_LEN: u64 = 256 * 1024;
 
@@ -66,19 +68,24 @@ impl<'a> Objects<'a> {
         let file = file.ok_or_else(|| unverified(format!("{} is missing", path.display())))?;
         let checks = Some((Manifest::new(seal), Layout::default()));
         let mut objects = Self { reader: BufReader::new(file), checks, ready: VecDeque::new() };
-        if objects.line()?.as_deref() != Some(MANIFEST_HEADER.as_bytes()) {
-            return Err(unverified(format!("the manifest does not begin with {MANIFEST_HEADER}")));
+        let header = objects.line()?.unwrap_or_default();
+        if header.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&header) != MANIFEST_HEADER.as_bytes() {
+            return Err(unverified(format!("the manifest does not begin with {MANIFEST_HEADER} in UTF-8")));
         }
         Ok(objects)
     }
 
     fn line(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
-        let mut limited = (&mut self.reader).take(LINE_LEN_MAX as u64 + 1);
+        let mut limited = (&mut self.reader).take(LINE_LEN_MAX as u64 + 2);
         limited.read_until(b'\n', &mut line).context("the manifest cannot be read")?;
         match line.pop() {
             None => Ok(None),
-            Some(b'\n') => Ok(Some(line)),
+            Some(b'\n') => {
+                // Git on Windows converts line endings. No sealed line ends with a carriage return.
+                line.pop_if(|last| *last == b'\r');
+                Ok(Some(line))
+            }
             Some(_) => Err(unverified("the manifest has a line that is incomplete or too long")),
         }
     }
@@ -194,7 +201,8 @@ pub(super) fn read_customer_keys(args: &CustomerKeyArgs) -> anyhow::Result<Vec<[
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|file| file.take(1024).read_to_end(&mut bytes));
         read.with_context(|| format!("--customer-key: {} cannot be read", path.display()))?;
-        let key = if bytes.len() == 32 { bytes } else { STANDARD.decode(bytes.trim_ascii()).unwrap_or_default() };
+        let text: String = files::decode(&bytes).split_whitespace().collect();
+        let key = if bytes.len() == 32 { bytes } else { STANDARD.decode(text).unwrap_or_default() };
         let wrong = format!("--customer-key: {} does not hold 32 bytes, raw or in base64", path.display());
         Ok(key.try_into().map_err(|_| Failure::usage(wrong))?)
     };

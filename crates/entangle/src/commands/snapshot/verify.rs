@@ -14,10 +14,11 @@ use serde_json::json;
 use types::OrderKey;
 
 use super::proof::{
-    Inventory, Objects, Problem, RECEIPT, check_file, open_regular, proof_file, read_customer_keys, unverified,
+    Inventory, Objects, Problem, RECEIPT, RECEIPT_FILE_LEN_MAX, check_file, open_regular, proof_file,
+    read_customer_keys, unverified,
 };
 use crate::cli::snapshot::VerifyArgs;
-use crate::commands::receipt::{read_bounded, receipt_in};
+use crate::commands::receipt::{read_within, receipt_in};
 use crate::commands::trust::Trust;
 use crate::console::{Console, Report, bytes, count, counted, escaped};
 use crate::exit::{Exit, Failure};
@@ -209,7 +210,7 @@ fn read_receipt(export: &Path) -> anyhow::Result<Vec<u8>> {
         let advice = "`entangle snapshot export` writes the proof";
         return Err(unverified(format!("{} is missing; {advice}", path.display())));
     }
-    read_bounded(&path).with_context(unreadable)
+    read_within(&path, RECEIPT_FILE_LEN_MAX).with_context(unreadable)
 }
 
 fn word(problem: Problem) -> &'static str {

@@ -124,6 +124,12 @@ async fn verification_fails_for_every_change_to_an_export() {
     refused("not that of a sealed snapshot", &|| fs::copy(place.path("put.receipt"), at(RECEIPT)).map(drop));
     refused("is missing", &|| fs::remove_file(at(RECEIPT)));
 
+    let proof = place.path("proof");
+    fs::write(proof.join(MANIFEST), format!("\u{feff}{}", manifest.replace('\n', "\r\n"))).unwrap();
+    verify(&place, 0, "good --proof proof");
+    fs::File::create(proof.join(RECEIPT)).unwrap().set_len(1 << 30).unwrap();
+    assert!(verify(&place, 1, "good --proof proof").to_string().contains("KiB of text"));
+
     // Another cluster seals the same names, and the receipt carries that cluster's policy.
     let other = place.serve(&["--data", "other"]);
     let forger = User::at(&place, &other, &other);
@@ -169,7 +175,7 @@ async fn encrypted_and_multipart_objects_and_odd_keys_are_exported_and_verified(
     admin.json(0, "ledger policy --out policy");
 
     fs::write(place.path("key"), [0; 32]).unwrap();
-    fs::write(place.path("key.txt"), format!("{}\n", CUSTOMER[1].1)).unwrap();
+    fs::write(place.path("key.txt"), format!("\u{feff}{}\r\n", CUSTOMER[1].1)).unwrap();
     fs::write(place.path("wrong"), [1; 32]).unwrap();
     admin.says(2, "snapshot export s3://set v1 out --customer-key wrong", "name it with --customer-key");
     let export = "snapshot export s3://set v1 out --customer-key key";
