@@ -1,5 +1,6 @@
-//! MinIO's users and service accounts become access keys with the same secrets. An existing key is never changed.
+//! MinIO's users and service accounts become access keys with the same secrets.
 
+mod existing;
 mod export;
 mod keys;
 #[cfg(test)]
@@ -7,12 +8,14 @@ mod tests;
 
 use std::fmt;
 
-use api::identity::{ACCESS_KEY_EXISTS, Key};
+use api::identity::ACCESS_KEY_EXISTS;
 use client::Error;
 use serde::Serialize;
 
+use crate::fact::Fact;
+use crate::minio_policy::excluded_buckets;
 use crate::store::retry;
-use crate::{Findings, Severity, Target};
+use crate::{Import, Severity};
 pub use export::{Export, ExportError};
 use keys::Planned;
 
@@ -41,12 +44,19 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Adds the keys that the cluster lacks.
-pub async fn import(export: &Export, target: &Target, dry_run: bool, findings: &Findings) -> Summary {
-    let mut summary = Summary::default();
-    let mut outage = false;
-    let planned: Vec<_> = keys::plan(export).collect();
-    for mut key in planned {
+/// Adds the keys that the cluster lacks, and compares the others with the export.
+pub(crate) async fn import(import: &Import, export: &Export) -> Summary {
+    let (mut summary, mut outage, findings) = (Summary::default(), false, &import.findings);
+    let excluded = match local_buckets(import).await {
+        Ok(names) => names,
+        Err(error) => {
+            let message =
+                format!("no key is imported, because the buckets of the two stores cannot be compared: {error}");
+            findings.add(Severity::Failed, "user_failed", "users", message);
+            return Summary { skipped: (export.users.len() + export.service_accounts.len()) as u64, ..summary };
+        }
+    };
+    for mut key in keys::plan(export) {
         let subject = format!("user {}", key.id);
         if !key.is_valid() {
             summary.skipped += 1;
@@ -59,19 +69,14 @@ pub async fn import(export: &Export, target: &Target, dry_run: bool, findings: &
             findings.add(Severity::Failed, "user_failed", subject, "the cluster is unavailable");
             continue;
         }
-        match add(&mut key, target, dry_run).await {
-            Ok(None) => {
+        match Box::pin(add(import, &mut key, &excluded)).await {
+            Ok(true) => {
                 summary.added += 1;
                 summary.without_rights += u64::from(key.policy.is_none());
                 summary.disabled += u64::from(key.disabled);
-                for (code, message) in key.losses {
-                    findings.add(Severity::Skipped, code, &subject, message);
-                }
+                key.report(findings);
             }
-            Ok(Some(existing)) => {
-                summary.existing += 1;
-                report_existing(key, &existing, &subject, findings);
-            }
+            Ok(false) => summary.existing += 1,
             Err(error) => {
                 summary.skipped += 1;
                 outage = error.is_retryable();
@@ -84,51 +89,50 @@ pub async fn import(export: &Export, target: &Target, dry_run: bool, findings: &
         let message = "identities from LDAP are not carried over; use a role that trusts an OpenID Connect issuer";
         findings.add(Severity::Skipped, "external_identity", format!("user {name}"), message);
     }
+    if let Err(error) = existing::report_removed(import, export).await {
+        findings.add(Severity::Failed, "user_failed", "users", format!("the cluster's keys cannot be listed: {error}"));
+    }
     summary
 }
 
-/// Returns the existing key if the ID is taken.
-async fn add(key: &mut Planned, target: &Target, dry_run: bool) -> Result<Option<Key>, Error> {
-    let api = target.client().api();
-    match retry(|| api.key(&key.id)).await {
-        Err(Error::Refused(refused)) if refused.status == 404 => {}
-        found => return found.map(|found| Some(found.into_inner())),
-    }
-    if dry_run {
-        return Ok(None);
-    }
-    loop {
-        let request = key.request();
-        match retry(|| api.add_key(&request)).await {
-            Err(Error::Refused(refused)) if refused.code == "MalformedPolicy" && key.policy.is_some() => {
-                key.withdraw_rights(&format_args!("Entangle refuses its policy ({})", refused.message));
-            }
-            Err(Error::Refused(refused)) if refused.code == ACCESS_KEY_EXISTS => {
-                return retry(|| api.key(&key.id)).await.map(|found| Some(found.into_inner()));
-            }
-            added => return added.map(|_| None),
+/// The cluster's buckets that the source does not show. A policy for all of MinIO's buckets was not meant for them.
+async fn local_buckets(import: &Import) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for bucket in retry(|| import.target.client().api().usage()).await?.into_inner().buckets {
+        let listing = import.source.document(&format!("/{}", bucket.name), &[("max-keys", "1")]).await;
+        let refusals = ["NoSuchBucket", "InvalidBucketName", "AllAccessDisabled", "AccessDenied"];
+        if Fact::of(listing, &refusals).known()?.is_none() {
+            names.push(bucket.name);
         }
     }
+    Ok(names)
 }
 
-fn report_existing(key: Planned, existing: &Key, subject: &str, findings: &Findings) {
-    let remedy = "it is not changed; to import the user, remove the key and run again";
-    let has_same_rights = existing.rights.as_ref().is_some_and(|rights| {
-        !rights.admin && !rights.monitor && rights.allow.is_empty() && rights.policy == key.policy
-    });
-    let has_same_state =
-        (existing.summary.disabled, existing.summary.expires_ms) == (Some(key.disabled), key.expires_ms);
-    if !key.is_described_as(&existing.summary.description) {
-        findings.add(Severity::Skipped, "key_exists", subject, format!("another key has this ID, and {remedy}"));
-    } else if has_same_rights && has_same_state {
-        // The run that added the key may have been killed before its report.
-        for (code, message) in key.losses {
-            findings.add(Severity::Skipped, code, subject, message);
+/// Returns false if the ID is taken.
+async fn add(import: &Import, key: &mut Planned, excluded: &[String]) -> Result<bool, Error> {
+    let api = import.target.client().api();
+    let existing = match retry(|| api.key(&key.id)).await {
+        Err(Error::Refused(refused)) if refused.status == 404 => {
+            key.write_policy(excluded);
+            if import.options.dry_run {
+                return Ok(true);
+            }
+            let request = key.request();
+            match retry(|| api.add_key(&request)).await {
+                Err(Error::Refused(refused)) if refused.code == ACCESS_KEY_EXISTS => retry(|| api.key(&key.id)).await?,
+                added => return added.map(|_| true),
+            }
         }
-    } else if has_same_state && !key.losses.is_empty() {
-        findings.add(Severity::Note, "key_changed", subject, "the imported key has other rights than its translation");
-    } else {
-        let message = format!("the rights, status or expiry of the imported key differ from the export, and {remedy}");
-        findings.add(Severity::Skipped, "key_differs", subject, message);
+        found => found?,
+    };
+    let existing = existing.into_inner();
+    let stored = existing.rights.as_ref().and_then(|rights| rights.policy.clone());
+    // A bucket that was created after the key is no difference.
+    let mut earlier = stored.as_deref().map(excluded_buckets).unwrap_or_default();
+    earlier.retain(|name| excluded.contains(name));
+    key.write_policy(&earlier);
+    if key.policy != stored {
+        key.write_policy(excluded);
     }
+    existing::compare(import, key, &existing).await.map(|()| false)
 }

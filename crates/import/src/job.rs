@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::listing::Listing;
 use crate::provenance::Provenance;
-use crate::settings::Prepared;
+use crate::settings::{Choices, Prepared};
 use crate::survey::Survey;
 use crate::{Findings, Severity, Source, Target};
 
@@ -31,6 +31,8 @@ pub struct Options {
     pub delete: bool,
     /// This is the last run: apply the settings that would disturb later ones.
     pub switch_over: bool,
+    /// How bucket settings and keys are treated.
+    pub settings: Choices,
     /// What the final comparison reads.
     pub comparison: Comparison,
     /// Do not request the tags and locks of versions that the listing shows as unchanged.

@@ -42,5 +42,6 @@ mod xml;
 pub use findings::{EXAMPLES_MAX, Finding, Findings, Severity, Summary};
 pub use job::{Comparison, Counts, Import, Mapping, MappingObserver, Options, Phase, Progress};
 pub use run::{BucketReport, ImportError, Report, run};
+pub use settings::Choices;
 pub use source::{Profile, ProfileError, Source};
 pub use store::Target;

@@ -2,24 +2,27 @@
 //! Where no exact translation exists, the result grants less.
 
 mod actions;
+mod conditions;
+mod document;
 mod resources;
 mod statement;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use access::Policy;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use types::limits::IDENTITY_DOCUMENT_LEN_MAX;
 
-use actions::{Actions, Level};
+use actions::{Actions, LEVELS, Level, PART_OF_UPLOAD};
+use conditions::Conditions;
+pub(crate) use document::{excluded_buckets, is_translation};
 use resources::Resources;
 use statement::Statement;
 
 const ARN: &str = "arn:aws:s3:::";
-/// Rules of one translation. More would not fit in a policy.
-const RULES_MAX: usize = 1000;
+/// Resource patterns of one translation. More would not fit in a policy.
+const PATTERNS_MAX: usize = 1200;
 
 /// Why a policy has no safe translation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +39,7 @@ pub(crate) struct Translation {
     pub(crate) is_narrowed: bool,
 }
 
-/// The part of a statement that is about buckets, or the part that is about objects.
+/// The part of a statement that is about one kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     is_denial: bool,
@@ -46,8 +49,15 @@ struct Rule {
     conditions: Conditions,
 }
 
-/// Values by operator and key.
-type Conditions = BTreeMap<(String, String), BTreeSet<String>>;
+/// Whom a policy applies to.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    /// The value of `aws:username`, which for a service account is the name of its parent.
+    User(&'a str),
+    Anonymous {
+        bucket: &'a str,
+    },
+}
 
 impl Untranslatable {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
@@ -69,14 +79,14 @@ impl Translation {
             resources: Resources::all(),
             conditions: Conditions::new(),
         };
-        Self { rules: vec![rule(Level::Bucket), rule(Level::Object)], administers: true, is_narrowed: false }
+        Self { rules: LEVELS.map(rule).into(), administers: true, is_narrowed: false }
     }
 
     /// Adds a policy of `user`, or of one of its groups.
     pub(crate) fn add(&mut self, policy: &Value, user: &str) -> Result<(), Untranslatable> {
         for statement in statements(policy)? {
             self.administers |= statement.administers();
-            statement.rules(Some(user))?.into_iter().try_for_each(|rule| self.push(rule))?;
+            statement.rules(Subject::User(user))?.into_iter().try_for_each(|rule| self.push(rule))?;
         }
         Ok(())
     }
@@ -96,66 +106,106 @@ impl Translation {
         Ok(both)
     }
 
-    /// The policy for an access key; `None` if it would have no statement.
-    pub(crate) fn identity_policy(&self) -> Result<Option<String>, Untranslatable> {
-        document(&self.statements("*"))
+    /// The policy for an access key, which may not use the `excluded` buckets; `None` if it would allow nothing.
+    pub(crate) fn identity_policy(
+        &self,
+        excluded: &[String],
+        has_sessions: bool,
+    ) -> Result<Option<String>, Untranslatable> {
+        let mut statements = self.statements("*");
+        let allowances = || self.rules.iter().filter(|rule| !rule.is_denial && rule.level != Level::Account);
+        let excluded: Vec<_> =
+            excluded.iter().filter(|name| allowances().any(|rule| rule.resources.touch(name))).collect();
+        if !excluded.is_empty() {
+            statements.push(document::exclusion(&excluded));
+        }
+        if !has_sessions {
+            statements
+                .push(json!({ "Sid": "NoSessions", "Effect": "Deny", "Action": "sts:AssumeRole", "Resource": "*" }));
+        }
+        let text = document::write(&statements)?;
+        text.as_deref().map(Policy::read_identity).transpose().map_err(|error| Untranslatable(error.to_string()))?;
+        Ok(text)
     }
 
-    /// Translates a bucket policy. Also returns whether rights are left out.
-    pub(crate) fn bucket_policy(policy: &Value, bucket: &str) -> Result<(Option<String>, bool), Untranslatable> {
+    /// What a bucket policy allows to anonymous clients.
+    pub(crate) fn of_bucket(policy: &Value, bucket: &str) -> Result<Self, Untranslatable> {
         let mut translation = Self::default();
         for statement in statements(policy)?.iter().filter(|statement| statement.is_for_anonymous()) {
-            for mut rule in statement.rules(None)? {
+            for mut rule in statement.rules(Subject::Anonymous { bucket })? {
                 let count = rule.actions.len();
                 rule.actions.retain(|name| rule.level == Level::Object || actions::OPEN_ON_BUCKET.contains(name));
-                translation.is_narrowed |= !rule.is_denial && rule.actions.len() < count;
+                translation.is_narrowed |= !rule.is_denial && rule.level == Level::Bucket && rule.actions.len() < count;
+                if rule.level == Level::Bucket {
+                    rule.resources.patterns = [bucket.to_owned()].into();
+                }
                 if !rule.actions.is_empty() {
                     translation.push(rule)?;
                 }
             }
         }
-        let mut statements = translation.statements(&format!("{bucket}/*"));
-        // Entangle applies a bucket policy to access keys too, so a denial would lock out users whom MinIO let in.
-        let has_denial = statements.iter().any(|statement| statement["Effect"] == "Deny");
-        for statement in &mut statements {
-            statement["Principal"] = json!("*");
-            if has_denial {
-                statement["Condition"]["StringEquals"]["aws:PrincipalType"] = json!("Anonymous");
-            }
-        }
-        Ok((document(&statements)?, translation.is_narrowed))
+        Ok(translation)
     }
 
+    /// The policy for a bucket; `None` if it would allow nothing.
+    pub(crate) fn bucket_policy(&self, bucket: &str) -> Result<Option<String>, Untranslatable> {
+        let mut statements = self.statements(&format!("{bucket}/*"));
+        // Entangle applies a bucket policy to access keys too, and MinIO does not.
+        for statement in &mut statements {
+            statement["Principal"] = json!("*");
+            statement["Condition"]["StringEquals"]["aws:PrincipalType"] = json!("Anonymous");
+        }
+        document::write(&statements)
+    }
+
+    /// Whether an action is allowed on some resource.
+    pub(crate) fn allows(&self, action: &str) -> bool {
+        self.rules.iter().any(|rule| !rule.is_denial && rule.actions.contains(action))
+    }
+
+    /// Rules that differ only in their resources become one, which keeps a policy for many buckets short.
     fn push(&mut self, rule: Rule) -> Result<(), Untranslatable> {
-        if self.rules.len() == RULES_MAX {
-            return Err(Untranslatable::too_long());
+        let is_alike = |other: &&mut Rule| {
+            (other.is_denial, &other.actions, &other.conditions) == (rule.is_denial, &rule.actions, &rule.conditions)
+                && (other.resources == rule.resources || !(other.resources.inverted || rule.resources.inverted))
+        };
+        match self.rules.iter_mut().find(is_alike) {
+            Some(other) => other.resources.patterns.extend(rule.resources.patterns),
+            None => self.rules.push(rule),
         }
-        if !self.rules.contains(&rule) {
-            self.rules.push(rule);
-        }
-        Ok(())
+        let patterns: usize = self.rules.iter().map(|rule| rule.resources.patterns.len()).sum();
+        if patterns > PATTERNS_MAX { Err(Untranslatable::too_long()) } else { Ok(()) }
     }
 
     /// `objects` is the pattern of all objects that the policy can be about.
     fn statements(&self, objects: &str) -> Vec<Value> {
         let mut statements = Vec::new();
-        let mut rules = self.rules.iter().peekable();
-        while let Some(rule) = rules.next() {
-            if let Some(resources) = rules.peek().and_then(|next| rule.join(next)) {
-                rules.next();
-                statements.push(rule.statement(["*"], &resources));
-                continue;
+        for rule in &self.rules {
+            let mut statement = rule.statement();
+            // A denial of tagging or of ACLs must not stop uploads. Only uploads have this condition key.
+            if rule.is_denial && !rule.actions.contains("PutObject") {
+                let (spared, others) =
+                    rule.actions.iter().copied().partition::<Actions, _>(|it| PART_OF_UPLOAD.contains(it));
+                if !spared.is_empty() {
+                    statements
+                        .extend((!others.is_empty()).then(|| Rule { actions: others, ..rule.clone() }.statement()));
+                    statement = Rule { actions: spared, ..rule.clone() }.statement();
+                    statement["Condition"]["Null"]["s3:ObjectCreationOperation"] = json!("true");
+                }
             }
-            statements.push(rule.statement(rule.actions.iter().copied(), &rule.resources));
-            // In MinIO, an upload with tags needs no right to tags. Only uploads have this condition key.
-            if rule.allows("PutObject") && !rule.allows("PutObjectTagging") {
-                let mut tagging = rule.statement(["PutObjectTagging"], &rule.resources);
-                tagging["Condition"]["Null"]["s3:ObjectCreationOperation"] = json!("false");
-                statements.push(tagging);
-            }
+            statements.push(statement);
+        }
+        if self.allows("PutObject") {
+            statements.push(json!({
+                "Sid": "HeadersOfUploads",
+                "Effect": "Allow",
+                "Action": PART_OF_UPLOAD.map(|name| format!("s3:{name}")),
+                "Resource": [format!("{ARN}{objects}")],
+                "Condition": { "Null": { "s3:ObjectCreationOperation": "false" } },
+            }));
         }
         // MinIO ignores ACLs, so a user who could upload there could not publish.
-        if self.rules.iter().any(|rule| rule.allows("PutObjectAcl")) {
+        if self.allows("PutObject") || self.allows("PutObjectAcl") {
             statements.push(json!({
                 "Sid": "NoPublicAcls",
                 "Effect": "Deny",
@@ -169,10 +219,6 @@ impl Translation {
 }
 
 impl Rule {
-    fn allows(&self, action: &str) -> bool {
-        !self.is_denial && self.actions.contains(action)
-    }
-
     fn intersect(&self, other: &Self, is_narrowed: &mut bool) -> Option<Self> {
         let actions = &self.actions & &other.actions;
         if actions.is_empty() {
@@ -190,16 +236,9 @@ impl Rule {
         Some(Self { is_denial: false, level: self.level, actions, resources, conditions })
     }
 
-    /// The resources of a statement with `s3:*` that equals this rule and the next. It saves listing every action.
-    fn join(&self, next: &Self) -> Option<Resources> {
-        let is_pair = actions::is_complete(Level::Bucket, &self.actions)
-            && actions::is_complete(Level::Object, &next.actions)
-            && (self.is_denial, &self.conditions) == (next.is_denial, &next.conditions);
-        self.resources.join(&next.resources).filter(|_| is_pair)
-    }
-
-    fn statement<'a>(&self, actions: impl IntoIterator<Item = &'a str>, resources: &Resources) -> Value {
-        let actions: Vec<_> = actions.into_iter().map(|name| format!("s3:{name}")).collect();
+    fn statement(&self) -> Value {
+        let resources = &self.resources;
+        let actions: Vec<_> = self.actions.iter().map(|name| format!("s3:{name}")).collect();
         let mut statement = json!({ "Effect": if self.is_denial { "Deny" } else { "Allow" }, "Action": actions });
         statement[if resources.inverted { "NotResource" } else { "Resource" }] =
             resources.patterns.iter().map(|pattern| format!("{ARN}{pattern}")).collect();
@@ -220,12 +259,4 @@ fn statements(policy: &Value) -> Result<Vec<Statement>, Untranslatable> {
     let read =
         |value| Statement::deserialize(value).map_err(|error: serde_json::Error| Untranslatable(error.to_string()));
     listed.iter().map(read).collect()
-}
-
-fn document(statements: &[Value]) -> Result<Option<String>, Untranslatable> {
-    if statements.is_empty() {
-        return Ok(None);
-    }
-    let text = json!({ "Version": "2012-10-17", "Statement": statements }).to_string();
-    if text.len() > IDENTITY_DOCUMENT_LEN_MAX { Err(Untranslatable::too_long()) } else { Ok(Some(text)) }
 }

@@ -63,9 +63,14 @@ pub async fn run(import: &Arc<Import>, users: Option<&Export>) -> Result<Report,
         let survey = unless_failed(import, &bucket.name, "it is not imported", survey)?;
         surveys.push((bucket.name, survey));
     }
+    let is_minio = surveys.iter().filter_map(|(_, survey)| survey.as_ref()).any(|survey| survey.is_minio);
+    if is_minio && import.options.switch_over && users.is_none() {
+        let message = "MinIO's users were neither imported nor compared; name its export with --users";
+        import.findings.add(Severity::Note, "users_not_compared", "users", message);
+    }
     // Bucket policies may name the users' keys.
     let users = match users {
-        Some(export) => Some(Box::pin(identities::import(export, &import.target, dry_run, &import.findings)).await),
+        Some(export) => Some(Box::pin(identities::import(import, export)).await),
         None => None,
     };
     let (mut buckets, total) = (Vec::new(), surveys.len());
@@ -114,9 +119,8 @@ fn is_outage(error: &Error) -> bool {
 }
 
 async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), Fault> {
-    let Import { source, target, options, findings, .. } = &**import;
-    let mut settings =
-        settings::Bucket { source, target, name, dry_run: options.dry_run, switch_over: false, findings };
+    let Import { target, options, findings, .. } = &**import;
+    let mut settings = settings::Bucket::new(import, name, &survey);
     let prepared = match settings::prepare(&settings, options.location.as_deref()).await {
         Ok(prepared) => prepared,
         Err(error) => {
@@ -135,6 +139,7 @@ async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), 
     let provenance = Provenance::new(survey.source_name.clone(), is_recorded);
     let job = Arc::new(Job { import: Arc::clone(import), bucket: name.to_owned(), prepared, survey, provenance });
     provenance::admit(&job).await?;
+    settings.job = Some(Arc::clone(&job));
     let copied = match objects(&job).await {
         Err(fault) if matches!(&fault, Fault::Source(error) | Fault::Target(error) if is_outage(error)) => {
             return Err(fault);

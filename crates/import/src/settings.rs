@@ -1,17 +1,21 @@
-//! Creates a bucket and carries its settings over. A setting that the cluster's bucket already has is never replaced.
+//! Creates a bucket and carries its settings over. A setting that ends up different from the source's is a finding.
 
-mod access;
+mod bucket;
 mod document;
 mod lifecycle;
+mod local;
+mod minio;
+mod notifications;
+mod permissions;
 
-use api::buckets::{Quota, SetQuota};
-use client::{Error, Refused, Request};
-use http::Method;
-use serde_json::Value;
+use client::{Error, Refused};
 
+use crate::Severity;
+use crate::fact::Fact;
 use crate::store::retry;
 use crate::xml::Element;
-use crate::{Findings, Severity, Source, Target};
+pub(crate) use bucket::Bucket;
+use bucket::{is_denied, parse};
 use document::{branch, find, leaf, meaning};
 
 /// The query parameter of a setting, and the root element of its document.
@@ -21,9 +25,9 @@ const VERSIONING: Setting = ("versioning", "VersioningConfiguration");
 const LOCK: Setting = ("object-lock", "ObjectLockConfiguration");
 const ENCRYPTION: Setting = ("encryption", "ServerSideEncryptionConfiguration");
 const LIFECYCLE: Setting = ("lifecycle", "LifecycleConfiguration");
-const NOTIFICATION: Setting = ("notification", "NotificationConfiguration");
-const COPIED: [Setting; 3] =
-    [("tagging", "Tagging"), ("cors", "CORSConfiguration"), ("website", "WebsiteConfiguration")];
+const TAGGING: Setting = ("tagging", "Tagging");
+const CORS: Setting = ("cors", "CORSConfiguration");
+const WEBSITE: Setting = ("website", "WebsiteConfiguration");
 
 /// Settings that Entangle lacks: the query parameter, the element and text that show that it is in use, and the alternative.
 const UNSUPPORTED: [(&str, &str, &str, &str); 8] = [
@@ -37,18 +41,15 @@ const UNSUPPORTED: [(&str, &str, &str, &str); 8] = [
     ("intelligent-tiering", "IntelligentTieringConfiguration", "", "use `entangle bucket placement`"),
 ];
 
-/// The owner of every bucket in every MinIO. It identifies a MinIO behind a proxy that replaces the header `Server`.
-const MINIO_OWNER: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
-
-/// A bucket of the source, and that of the same name in the cluster.
-pub(crate) struct Bucket<'a> {
-    pub(crate) source: &'a Source,
-    pub(crate) target: &'a Target,
-    pub(crate) name: &'a str,
-    pub(crate) dry_run: bool,
-    /// Also applies the settings that would disturb further runs: lifecycle rules, notifications and the quota.
-    pub(crate) switch_over: bool,
-    pub(crate) findings: &'a Findings,
+/// The operator's choices about bucket settings and keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Choices {
+    /// Replace or remove settings, and update imported keys, that differ from the source's.
+    pub replace: bool,
+    /// Allow CORS requests from every origin if MinIO does.
+    pub minio_cors: bool,
+    /// Ignore a leading slash in keys, as MinIO does.
+    pub minio_leading_slash: bool,
 }
 
 /// What the copy of the objects needs to know.
@@ -64,13 +65,31 @@ pub(crate) struct Prepared {
 
 /// Creates the bucket, with the settings that must precede its objects.
 pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Result<Prepared, Error> {
-    let versioning = bucket.if_readable(VERSIONING).await?;
-    let lock = bucket.if_readable(LOCK).await?.filter(|lock| lock.value("ObjectLockEnabled") == Some("Enabled"));
-    let encryption = bucket.if_readable(ENCRYPTION).await?;
-    let exists = create(bucket, location).await?;
+    let versioning = if_readable(bucket, VERSIONING).await?;
+    let lock = if_readable(bucket, LOCK).await?;
+    let encryption = if_readable(bucket, ENCRYPTION).await?;
     let status = versioning.as_ref().and_then(|versioning| versioning.value("Status"));
+    let is_lock_known = lock.as_ref().is_none_or(|lock| lock.value("ObjectLockEnabled") == Some("Enabled"));
+    if !is_lock_known || !matches!(status, None | Some("Enabled" | "Suspended")) {
+        return Err(Error::Unexpected("the status of versioning or object lock is unknown".to_owned()));
+    }
+    let exists = create(bucket, location).await?;
+    if exists {
+        Box::pin(permissions::expect_private(bucket)).await?;
+        if lock.is_some() && bucket.of_target(LOCK).await?.is_none() && !bucket.may_affect_objects(LOCK.0).await? {
+            return Err(conflict("LocalObjects", "its objects need object lock, which cannot be turned off again"));
+        }
+        for (setting, is_in_source) in
+            [(VERSIONING, status.is_some()), (LOCK, lock.is_some()), (ENCRYPTION, encryption.is_some())]
+        {
+            if !is_in_source && bucket.of_target(setting).await?.is_some() {
+                let message = format!("the setting {} stays on, although the source does not show it", setting.0);
+                bucket.note(Severity::Note, "setting_kept", message);
+            }
+        }
+    }
     if let Some(status) = status {
-        bucket.apply(VERSIONING, &branch(VERSIONING.1, vec![leaf("Status", status)])).await?;
+        bucket.apply(VERSIONING, Some(&branch(VERSIONING.1, vec![leaf("Status", status)]))).await?;
     }
     for part in versioning.iter().flat_map(|versioning| &versioning.children) {
         if part.name != "Status" && (!part.children.is_empty() || matches!(part.text.as_str(), "Enabled" | "true")) {
@@ -79,7 +98,7 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Resu
         }
     }
     if let Some(lock) = &lock {
-        bucket.apply(LOCK, lock).await?;
+        bucket.apply(LOCK, Some(lock)).await?;
     }
     if let Some(algorithm) = encryption.as_ref().and_then(|encryption| find(encryption, "SSEAlgorithm")) {
         if algorithm.text != "AES256" {
@@ -87,21 +106,25 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Resu
             bucket.note(Severity::Note, "kms_default", message);
         }
         let default = branch("ApplyServerSideEncryptionByDefault", vec![leaf("SSEAlgorithm", "AES256")]);
-        bucket.apply(ENCRYPTION, &branch(ENCRYPTION.1, vec![branch("Rule", vec![default])])).await?;
+        bucket.apply(ENCRYPTION, Some(&branch(ENCRYPTION.1, vec![branch("Rule", vec![default])]))).await?;
     }
-    Ok(Prepared { exists: exists || !bucket.dry_run, versioned: status.is_some(), locked: lock.is_some() })
+    Ok(Prepared {
+        exists: exists || !bucket.import.options.dry_run,
+        versioned: status.is_some(),
+        locked: lock.is_some(),
+    })
 }
 
 /// Creates the bucket unless it exists, and returns whether it did exist. Objects must not go to another location than was asked for.
 async fn create(bucket: &Bucket<'_>, location: Option<&str>) -> Result<bool, Error> {
-    let exists = match bucket.target.document(&bucket.path(), &[("location", "")]).await {
+    let exists = match bucket.import.target.document(&bucket.path(), &[("location", "")]).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => false,
         found => found.map(|_| true)?,
     };
-    if !exists && bucket.dry_run {
+    if !exists && bucket.import.options.dry_run {
         return Ok(false);
     }
-    let client = bucket.target.client();
+    let client = bucket.import.target.client();
     if !exists {
         let created = match location {
             Some(location) => retry(|| client.create_bucket_in(bucket.name, location)).await,
@@ -115,230 +138,96 @@ async fn create(bucket: &Bucket<'_>, location: Option<&str>) -> Result<bool, Err
     if let Some(wanted) = location
         && retry(|| client.api().bucket_groups(bucket.name)).await?.location.as_deref() != Some(wanted)
     {
-        return Err(Error::Refused(Refused {
-            status: 409,
-            code: "OtherLocation".to_owned(),
-            message: format!("the bucket exists outside the location {wanted}; delete it, or leave out --location"),
-            request_id: String::new(),
-        }));
+        let message = format!("the bucket exists outside the location {wanted}; delete it, or leave out --location");
+        return Err(conflict("OtherLocation", &message));
     }
     Ok(exists)
 }
 
 /// Carries the other settings over, and reports those that cannot be.
 pub(crate) async fn finish(bucket: &Bucket<'_>) {
-    for setting in COPIED {
-        bucket.check(setting.0, bucket.copy(setting).await);
+    // Clients may have written during the copy.
+    bucket.local_key.lock().take();
+    bucket.check(TAGGING.0, bucket.copy(TAGGING).await);
+    bucket.check(LIFECYCLE.0, carry_lifecycle(bucket).await);
+    bucket.check("notification", notifications::carry(bucket).await);
+    for setting in UNSUPPORTED {
+        bucket.check(setting.0, report_unsupported(bucket, setting).await);
     }
-    bucket.check("lifecycle", carry_lifecycle(bucket).await);
-    bucket.check("notification", carry_notifications(bucket).await);
-    for (query, element, text, alternative) in UNSUPPORTED {
-        let is_used = |root: Element| root.child(element).is_some_and(|found| text.is_empty() || found.text == text);
-        match parse(bucket.source.document(&bucket.path(), &[(query, "")]).await) {
-            Ok(root) => {
-                if root.is_some_and(is_used) {
-                    let message = format!("the setting {query} is not supported; {alternative}");
-                    bucket.note(Severity::Skipped, "setting_unsupported", message);
-                }
-            }
-            Err(error) => bucket.report(query, &error),
+    let Some(is_minio) = bucket.check("policy", bucket.is_minio().await) else { return };
+    if is_minio {
+        bucket.check("quota", minio::quota(bucket).await);
+        bucket.check(CORS.0, minio::cors(bucket).await);
+        bucket.check("leading-slash", minio::leading_slash(bucket).await);
+    } else {
+        for setting in [CORS, WEBSITE] {
+            bucket.check(setting.0, bucket.copy(setting).await);
+        }
+        let Choices { minio_cors, minio_leading_slash, .. } = bucket.import.options.settings;
+        if minio_cors || minio_leading_slash {
+            let message = "--minio-cors and --minio-leading-slash are not applied, because the source is not MinIO";
+            bucket.note(Severity::Skipped, "setting_refused", message);
         }
     }
-    match is_minio(bucket).await {
-        Ok(is_minio) => {
-            if is_minio {
-                bucket.check("quota", carry_quota(bucket).await);
-            }
-            // Last, because the policy may deny the changes above.
-            Box::pin(access::carry(bucket, is_minio)).await;
-        }
-        Err(error) => bucket.report("policy", &error),
-    }
+    // Last, because the policy may deny the changes above.
+    Box::pin(permissions::carry(bucket, is_minio)).await;
 }
 
 async fn carry_lifecycle(bucket: &Bucket<'_>) -> Result<(), Error> {
-    let Some(given) = bucket.of_source(LIFECYCLE).await? else { return Ok(()) };
-    let (mut rules, losses) = lifecycle::translate(given);
+    let (mut rules, losses) = lifecycle::translate(bucket.of_source(LIFECYCLE).await?.unwrap_or_default());
     for loss in losses {
         bucket.note(Severity::Skipped, "setting_changed", loss);
     }
-    let existing = bucket.of_target(LIFECYCLE).await?.map(|existing| meaning(&existing));
-    if rules.children.is_empty() || existing == Some(meaning(&rules)) {
+    if bucket.of_target(LIFECYCLE).await?.as_ref().map(meaning).unwrap_or_default() == meaning(&rules) {
         return Ok(());
     }
     let enabled = document::write(&rules);
     lifecycle::disable(&mut rules);
-    if existing.as_ref().is_some_and(|existing| *existing != meaning(&rules)) {
-        bucket.differs("lifecycle");
-    } else if bucket.switch_over {
-        bucket.put("lifecycle", enabled).await?;
-    } else {
-        bucket.note(
-            Severity::Note,
-            "awaits_switch_over",
-            "the lifecycle rules stay disabled until a run with --switch-over",
-        );
-        if existing.is_none() {
-            bucket.put("lifecycle", document::write(&rules)).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Before the switch-over, receivers would get each event twice: from the source, and from the import of the write.
-async fn carry_notifications(bucket: &Bucket<'_>) -> Result<(), Error> {
-    let Some(rules) = bucket.of_source(NOTIFICATION).await? else { return Ok(()) };
-    let targets = retry(|| bucket.target.client().api().targets()).await?.into_inner().targets;
-    let mut is_complete = true;
-    for rule in &rules.children {
-        let arn =
-            ["Queue", "Topic", "CloudFunction"].into_iter().find_map(|name| rule.value(name)).unwrap_or(&rule.name);
-        let name = arn.rsplit(':').nth(usize::from(arn.starts_with("arn:minio:"))).unwrap_or(arn);
-        if !targets.iter().any(|target| target.name == name) {
-            is_complete = false;
-            let message =
-                format!("the notification rules need a target for {arn}; run `entangle target add {name} URL`");
-            bucket.note(Severity::Skipped, "target_missing", message);
-        }
-    }
-    if is_complete && bucket.switch_over {
-        bucket.apply(NOTIFICATION, &rules).await?;
-    } else if is_complete && bucket.of_target(NOTIFICATION).await?.is_none() {
-        bucket.note(Severity::Note, "awaits_switch_over", "a run with --switch-over sets the notification rules");
-    }
-    Ok(())
-}
-
-/// A MinIO bucket can hold more than its quota, so an early quota could refuse the copy.
-async fn carry_quota(bucket: &Bucket<'_>) -> Result<(), Error> {
-    let body = match bucket.source.document("/minio/admin/v3/get-bucket-quota", &[("bucket", bucket.name)]).await {
-        Err(error) if is_unset(&error) => return Ok(()),
-        body => body?,
-    };
-    let quota: Value = serde_json::from_slice(&body).map_err(|error| Error::Unexpected(error.to_string()))?;
-    let bytes = ["size", "quota"].into_iter().filter_map(|name| quota[name].as_u64()).find(|bytes| *bytes > 0);
-    if bytes.is_none() {
+    let is_stored = bucket.apply(LIFECYCLE, (!rules.children.is_empty()).then_some(&rules)).await?;
+    if !is_stored || document::write(&rules) == enabled {
         return Ok(());
     }
-    let api = bucket.target.client().api();
-    let usage = retry(|| api.usage()).await?.into_inner().buckets;
-    let existing =
-        usage.into_iter().find(|found| found.name == bucket.name).map(|found| found.quota).unwrap_or_default();
-    if existing.bytes == bytes {
-        return Ok(());
-    }
-    if existing != Quota::default() {
-        bucket.differs("quota");
-    } else if !bucket.switch_over {
-        bucket.note(Severity::Note, "awaits_switch_over", "a run with --switch-over sets the quota");
-    } else if !bucket.dry_run {
-        let request = SetQuota { bytes, objects: None };
-        retry(|| api.set_quota(bucket.name, &request)).await?;
+    if !bucket.switch_over {
+        let message = "the lifecycle rules stay disabled until a run with --switch-over";
+        bucket.note(Severity::Note, "awaits_switch_over", message);
+    } else if bucket.may_affect_objects(LIFECYCLE.0).await? {
+        bucket.write(LIFECYCLE.0, Some(enabled)).await?;
     }
     Ok(())
 }
 
-async fn is_minio(bucket: &Bucket<'_>) -> Result<bool, Error> {
-    let headers = retry(|| bucket.source.head(Request::new(Method::HEAD, bucket.path()))).await?;
-    if headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO")) {
-        return Ok(true);
+async fn report_unsupported(
+    bucket: &Bucket<'_>,
+    (query, element, text, alternative): (&str, &str, &str, &str),
+) -> Result<(), Error> {
+    let body = Fact::of_setting(bucket.import.source.document(&bucket.path(), &[(query, "")]).await).known()?;
+    let Some(body) = body.filter(|body| !body.trim_ascii().is_empty()) else { return Ok(()) };
+    if parse(&body)?.child(element).is_some_and(|found| text.is_empty() || found.text == text) {
+        let message = format!("the setting {query} is not supported; {alternative}");
+        bucket.note(Severity::Skipped, "setting_unsupported", message);
     }
-    let listing = parse(bucket.source.document(&bucket.path(), &[("max-keys", "1")]).await)?;
-    Ok(listing.as_ref().and_then(|listing| find(listing, "ID")).is_some_and(|owner| owner.text == MINIO_OWNER))
+    Ok(())
 }
 
-impl Bucket<'_> {
-    fn path(&self) -> String {
-        format!("/{}", self.name)
-    }
-
-    async fn of_source(&self, (query, root): Setting) -> Result<Option<Element>, Error> {
-        // Some stores answer an unknown parameter with a listing.
-        Ok(parse(self.source.document(&self.path(), &[(query, "")]).await)?.filter(|found| found.name == root))
-    }
-
-    async fn of_target(&self, (query, _): Setting) -> Result<Option<Element>, Error> {
-        parse(self.target.document(&self.path(), &[(query, "")]).await)
-    }
-
-    /// Reports a setting that the source's key may not read, so that the objects of a public bucket can still be imported.
-    /// It is an error if the cluster's bucket has versioning or object lock, because the import would then take the versions
-    /// and locks that it cannot see for removed.
-    async fn if_readable(&self, setting: Setting) -> Result<Option<Element>, Error> {
-        match self.of_source(setting).await {
-            Err(error) if matches!(&error, Error::Refused(refused) if refused.code == "AccessDenied") => {
-                self.report(setting.0, &error);
-                let is_needed = setting != ENCRYPTION && self.of_target(setting).await?.is_some();
-                if is_needed { Err(error) } else { Ok(None) }
-            }
-            found => found,
+/// Reports a setting that the source's key may not read, so that the objects of a public bucket can still be imported.
+/// It is an error if the cluster's bucket has versioning or object lock, because the import would then take the versions
+/// and locks that it cannot see for removed.
+async fn if_readable(bucket: &Bucket<'_>, setting: Setting) -> Result<Option<Element>, Error> {
+    match bucket.of_source(setting).await.inspect_err(|error| bucket.report(setting.0, error)) {
+        Err(error) if is_denied(&error) => {
+            let is_needed = setting != ENCRYPTION && bucket.of_target(setting).await?.is_some();
+            if is_needed { Err(error) } else { Ok(None) }
         }
-    }
-
-    async fn copy(&self, setting: Setting) -> Result<(), Error> {
-        match self.of_source(setting).await? {
-            Some(wanted) => self.apply(setting, &wanted).await,
-            None => Ok(()),
-        }
-    }
-
-    async fn apply(&self, setting: Setting, wanted: &Element) -> Result<(), Error> {
-        match self.of_target(setting).await? {
-            None => self.put(setting.0, document::write(wanted)).await?,
-            Some(existing) if meaning(&existing) != meaning(wanted) => self.differs(setting.0),
-            Some(_) => {}
-        }
-        Ok(())
-    }
-
-    async fn put(&self, query: &str, document: String) -> Result<(), Error> {
-        self.send(Request::new(Method::PUT, self.path()).query(query, "").body(document)).await
-    }
-
-    async fn send(&self, request: Request) -> Result<(), Error> {
-        if self.dry_run { Ok(()) } else { self.target.send(request).await.map(drop) }
-    }
-
-    fn check(&self, setting: &str, result: Result<(), Error>) {
-        if let Err(error) = result {
-            self.report(setting, &error);
-        }
-    }
-
-    fn report(&self, setting: &str, error: &Error) {
-        let (severity, code) = if error.is_retryable() {
-            (Severity::Failed, "setting_failed")
-        } else {
-            (Severity::Skipped, "setting_refused")
-        };
-        self.note(severity, code, format!("the setting {setting} is not carried over: {error}"));
-    }
-
-    fn differs(&self, setting: &str) {
-        let message = format!(
-            "the setting {setting} differs from the source's, and is kept; change it, or delete it and run again"
-        );
-        self.note(Severity::Skipped, "setting_differs", message);
-    }
-
-    fn note(&self, severity: Severity, code: &'static str, message: impl Into<String>) {
-        self.findings.add(severity, code, self.name, message);
+        found => found,
     }
 }
 
-/// `None` if the setting is absent or empty.
-fn parse(response: Result<bytes::Bytes, Error>) -> Result<Option<Element>, Error> {
-    match response {
-        Err(error) if is_unset(&error) => Ok(None),
-        Ok(body) if body.trim_ascii().is_empty() => Ok(None),
-        body => {
-            let root = Element::parse(&body?).map_err(|_| Error::Unexpected("the setting is not XML".to_owned()))?;
-            Ok(Some(root).filter(|root| !meaning(root).is_empty()))
-        }
-    }
-}
-
-/// Whether the bucket lacks the setting, or the store lacks the feature.
-fn is_unset(error: &Error) -> bool {
-    matches!(error, Error::Refused(refused) if matches!(refused.status, 404 | 405 | 501) || refused.code == "NotImplemented")
+/// The error for a state of the cluster that rules a step out.
+fn conflict(code: &str, message: &str) -> Error {
+    Error::Refused(Refused {
+        status: 409,
+        code: code.to_owned(),
+        message: message.to_owned(),
+        request_id: String::new(),
+    })
 }

@@ -52,6 +52,15 @@ pub(crate) struct ImportArgs {
     /// Make this the last run: enable the imported lifecycle rules, notifications and quotas
     #[arg(long)]
     pub(crate) switch_over: bool,
+    /// Replace or remove bucket settings, and update imported keys, that differ from the source's
+    #[arg(long)]
+    pub(crate) replace_settings: bool,
+    /// Allow CORS requests from every origin in the imported buckets, as MinIO does
+    #[arg(long)]
+    pub(crate) minio_cors: bool,
+    /// Ignore a leading slash in the keys of the imported buckets, as MinIO does
+    #[arg(long)]
+    pub(crate) minio_leading_slash: bool,
     /// What the final comparison reads: the listings, or also every header and byte
     #[arg(long, value_name = "MODE", default_value = "listing")]
     pub(crate) compare: CompareMode,

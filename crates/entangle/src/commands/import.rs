@@ -81,6 +81,11 @@ fn options(args: &ImportArgs) -> Options {
         dry_run: args.dry_run,
         delete: args.delete,
         switch_over: args.switch_over,
+        settings: import::Choices {
+            replace: args.replace_settings,
+            minio_cors: args.minio_cors,
+            minio_leading_slash: args.minio_leading_slash,
+        },
         comparison: match args.compare {
             CompareMode::Listing => Comparison::Listing,
             CompareMode::Bytes => Comparison::Bytes,

@@ -1,5 +1,6 @@
 //! `entangle import`, with another node as the source. `tests/import` has the tests against other stores.
 
+mod settings;
 mod sources;
 mod stand_in;
 

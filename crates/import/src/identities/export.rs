@@ -12,6 +12,8 @@ use zip::result::ZipError;
 
 /// Bytes of one file of the archive, unpacked.
 const FILE_LEN_MAX: u64 = 64 << 20;
+/// The estimated memory of all parsed files. JSON can take a hundred times its length.
+const PARSED_LEN_MAX: usize = 384 << 20;
 
 /// MinIO's users, groups, service accounts and policies.
 #[derive(Default)]
@@ -80,15 +82,16 @@ impl Export {
     /// Reads an archive. It does not name MinIO's root user, but `source_access_key` is that name if it is no other identity's.
     pub fn parse(zip: &[u8], source_access_key: Option<&str>) -> Result<Self, ExportError> {
         let archive = &mut ZipArchive::new(Cursor::new(zip))?;
+        let budget = &mut { PARSED_LEN_MAX };
         // Every file is required: without that of the groups, for example, their denials would be lost.
         let mut export = Self {
-            policies: read(archive, "policies")?,
-            users: read(archive, "users")?,
-            groups: read(archive, "groups")?,
-            service_accounts: read(archive, "svcaccts")?,
-            user_policies: read(archive, "user_mappings")?,
-            group_policies: read(archive, "group_mappings")?,
-            external_policies: read(archive, "stsuser_mappings")?,
+            policies: read(archive, "policies", budget)?,
+            users: read(archive, "users", budget)?,
+            groups: read(archive, "groups", budget)?,
+            service_accounts: read(archive, "svcaccts", budget)?,
+            user_policies: read(archive, "user_mappings", budget)?,
+            group_policies: read(archive, "group_mappings", budget)?,
+            external_policies: read(archive, "stsuser_mappings", budget)?,
             root: None,
         };
         let is_root = |key: &&str| !export.users.contains_key(*key) && !export.service_accounts.contains_key(*key);
@@ -97,7 +100,11 @@ impl Export {
     }
 }
 
-fn read<T: DeserializeOwned + Default>(archive: &mut ZipArchive<Cursor<&[u8]>>, stem: &str) -> Result<T, ExportError> {
+fn read<T: DeserializeOwned + Default>(
+    archive: &mut ZipArchive<Cursor<&[u8]>>,
+    stem: &str,
+    budget: &mut usize,
+) -> Result<T, ExportError> {
     let name = format!("iam-assets/{stem}.json");
     let wrong = |problem: String| ExportError::File { name: name.clone(), problem };
     let mut bytes = Vec::new();
@@ -106,8 +113,23 @@ fn read<T: DeserializeOwned + Default>(archive: &mut ZipArchive<Cursor<&[u8]>>, 
     if bytes.len() as u64 > FILE_LEN_MAX {
         return Err(wrong(format!("is larger than {} MiB", FILE_LEN_MAX >> 20)));
     }
-    let parsed: Result<Option<T>, _> = serde_json::from_slice(&bytes);
+    *budget = budget.checked_sub(parsed_len(&bytes)).ok_or_else(|| {
+        wrong(format!("has too many entries: the export would take more than {} MiB of memory", PARSED_LEN_MAX >> 20))
+    })?;
+    let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    let parsed: Result<Option<T>, _> = serde_json::from_slice(json);
     parsed
         .map(Option::unwrap_or_default)
         .map_err(|error| wrong(format!("has unexpected content at line {}, column {}", error.line(), error.column())))
+}
+
+/// An upper estimate. Each map and list allocates space for several entries at once.
+fn parsed_len(json: &[u8]) -> usize {
+    let cost = |byte: &u8| match byte {
+        b'{' => 704,
+        b'[' => 160,
+        b',' | b':' => 96,
+        _ => 1,
+    };
+    json.iter().map(cost).fold(0, usize::saturating_add)
 }

@@ -7,12 +7,18 @@ use api::identity::{NewKey, NewRights};
 use types::limits::TEXT_LEN_MAX;
 
 use super::export::{Attached, Export, ServiceAccount};
-use crate::minio_policy::{Translation, Untranslatable};
+use crate::minio_policy::{Translation, Untranslatable, excluded_buckets};
+use crate::{Findings, Severity};
+
+/// The descriptions of imported keys begin with these.
+const USER: &str = "MinIO user";
+const SERVICE_ACCOUNT: &str = "MinIO service account of ";
 
 /// An access key to add.
 pub(super) struct Planned {
     pub(super) id: String,
-    secret: Secret,
+    pub(super) secret: Secret,
+    rights: Result<Translation, NoRights>,
     description: String,
     pub(super) disabled: bool,
     pub(super) expires_ms: Option<u64>,
@@ -39,7 +45,7 @@ enum NoRights {
 pub(super) fn plan(export: &Export) -> impl Iterator<Item = Planned> {
     let users = export.users.iter().map(|(name, user)| {
         let rights = rights_of_user(export, name);
-        Planned::new(name, &user.secret_key, "MinIO user".to_owned(), user.status != "enabled", rights)
+        Planned::new(name, &user.secret_key, USER.to_owned(), user.status != "enabled", rights)
     });
     let accounts = export.service_accounts.iter().map(|(name, account)| {
         let parent = export.users.get(&account.parent);
@@ -47,13 +53,18 @@ pub(super) fn plan(export: &Export) -> impl Iterator<Item = Planned> {
             || parent.is_some_and(|parent| parent.status != "enabled");
         let label = account.name.as_deref().filter(|label| !label.is_empty());
         let label = label.map_or_else(String::new, |label| format!(": {label}"));
-        let description = format!("MinIO service account of {}{label}", account.parent);
+        let description = format!("{SERVICE_ACCOUNT}{}{label}", account.parent);
         let expiry = expiry_ms(account);
         let expires_ms = expiry.as_ref().ok().copied().flatten();
         let rights = expiry.and_then(|_| rights_of_account(export, account));
         Planned { expires_ms, ..Planned::new(name, &account.secret_key, description, disabled, rights) }
     });
     users.chain(accounts)
+}
+
+/// Whether a key with this description came from an import.
+pub(super) fn is_imported(description: &str) -> bool {
+    description == USER || description.starts_with(SERVICE_ACCOUNT)
 }
 
 impl Planned {
@@ -66,32 +77,47 @@ impl Planned {
     ) -> Self {
         description.truncate(description.floor_char_boundary(TEXT_LEN_MAX));
         let (id, secret) = (id.to_owned(), secret.clone());
-        let mut key = Self { id, secret, description, disabled, expires_ms: None, policy: None, losses: Vec::new() };
-        let rendered = rights.and_then(|rights| {
-            let policy = rights.identity_policy().map_err(untranslatable("its policies"))?;
-            Ok((rights, policy))
+        Self { id, secret, rights, description, disabled, expires_ms: None, policy: None, losses: Vec::new() }
+    }
+
+    /// Sets the policy and the losses. The key gets no rights to the `excluded` buckets.
+    pub(super) fn write_policy(&mut self, excluded: &[String]) {
+        (self.policy, self.losses) = (None, Vec::new());
+        let written = self.rights.as_ref().map_err(NoRights::to_string).and_then(|rights| {
+            // MinIO gives no sessions to service accounts.
+            let policy = rights.identity_policy(excluded, self.description == USER);
+            Ok((rights, policy.map_err(|reason| untranslatable("its policies")(reason).to_string())?))
         });
-        match rendered {
+        match written {
             Ok((rights, policy)) => {
-                key.policy = policy;
+                self.policy = policy;
                 if rights.administers {
                     let message = "its rights to MinIO's admin API are not carried over; `entangle keys update` can make it an administrator or a monitor";
-                    key.losses.push(("admin_rights", message.to_owned()));
+                    self.losses.push(("admin_rights", message.to_owned()));
                 }
                 if rights.is_narrowed {
                     let message = "it may have fewer rights, because its policy and its parent's overlap in a way that one policy cannot express";
-                    key.losses.push(("fewer_rights", message.to_owned()));
+                    self.losses.push(("fewer_rights", message.to_owned()));
                 }
             }
-            Err(reason) => key.withdraw_rights(&reason),
+            Err(reason) => {
+                let message = format!("it gets no rights, because {reason}; set them with `entangle keys update`");
+                self.losses.push(("no_rights", message));
+            }
         }
-        key
     }
 
-    pub(super) fn withdraw_rights(&mut self, reason: &dyn std::fmt::Display) {
-        self.policy = None;
-        self.losses =
-            vec![("no_rights", format!("it gets no rights, because {reason}; set them with `entangle keys update`"))];
+    /// Reports how its rights differ from those in MinIO.
+    pub(super) fn report(&self, findings: &Findings) {
+        let subject = format!("user {}", self.id);
+        for (code, message) in &self.losses {
+            findings.add(Severity::Skipped, code, &subject, message);
+        }
+        let excluded = self.policy.as_deref().map(excluded_buckets).unwrap_or_default();
+        if !excluded.is_empty() {
+            let message = format!("its policy excludes buckets that the source does not have: {}", excluded.join(", "));
+            findings.add(Severity::Note, "buckets_excluded", subject, message);
+        }
     }
 
     /// Whether Entangle accepts the ID and the secret. A dry run cannot ask it.
@@ -100,11 +126,6 @@ impl Planned {
             && self.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
             && (8..=128).contains(&self.secret.0.len())
             && self.secret.0.bytes().all(|byte| byte.is_ascii_graphic())
-    }
-
-    /// Whether a key with this description came from an import.
-    pub(super) fn is_described_as(&self, description: &str) -> bool {
-        self.description == description
     }
 
     pub(super) fn request(&self) -> NewKey {

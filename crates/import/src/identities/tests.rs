@@ -53,7 +53,9 @@ fn parse(files: &Value, source_key: Option<&str>) -> Result<Export, ExportError>
 
 fn key(id: &str, source_key: Option<&str>) -> Planned {
     let export = parse(&files(), source_key).unwrap();
-    keys::plan(&export).find(|key| key.id == id).unwrap()
+    let mut key = keys::plan(&export).find(|key| key.id == id).unwrap();
+    key.write_policy(&[]);
+    key
 }
 
 #[test]
@@ -95,4 +97,11 @@ fn an_incomplete_export_is_refused_without_showing_secrets() {
     malformed["users"]["off"] = json!("do-not-show");
     let message = parse(&malformed, None).err().unwrap().to_string();
     assert!(message.contains("users.json") && !message.contains("do-not-show"), "{message}");
+}
+
+#[test]
+fn an_export_that_would_fill_the_memory_is_refused() {
+    let mut wide = files();
+    wide["policies"]["wide"] = json!(vec![json!({}); 500_000]);
+    assert!(parse(&wide, None).err().unwrap().to_string().contains("too many entries"));
 }

@@ -10,9 +10,15 @@ pub(super) type Actions = BTreeSet<&'static str>;
 /// What an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
+    /// The list of buckets.
+    Account,
     Bucket,
     Object,
+    /// An object, but MinIO checks an action on its bucket.
+    ObjectAcl,
 }
+
+pub(super) const LEVELS: [Level; 4] = [Level::Account, Level::Bucket, Level::Object, Level::ObjectAcl];
 
 /// The actions on a bucket that Entangle can allow to anonymous clients.
 pub(super) const OPEN_ON_BUCKET: [&str; 5] =
@@ -47,12 +53,10 @@ const ON_BUCKET: &[Row] = &[
     ("GetEncryptionConfiguration", &[]),
     ("GetLifecycleConfiguration", &[]),
     ("GetReplicationConfiguration", &[]),
-    ("ListAllMyBuckets", &[]),
     ("ListBucket", &["ListBucketVersions"]),
     ("ListBucketMultipartUploads", &[]),
     ("ListBucketVersions", &[]),
     ("ListenBucketNotification", &[]),
-    ("PutBucketCors", &[]),
     ("PutBucketNotification", &[]),
     ("PutBucketObjectLockConfiguration", &[]),
     // In MinIO only a policy can publish a bucket. Entangle has more ways.
@@ -66,7 +70,7 @@ const ON_BUCKET: &[Row] = &[
             "PutBucketWebsite",
         ],
     ),
-    ("PutBucketTagging", &[]),
+    ("PutBucketTagging", &["TagResource"]),
     ("PutBucketVersioning", &[]),
     ("PutEncryptionConfiguration", &[]),
     ("PutLifecycleConfiguration", &[]),
@@ -78,34 +82,55 @@ const ON_OBJECT: &[Row] = &[
     ("BypassGovernanceRetention", &[]),
     ("DeleteObject", &["DeleteObjectVersion"]),
     ("DeleteObjectTagging", &["DeleteObjectVersionTagging"]),
-    ("GetObject", &["GetObjectAcl", "GetObjectVersion", "GetObjectVersionAcl"]),
+    ("GetObject", &["GetObjectVersion"]),
+    ("GetObjectAttributes", &[]),
     ("GetObjectLegalHold", &[]),
     ("GetObjectRetention", &[]),
     ("GetObjectTagging", &["GetObjectVersionTagging"]),
     ("ListMultipartUploadParts", &[]),
-    // Many clients send `x-amz-acl: private` with every upload. A denial in each translated policy excludes public ACLs.
-    ("PutObject", &["PutObjectAcl", "PutObjectVersionAcl"]),
+    ("PutObject", &[]),
     ("PutObjectLegalHold", &[]),
     ("PutObjectRetention", &[]),
     ("PutObjectTagging", &["PutObjectVersionTagging"]),
 ];
 
-/// MinIO obeys a denial of these actions, but an allowance alone grants nothing.
-const DENIABLE_ON_OBJECT: &[Row] =
-    &[("DeleteObjectVersion", &[]), ("GetObjectAttributes", &[]), ("GetObjectVersionAttributes", &[])];
+/// Other actions of Entangle, each with all the actions that MinIO checks for its operations.
+const CHECKED_AS: &[(Level, &str, &[&str])] = &[
+    (Level::Account, "ListAllMyBuckets", &["ListAllMyBuckets"]),
+    (Level::Bucket, "PutBucketCors", &["PutBucketCors", "DeleteBucketCors"]),
+    (Level::Object, "GetObjectVersionAttributes", &["GetObjectVersionAttributes", "GetObjectVersion"]),
+    (Level::ObjectAcl, "GetObjectAcl", &["GetBucketPolicy"]),
+    (Level::ObjectAcl, "GetObjectVersionAcl", &["GetBucketPolicy"]),
+    (Level::ObjectAcl, "PutObjectAcl", &["PutBucketPolicy"]),
+    (Level::ObjectAcl, "PutObjectVersionAcl", &["PutBucketPolicy"]),
+];
+
+/// Entangle checks these for the headers of an upload too, and MinIO does not.
+pub(super) const PART_OF_UPLOAD: [&str; 2] = ["PutObjectAcl", "PutObjectTagging"];
 
 /// The actions that a statement with these patterns in `Action`, or in `NotAction`, is about.
 pub(super) fn select(level: Level, patterns: &[String], inverted: bool, is_denial: bool) -> Actions {
-    let (rows, deniable) = match level {
-        Level::Bucket => (ON_BUCKET, &[][..]),
-        Level::Object => (ON_OBJECT, if is_denial { DENIABLE_ON_OBJECT } else { &[][..] }),
+    let names = |name: &str| {
+        // In MinIO, `s3:GetObjectVersion` without a wildcard stands for `s3:GetObject` too, also in a denial.
+        let matches = |pattern: &String| {
+            covers(pattern, &format!("s3:{name}")) || (name == "GetObject" && pattern == "s3:GetObjectVersion")
+        };
+        patterns.iter().any(matches) != inverted
     };
-    let is_listed = |name: &str| patterns.iter().any(|pattern| covers(pattern, &format!("s3:{name}")));
-    let selected = rows.iter().chain(deniable).filter(|(name, _)| is_listed(name) != inverted);
-    selected.flat_map(|(name, others)| std::iter::once(name).chain(*others)).copied().collect()
-}
-
-/// Whether a set has every action of its level.
-pub(super) fn is_complete(level: Level, actions: &Actions) -> bool {
-    select(level, &[], true, false).is_subset(actions)
+    let rows = match level {
+        Level::Bucket => ON_BUCKET,
+        Level::Object => ON_OBJECT,
+        Level::Account | Level::ObjectAcl => &[],
+    };
+    let rows = rows.iter().filter(|(name, _)| names(name));
+    let mut selected: Actions = rows.flat_map(|(name, others)| std::iter::once(name).chain(*others)).copied().collect();
+    for &(_, action, checked) in CHECKED_AS.iter().filter(|row| row.0 == level) {
+        let count = checked.iter().filter(|name| names(name)).count();
+        selected.extend((count == checked.len() || (is_denial && count > 0)).then_some(action));
+    }
+    // MinIO obeys a denial of this action, but an allowance alone grants nothing.
+    if level == Level::Object && is_denial && names("DeleteObjectVersion") {
+        selected.insert("DeleteObjectVersion");
+    }
+    selected
 }

@@ -1,7 +1,8 @@
-//! Resource patterns, without their ARN prefix. MinIO matches a bucket as `bucket/`, and Entangle as `bucket`.
+//! Resource patterns, without their ARN prefix. In the policy of a user, MinIO matches a bucket as `bucket/`.
 
 use std::collections::BTreeSet;
 
+use super::Subject;
 use super::actions::Level;
 
 /// The resources of a rule, as Entangle matches them.
@@ -14,20 +15,37 @@ pub(super) struct Resources {
 
 impl Resources {
     /// The buckets, or the objects, that MinIO matches with `patterns`. `None` if there are none.
-    pub(super) fn translate(level: Level, patterns: &[String], inverted: bool, is_denial: bool) -> Option<Self> {
+    pub(super) fn translate(
+        level: Level,
+        subject: Subject<'_>,
+        patterns: &[String],
+        inverted: bool,
+        is_denial: bool,
+    ) -> Option<Self> {
+        let may_widen = is_denial != inverted;
         let mut translated = BTreeSet::new();
         for pattern in patterns {
-            let is_literal = !pattern.contains(['*', '?']);
-            if level == Level::Bucket {
-                let own = (is_literal || pattern.ends_with('*')).then_some(pattern.as_str());
-                let without_slash = pattern.trim_end_matches('*').strip_suffix(['/', '?']);
-                let found = own.into_iter().chain(without_slash);
-                translated.extend(found.filter(|name| !name.is_empty() && !name.contains('/')).map(str::to_owned));
-            } else if !is_literal || pattern.contains('/') {
-                translated.insert(pattern.clone());
-                // MinIO takes the key `name/` for `name`.
-                if is_literal && is_denial != inverted && !pattern.ends_with('/') {
-                    translated.insert(format!("{pattern}/"));
+            match (level, subject) {
+                (Level::Account, _) => translated.extend(covers(pattern, "/").then(|| "*".to_owned())),
+                // A bucket policy is about one bucket, so `*` stands for that bucket.
+                (Level::Bucket | Level::ObjectAcl, Subject::Anonymous { bucket }) => {
+                    translated.extend(covers(pattern, bucket).then(|| "*".to_owned()));
+                }
+                (Level::Bucket, _) => translated.extend(buckets(pattern).map(str::to_owned)),
+                // `*x*/*` also matches keys with an `x` in any bucket, which must not add rights.
+                (Level::ObjectAcl, _) => {
+                    for name in buckets(pattern).filter(|name| may_widen || is_literal(name.trim_end_matches('*'))) {
+                        translated.insert(if name == "*" { name.to_owned() } else { format!("{name}/*") });
+                    }
+                }
+                (Level::Object, Subject::Anonymous { bucket }) if !reaches_into(pattern, bucket) => {}
+                (Level::Object, _) if is_literal(pattern) && !pattern.trim_end_matches('/').contains('/') => {}
+                (Level::Object, _) => {
+                    translated.insert(pattern.clone());
+                    // MinIO takes the key `name/` for `name`.
+                    if is_literal(pattern) && !pattern.ends_with('/') {
+                        translated.insert(format!("{pattern}/"));
+                    }
                 }
             }
         }
@@ -67,13 +85,9 @@ impl Resources {
         (!patterns.is_empty()).then_some(Self { patterns, inverted: false })
     }
 
-    /// One list for the actions on buckets, which `self` is for, and those on objects. `None` if it would match more than the two.
-    pub(super) fn join(&self, objects: &Self) -> Option<Self> {
-        let is_only_bucket = |pattern: &String| !pattern.contains(['*', '?']) || objects.patterns.contains(pattern);
-        let is_only_object = |pattern: &String| pattern.contains('/') || self.patterns.contains(pattern);
-        let is_exact = self.patterns.iter().all(is_only_bucket) && objects.patterns.iter().all(is_only_object);
-        (is_exact && !self.inverted && !objects.inverted)
-            .then(|| Self { patterns: &self.patterns | &objects.patterns, inverted: false })
+    /// Whether they may include a bucket or objects in it.
+    pub(super) fn touch(&self, bucket: &str) -> bool {
+        self.inverted || self.patterns.iter().any(|pattern| covers(pattern, bucket) || reaches_into(pattern, bucket))
     }
 }
 
@@ -106,4 +120,23 @@ fn may_overlap(left: &str, right: &str) -> bool {
         (Some((left, _)), Some((right, _))) => left.starts_with(right) || right.starts_with(left),
         _ => false,
     }
+}
+
+fn is_literal(pattern: &str) -> bool {
+    !pattern.contains(['*', '?'])
+}
+
+/// The patterns of the buckets that MinIO matches with a pattern in the policy of a user.
+fn buckets(pattern: &str) -> impl Iterator<Item = &str> {
+    let own = (is_literal(pattern) || pattern.ends_with('*')).then_some(pattern);
+    let without_slash = pattern.trim_end_matches('*').strip_suffix(['/', '?']);
+    own.into_iter().chain(without_slash).filter(|name| !name.is_empty() && !name.contains('/'))
+}
+
+/// Whether a pattern matches some object of a bucket.
+fn reaches_into(pattern: &str, bucket: &str) -> bool {
+    let start = format!("{bucket}/");
+    let fixed = pattern.split('*').next().unwrap_or_default();
+    fixed.bytes().zip(start.bytes()).all(|(wanted, byte)| wanted == byte || wanted == b'?')
+        && (pattern.contains('*') || pattern.len() > start.len())
 }

@@ -5,34 +5,10 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::actions::{self, Level};
+use super::actions::{self, Actions, LEVELS};
+use super::conditions::{self, Condition, Tags};
 use super::resources::{Resources, covers};
-use super::{ARN, Conditions, Rule, Untranslatable};
-
-/// The condition keys that mean the same in both stores, in lower case. Tags have their key after a slash.
-const CONDITION_KEYS: [&str; 21] = [
-    "aws:currenttime",
-    "aws:epochtime",
-    "aws:referer",
-    "aws:securetransport",
-    "aws:sourceip",
-    "aws:useragent",
-    "s3:authtype",
-    "s3:delimiter",
-    "s3:existingobjecttag",
-    "s3:max-keys",
-    "s3:prefix",
-    "s3:requestobjecttag",
-    "s3:requestobjecttagkeys",
-    "s3:signatureversion",
-    "s3:x-amz-content-sha256",
-    "s3:x-amz-copy-source",
-    "s3:x-amz-metadata-directive",
-    "s3:x-amz-server-side-encryption",
-    "s3:x-amz-server-side-encryption-aws-kms-key-id",
-    "s3:x-amz-server-side-encryption-customer-algorithm",
-    "s3:x-amz-storage-class",
-];
+use super::{ARN, Rule, Subject, Untranslatable};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
@@ -55,23 +31,23 @@ enum Effect {
 }
 
 impl Statement {
-    /// Its rules. `user` is the value of `aws:username`, which for a service account is the name of its parent.
-    pub(super) fn rules(&self, user: Option<&str>) -> Result<Vec<Rule>, Untranslatable> {
+    /// Its rules.
+    pub(super) fn rules(&self, subject: Subject<'_>) -> Result<Vec<Rule>, Untranslatable> {
+        let user = if let Subject::User(name) = subject { name } else { "" };
         let is_denial = self.effect == Effect::Deny;
         let (names, is_not_action) = either(self.action.as_ref(), self.not_action.as_ref())?;
         if names.is_empty() {
             return Err(Untranslatable::new("a statement has no action"));
         }
-        let selected = [Level::Bucket, Level::Object]
-            .map(|level| (level, actions::select(level, &names, is_not_action, is_denial)));
+        let selected = LEVELS.map(|level| (level, actions::select(level, &names, is_not_action, is_denial)));
         if selected.iter().all(|(_, actions)| actions.is_empty()) {
             return Ok(Vec::new());
         }
-        let Some(conditions) = self.conditions(user)? else { return Ok(Vec::new()) };
+        let given = self.conditions(user)?;
         let (arns, is_not_resource) = either(self.resource.as_ref(), self.not_resource.as_ref())?;
         let pattern = |arn: &String| match arn.strip_prefix(ARN) {
             Some(pattern) => substitute(pattern, user),
-            None if arn == "*" => Ok(arn.clone()),
+            None if matches!(arn.as_str(), "*" | "**") => Ok("*".to_owned()),
             None => Err(Untranslatable::new(format!("the resource {arn} is not a bucket or an object"))),
         };
         let mut patterns = arns.iter().map(pattern).collect::<Result<Vec<_>, _>>()?;
@@ -81,16 +57,29 @@ impl Statement {
         if is_global {
             patterns = vec!["*".to_owned()];
         }
-        let rule = |(level, actions)| {
-            let resources = Resources::translate(level, &patterns, is_not_resource && !is_global, is_denial)?;
-            Some(Rule { is_denial, level, actions, resources, conditions: conditions.clone() })
-        };
-        Ok(selected.into_iter().filter(|(_, actions)| !actions.is_empty()).filter_map(rule).collect())
+        let (inverted, mut rules) = (is_not_resource && !is_global, Vec::<Rule>::new());
+        for (level, actions) in selected {
+            let Some(resources) = Resources::translate(level, subject, &patterns, inverted, is_denial) else {
+                continue;
+            };
+            for tags in [Tags::OfObject, Tags::OfRequest, Tags::None] {
+                let actions: Actions = actions.iter().copied().filter(|action| Tags::of(action) == tags).collect();
+                if actions.is_empty() {
+                    continue;
+                }
+                let Some(conditions) = conditions::translate(&given, user, tags)? else { continue };
+                match rules.last_mut().filter(|last| last.level == level && last.conditions == conditions) {
+                    Some(last) => last.actions.extend(actions),
+                    None => rules.push(Rule { is_denial, level, actions, resources: resources.clone(), conditions }),
+                }
+            }
+        }
+        Ok(rules)
     }
 
     /// Whether it allows the use of MinIO's admin API or of its KMS.
     pub(super) fn administers(&self) -> bool {
-        let is_admin = |name: &String| name.starts_with("admin:") || name.starts_with("kms:");
+        let is_admin = |name: &String| name == "*" || name.starts_with("admin:") || name.starts_with("kms:");
         self.effect == Effect::Allow && texts(self.action.as_ref()).is_ok_and(|names| names.iter().any(is_admin))
     }
 
@@ -100,35 +89,16 @@ impl Statement {
         texts(listed).is_ok_and(|names| names.iter().any(|name| covers(name, "")))
     }
 
-    /// `None` if a condition on the user's name does not hold.
-    fn conditions(&self, user: Option<&str>) -> Result<Option<Conditions>, Untranslatable> {
-        let (mut conditions, mut holds) = (Conditions::new(), true);
+    fn conditions(&self, user: &str) -> Result<Vec<Condition<'_>>, Untranslatable> {
+        let mut conditions = Vec::new();
         for (operator, keys) in self.condition.iter().flatten() {
             for (key, values) in keys {
-                let unsupported = || Untranslatable::new(format!("the condition {operator} {key} is not supported"));
-                let values = texts(Some(values))?;
-                let values = values.iter().map(|value| substitute(value, user)).collect::<Result<Vec<_>, _>>()?;
-                let name = key.split('/').next().unwrap_or_default().to_ascii_lowercase();
-                let is_negated = operator.contains("Not");
-                if let ("aws:username" | "aws:userid", Some(user)) = (name.as_str(), user) {
-                    let is_listed = match operator.as_str() {
-                        "StringEquals" | "StringNotEquals" => values.iter().any(|value| value == user),
-                        "StringLike" | "StringNotLike" => values.iter().any(|value| covers(value, user)),
-                        _ => return Err(unsupported()),
-                    };
-                    holds &= is_listed != is_negated;
-                // MinIO negates the result of `ForAllValues:` and `ForAnyValue:`, and AWS negates the test of each value.
-                } else if !CONDITION_KEYS.contains(&name.as_str())
-                    || operator.starts_with("Binary")
-                    || (is_negated && operator.contains(':'))
-                {
-                    return Err(unsupported());
-                } else {
-                    conditions.insert((operator.clone(), key.clone()), values.into_iter().collect());
-                }
+                let values =
+                    texts(Some(values))?.iter().map(|value| substitute(value, user)).collect::<Result<_, _>>()?;
+                conditions.push(Condition { operator, key, values });
             }
         }
-        Ok(holds.then_some(conditions))
+        Ok(conditions)
     }
 }
 
@@ -154,8 +124,8 @@ fn texts(value: Option<&Value>) -> Result<Vec<String>, Untranslatable> {
     }
 }
 
-fn substitute(text: &str, user: Option<&str>) -> Result<String, Untranslatable> {
-    let text = match user.filter(|user| !user.contains(['*', '?', '$'])) {
+fn substitute(text: &str, user: &str) -> Result<String, Untranslatable> {
+    let text = match Some(user).filter(|user| !user.is_empty() && !user.contains(['*', '?', '$'])) {
         Some(user) => text.replace("${aws:username}", user).replace("${aws:userid}", user),
         None => text.to_owned(),
     };

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use access::{Action, CallerFacts, ConditionValues, Effect, Observed, PolicyQuery};
+
 use super::*;
 
 fn policy(statements: &[(&str, &str, &str)]) -> Value {
@@ -33,7 +35,6 @@ fn a_denial_covers_what_it_covered_in_minio() {
 #[test]
 fn an_allowance_without_effect_in_minio_has_none() {
     for (action, resource) in [
-        ("s3:GetObjectVersion", "*"),
         ("s3:DeleteObjectVersion", "*"),
         ("s3:PutObjectAcl", "*"),
         ("s3:getobject", "*"),
@@ -42,17 +43,56 @@ fn an_allowance_without_effect_in_minio_has_none() {
         ("admin:*", "*"),
     ] {
         let translation = translate(&policy(&[("Allow", action, resource)])).unwrap();
-        assert_eq!(translation.identity_policy(), Ok(None), "{action} on {resource}");
+        assert_eq!(translation.identity_policy(&[], true), Ok(None), "{action} on {resource}");
+    }
+}
+
+/// Whether the key of a user with this policy may use `b/k`, in a request without headers.
+fn allows(policy: &Value, action: Action, observed: Observed<'_>) -> bool {
+    let Some(text) = translate(policy).unwrap().identity_policy(&[], true).unwrap() else { return false };
+    let (caller, condition_values) = (CallerFacts::default(), &ConditionValues::default());
+    let query =
+        PolicyQuery { key: Some("ada"), caller, action, bucket: "b", object: Some("k"), condition_values, observed };
+    Policy::read_identity(&text).unwrap().evaluate(&query) == Some(Effect::Allow)
+}
+
+#[test]
+fn reading_includes_versions_but_neither_history_nor_acls() {
+    let (live, reader) = (Observed::default(), policy(&[("Allow", "s3:GetObject", "b/*")]));
+    assert!(allows(&reader, Action::GetObjectVersion, live));
+    assert!(!allows(&reader, Action::GetObjectVersion, Observed { reads_history: true, ..live }));
+    assert!(!allows(&reader, Action::GetObjectAcl, live));
+    let denied = policy(&[("Allow", "s3:*", "*"), ("Deny", "s3:GetObjectVersion", "b/*")]);
+    assert!(!allows(&denied, Action::GetObjectVersion, live) && !allows(&denied, Action::GetObject, live));
+}
+
+#[test]
+fn conditions_see_what_they_saw_in_minio() {
+    let tags = [("class".to_owned(), "open".to_owned())];
+    for (operator, key, value, action, holds) in [
+        ("StringLike", "aws:Referer", "*", Action::GetObject, true),
+        ("StringNotEquals", "aws:Referer", "", Action::GetObject, false),
+        ("Null", "aws:UserAgent", "true", Action::GetObject, false),
+        ("NumericNotEquals", "s3:max-keys", "5", Action::GetObject, false),
+        ("StringEquals", "s3:RequestObjectTag/class", "open", Action::GetObject, true),
+        ("StringEquals", "s3:ExistingObjectTag/class", "open", Action::PutObject, false),
+        ("StringEquals", "s3:ExistingObjectTag/class", "open", Action::DeleteObject, false),
+    ] {
+        let mut policy = policy(&[("Allow", "s3:*", "*")]);
+        policy["Statement"][0]["Condition"][operator][key] = json!([value]);
+        let observed = Observed { object_tags: &tags, ..Observed::default() };
+        assert_eq!(allows(&policy, action, observed), holds, "{operator} {key} {action}");
     }
 }
 
 #[test]
-fn full_access_stays_short_and_cannot_publish_objects() {
-    let text = translate(&policy(&[("Allow", "s3:*", "b/*")])).unwrap().identity_policy().unwrap().unwrap();
-    let statements = &serde_json::from_str::<Value>(&text).unwrap()["Statement"];
-    let resources = ["arn:aws:s3:::b", "arn:aws:s3:::b/*"];
-    assert_eq!(statements[0], json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": resources }));
-    assert_eq!(statements[1]["Sid"], "NoPublicAcls");
+fn a_translation_is_short_and_shows_its_exclusions_and_edits() {
+    let names: Vec<_> = (0..100).map(|number| format!("bucket-{number}/*")).collect();
+    let statements: Vec<_> = names.iter().map(|name| ("Allow", "s3:*", name.as_str())).collect();
+    let excluded = ["bucket-7", "other"].map(str::to_owned);
+    let text = translate(&policy(&statements)).unwrap().identity_policy(&excluded, true).unwrap().unwrap();
+    assert_eq!(excluded_buckets(&text), ["bucket-7"]);
+    assert!(is_translation(&text) && !is_translation(&text.replace("bucket-9", "edited")));
 }
 
 #[test]
@@ -63,7 +103,7 @@ fn what_entangle_cannot_evaluate_is_an_error() {
         ("StringLike", "s3:prefix", true),
         ("StringEquals", "aws:groups", false),
         ("StringEquals", "s3:versionid", false),
-        ("ForAllValues:StringNotEquals", "s3:RequestObjectTagKeys", false),
+        ("DateLessThan", "aws:EpochTime", false),
     ] {
         let mut policy = policy(&[("Deny", "s3:*", "*")]);
         policy["Statement"][0]["Condition"][operator][key] = json!(["x"]);
@@ -97,7 +137,15 @@ fn a_bucket_policy_binds_only_anonymous_clients() {
         ("Allow", "s3:DeleteObject", "b/*"),
     ]);
     policy["Statement"][2]["Principal"] = json!({ "AWS": ["ada"] });
-    let text = Translation::bucket_policy(&policy, "b").unwrap().0.unwrap();
+    let text = Translation::of_bucket(&policy, "b").unwrap().bucket_policy("b").unwrap().unwrap();
     assert!(!text.contains("DeleteObject"), "{text}");
     assert_eq!(text.matches(r#""aws:PrincipalType":"Anonymous""#).count(), 2, "{text}");
+}
+
+#[test]
+fn in_a_bucket_policy_the_objects_do_not_stand_for_the_bucket() {
+    for (resource, lists) in [("b/*", false), ("b", true), ("b*", true)] {
+        let translation = Translation::of_bucket(&policy(&[("Allow", "s3:*", resource)]), "b").unwrap();
+        assert_eq!(translation.allows("ListBucket"), lists, "{resource}");
+    }
 }

@@ -1,5 +1,6 @@
 //! Builds, writes and compares the XML documents of bucket settings.
 
+use percent_encoding::percent_decode_str;
 use quick_xml::escape::escape;
 
 use crate::xml::Element;
@@ -15,6 +16,10 @@ pub(super) fn branch(name: &str, children: Vec<Element>) -> Element {
 /// The first element of this name at any depth.
 pub(super) fn find<'a>(element: &'a Element, name: &str) -> Option<&'a Element> {
     element.child(name).or_else(|| element.children.iter().find_map(|child| find(child, name)))
+}
+
+pub(super) fn url_decoded(text: &str) -> String {
+    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
 pub(super) fn write(element: &Element) -> String {
@@ -34,7 +39,11 @@ fn leaves(element: &Element) -> Vec<String> {
     let Element { name, text, children } = element;
     let mut found: Vec<String> = match name.as_str() {
         "ID" | "Id" => Vec::new(),
-        _ if children.is_empty() && (text.is_empty() || text == "false") => Vec::new(),
+        _ if children.is_empty()
+            && (text.is_empty() || (text == "false" && !["Key", "Prefix", "Value"].contains(&name.as_str()))) =>
+        {
+            Vec::new()
+        }
         "Date" => vec![format!("Date={}", text.split('T').next().unwrap_or_default())],
         "Name" => vec![format!("Name={}", text.to_ascii_lowercase())],
         _ if children.is_empty() => vec![format!("{name}={text}")],

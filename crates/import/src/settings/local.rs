@@ -1,0 +1,59 @@
+//! Finds objects in the cluster's bucket that are not copies from this source.
+
+use api::import::{KeyState, LOOKUP_KEYS_MAX, Lookup, Page};
+use client::{Error, Request};
+use http::Method;
+
+use super::bucket::{Bucket, parse};
+use super::document::url_decoded;
+use crate::provenance;
+
+/// The first key with such a version. Reads the whole listing if there is none.
+pub(super) async fn find(bucket: &Bucket<'_>) -> Result<Option<String>, Error> {
+    let (import, name) = (bucket.import, bucket.name);
+    let invalid = |error: serde_json::Error| Error::Unexpected(error.to_string());
+    let (mut after, page_len) = (String::new(), LOOKUP_KEYS_MAX.to_string());
+    loop {
+        let query = [("versions", ""), ("encoding-type", "url"), ("max-keys", &page_len), ("key-marker", &after)];
+        let listing = match import.target.document(&bucket.path(), &query).await {
+            Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => return Ok(None),
+            body => parse(&body?)?,
+        };
+        let mut keys: Vec<String> =
+            listing.children.iter().filter_map(|entry| entry.value("Key")).map(url_decoded).collect();
+        if keys.is_empty() {
+            match listing.value("NextKeyMarker").map(url_decoded).filter(|next| *next > after) {
+                Some(next) => after = next,
+                None => return Ok(None),
+            }
+            continue;
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        let request = Request::new(Method::POST, format!("/_entangle/v1/imports/{name}/lookup"));
+        let request = request.body(serde_json::to_vec(&Lookup { keys }).map_err(invalid)?);
+        let page: Page = serde_json::from_slice(&import.target.send(request).await?).map_err(invalid)?;
+        if page.keys.last().is_none_or(|last| last.key <= after) {
+            return Err(Error::Unexpected("a lookup returned other keys".to_owned()));
+        }
+        for state in page.keys {
+            if is_local(bucket, &state).await? {
+                return Ok(Some(state.key));
+            }
+            after = state.key;
+        }
+    }
+}
+
+async fn is_local(bucket: &Bucket<'_>, state: &KeyState) -> Result<bool, Error> {
+    let versions: Vec<_> = state.versions.iter().filter(|version| !version.marker).collect();
+    if state.truncated || versions.iter().any(|version| version.source_version_id.is_none()) {
+        return Ok(true);
+    }
+    let Some(job) = &bucket.job else {
+        let mut sources = versions.iter().filter_map(|version| version.source.as_deref());
+        return Ok(!sources.all(|theirs| provenance::is_known_as(bucket.import, &bucket.source_name, theirs)));
+    };
+    let foreign = provenance::foreign(job, &versions).await;
+    foreign.map(|reason| reason.is_some()).map_err(|fault| Error::Unexpected(fault.to_string()))
+}
