@@ -18,6 +18,8 @@ import servers
 import users
 from compare import compare
 from faults import faults
+from later_runs import later_runs
+from rights import rights
 from s3 import Client
 from servers import Import, cli, until
 from upgrade import upgrade
@@ -223,6 +225,7 @@ def settings(work):
 
         def run(*flags):
             counts = Import(work, source, target, *flags).finish()["counts"]
+            counts = {code: count for code, count in counts.items() if code.startswith(("setting_", "awaits_"))}
             statuses = re.findall(r"<Status>(\w)", new.send("GET", "logs", query={"lifecycle": ""}).body.decode())
             buckets = json.loads(new.ok("GET", "_entangle/v1/usage").body)["buckets"]
             return counts, "".join(statuses), [bucket["quota"]["bytes"] for bucket in buckets]
@@ -262,7 +265,7 @@ def weaker_key(work, source, target):
 
 
 if __name__ == "__main__":
-    checks = {check.__name__: check for check in (settings, identities, minio, memory, seaweedfs, faults, upgrade)}
+    checks = {check.__name__: check for check in (settings, identities, later_runs, rights, minio, memory, seaweedfs, faults, upgrade)}
     for name in sys.argv[1:] or checks:
         with tempfile.TemporaryDirectory(prefix="entangle-import-") as directory:
             checks[name](Path(directory))

@@ -5,6 +5,8 @@
 #
 #   settings    lifecycle rules and quotas wait for the switch-over; changed settings are kept
 #   identities  each key of MinIO's export may do what it could there, and no more
+#   later_runs  policies and users that change after a run; MinIO's CORS and leading slashes
+#   rights      IMPORT_POLICIES (300) policies, generated from IMPORT_POLICY_SEED, allow nothing that MinIO refuses
 #   minio       an import under writes is killed twice; compare.py then finds no difference
 #   memory      the peak memory of the import for a small and a large bucket
 #   seaweedfs   the same comparison after an import from SeaweedFS

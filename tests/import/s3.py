@@ -101,7 +101,7 @@ class Client:
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         headers = {**headers, "host": f"127.0.0.1:{self.account.port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
         if not self.account.access_key:
-            return {"host": headers["host"]}
+            return {name: value for name, value in headers.items() if name not in ("x-amz-content-sha256", "x-amz-date")}
         names = sorted(headers)
         lines = "".join(f"{name}:{headers[name]}\n" for name in names)
         request = f"{method}\n{path}\n{parameters}\n{lines}\n{';'.join(names)}\nUNSIGNED-PAYLOAD"
@@ -127,6 +127,8 @@ class Client:
             headers[name.lower()] = value.strip()
         if method == "HEAD" or status in (204, 304):
             body = b""
+        elif headers.get("content-type") == "text/event-stream":
+            body, self.connection = b"", None
         elif headers.get("transfer-encoding") == "chunked":
             body = b"".join(iter(self.chunk, b""))
         else:

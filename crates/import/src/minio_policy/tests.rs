@@ -149,3 +149,10 @@ fn in_a_bucket_policy_the_objects_do_not_stand_for_the_bucket() {
         assert_eq!(translation.allows("ListBucket"), lists, "{resource}");
     }
 }
+
+#[test]
+fn not_action_leaves_out_what_its_actions_stand_for() {
+    let policy = json!({ "Statement": { "Effect": "Allow", "NotAction": "s3:GetObjectVersion", "Resource": "*" } });
+    assert!(allows(&policy, Action::PutObject, Observed::default()));
+    assert!(!allows(&policy, Action::GetObject, Observed::default()));
+}
