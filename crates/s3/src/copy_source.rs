@@ -141,7 +141,8 @@ impl S3Api {
         let customer_key = CustomerKey::verify(CustomerKey::of_source(context)?, &object.row.attributes)?;
         let range = copy_range(extent.range.as_deref(), object.row.len)?;
         let len = range.end - range.start;
-        let memory = self.node.reserve(&bucket, Transfer::Download(len)).await.map_err(|error| error::write(&error))?;
+        let memory =
+            self.node.reserve(&bucket, Transfer::CopySource(len)).await.map_err(|error| error::write(&error))?;
         let row = groups::encode(&ObjectRow { body: BodyAt::Nothing, sealed_key: None, ..object.row.clone() });
         let start = Bytes::from([&(row.len() as u32).to_be_bytes()[..], &row].concat());
         let total_len = start.len() as u64 + len;

@@ -88,6 +88,16 @@ impl MemoryPlan {
     pub fn share_len(&self) -> usize {
         self.pool_len / 8 * 5
     }
+
+    /// The part that the sources of copies to other groups may hold: what a whole share leaves of the memory for large transfers.
+    /// With more, the sources at two nodes could each hold the memory that the other's copies wait for.
+    fn copy_sources_len(&self) -> usize {
+        self.large_len() - self.share_len()
+    }
+
+    fn large_len(&self) -> usize {
+        self.pool_len / 8 * 7
+    }
 }
 
 /// What memory is reserved for, with the length of the body.
@@ -99,6 +109,8 @@ pub enum Transfer {
     Download(u64),
     /// Reading a stored body and storing it again.
     Copy(u64),
+    /// Sending a body to a copy in another group, which reserves its own memory only afterwards.
+    CopySource(u64),
 }
 
 impl Transfer {
@@ -112,14 +124,14 @@ impl Transfer {
             // The chunk that is being filled, the one being written, and the bytes that wait to be hashed.
             Self::Upload(len) => chunk + len.min(MIB) + if len > chunk { chunk } else { 0 },
             // The chunk that is being sent, and the next one.
-            Self::Download(len) => len.min(2 * chunk),
+            Self::Download(len) | Self::CopySource(len) => len.min(2 * chunk),
             Self::Copy(len) => u64::from(Self::Upload(len).held_len() + Self::Download(len).held_len()),
         };
         u32::try_from(len).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn is_large(self) -> bool {
-        let (Self::Upload(len) | Self::Download(len) | Self::Copy(len)) = self;
+        let (Self::Upload(len) | Self::Download(len) | Self::Copy(len) | Self::CopySource(len)) = self;
         len > INLINE_BODY_LEN_MAX as u64
     }
 
@@ -130,7 +142,7 @@ impl Transfer {
             // The shards of the chunk that is being written, and the requests that carry them.
             Self::Upload(len) => 2 * len.min(chunk) * (u64::from(data) + u64::from(parity)) / u64::from(data.max(1)),
             // The shards of the chunks that are being decoded.
-            Self::Download(len) => len.min(2 * chunk),
+            Self::Download(len) | Self::CopySource(len) => len.min(2 * chunk),
             Self::Copy(len) => Self::Upload(len).shards_len(code) + Self::Download(len).shards_len(code),
         }
     }
@@ -144,6 +156,7 @@ pub struct Memory {
     large: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
+    copy_sources: Arc<Semaphore>,
     refusals: AtomicU64,
 }
 
@@ -156,10 +169,10 @@ pub struct Reservation {
 impl Memory {
     pub(crate) fn new(config: &NodeConfig) -> Self {
         let plan = MemoryPlan::new(config.memory_len, config.state_cache_len.saturating_add(config.object_cache_len));
-        let [pool, large, uploads, downloads] =
-            [plan.pool_len, plan.pool_len / 8 * 7, plan.share_len(), plan.share_len()]
+        let [pool, large, uploads, downloads, copy_sources] =
+            [plan.pool_len, plan.large_len(), plan.share_len(), plan.share_len(), plan.copy_sources_len()]
                 .map(|len| Arc::new(Semaphore::new(len)));
-        Self { plan, pool, large, uploads, downloads, refusals: AtomicU64::new(0) }
+        Self { plan, pool, large, uploads, downloads, copy_sources, refusals: AtomicU64::new(0) }
     }
 
     /// How the budget is divided.
@@ -179,10 +192,14 @@ impl Memory {
         transfer: Transfer,
         code: Option<(u8, u8)>,
     ) -> Result<Reservation, WriteError> {
-        let share = if matches!(transfer, Transfer::Download(_)) { &self.downloads } else { &self.uploads };
+        let (share, share_len) = match transfer {
+            Transfer::Upload(_) | Transfer::Copy(_) => (&self.uploads, self.plan.share_len()),
+            Transfer::Download(_) => (&self.downloads, self.plan.share_len()),
+            Transfer::CopySource(_) => (&self.copy_sources, self.plan.copy_sources_len()),
+        };
         let (is_large, mut held) = (transfer.is_large(), transfer.held_len());
         if let Some(code) = code {
-            let len = (u64::from(held) + transfer.shards_len(code)).min(self.plan.share_len() as u64);
+            let len = (u64::from(held) + transfer.shards_len(code)).min(share_len as u64);
             held = u32::try_from(len).unwrap_or(held);
         }
         if !is_large && let Ok(permit) = Arc::clone(&self.pool).try_acquire_many_owned(held) {
@@ -235,4 +252,25 @@ pub fn holding(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
         }
     }
     Bytes::from_owner(Held { bytes, _guard: guard })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_sources_of_copies_leave_memory_for_any_copy() {
+        for memory_len in [0, BUDGET_LEN_MIN, 512 * MIB, 2048 * MIB] {
+            for (len, code) in [(MIB, None), (64 * MIB, None), (64 * MIB, Some((2, 6)))] {
+                let memory = Memory::new(&NodeConfig { memory_len, ..NodeConfig::new("unused") });
+                let reserve =
+                    |transfer| tokio::task::unconstrained(memory.reserve_coded(transfer, code)).now_or_never();
+                let sources: Vec<_> = std::iter::from_fn(|| reserve(Transfer::CopySource(len))).collect();
+                assert!(!sources.is_empty(), "{memory_len} {len} {code:?}");
+                assert!(matches!(reserve(Transfer::Copy(64 * MIB)), Some(Ok(_))), "{memory_len} {len} {code:?}");
+            }
+        }
+    }
 }
