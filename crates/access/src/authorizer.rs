@@ -20,7 +20,7 @@ use types::OrderKey;
 use types::command::{AccessVersion, VersionSelector};
 
 use crate::action::Action;
-use crate::auth::Identities;
+use crate::auth::{Caller, Identities};
 use crate::authorize::{Context, Resource, authorize, may_see, may_use};
 use crate::context::RequestContext;
 use crate::decision::Verdict;
@@ -29,6 +29,7 @@ use crate::permission::{ObjectTags, Permission};
 use crate::policy::{Observed, Policy};
 use crate::principal::{Principal, account};
 use crate::rules::{Rules, acl_lets_read};
+use crate::watchers::{WatcherPermit, WatcherShares};
 
 /// Authorizes requests at one node. Clones share their caches.
 #[derive(Clone)]
@@ -39,13 +40,28 @@ pub struct Authorizer {
     rules_cache: Arc<BucketCache<Rules>>,
     revocation_bound: Duration,
     account: u64,
+    watchers: Arc<WatcherShares>,
 }
 
 impl Authorizer {
     /// `revocation_bound` is how long a node without a quorum serves stale reads to principals that are not administrators.
-    pub fn new(node: Node, revocation_bound: Duration) -> Self {
+    /// `connections_max` is the limit of the S3 port.
+    pub fn new(node: Node, revocation_bound: Duration, connections_max: usize) -> Self {
+        let watchers = Arc::new(WatcherShares::new(connections_max));
         let rules_cache = Arc::new(BucketCache::new(RULES_CACHE_LEN_MAX.min(node.memory().plan().rules_len)));
-        Self { identities: Identities::new(node.clone()), account: account(&node), node, rules_cache, revocation_bound }
+        Self {
+            identities: Identities::new(node.clone()),
+            account: account(&node),
+            node,
+            rules_cache,
+            revocation_bound,
+            watchers,
+        }
+    }
+
+    /// Counts a watch or a listening call against the caller's share, or fails with `SlowDown`.
+    pub fn admit_watcher(&self, caller: &Caller) -> S3Result<WatcherPermit> {
+        self.watchers.admit(&self.identities.principal(caller)?)
     }
 
     /// The rules of a bucket in the local state; `None` if the bucket does not exist.

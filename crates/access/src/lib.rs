@@ -25,6 +25,7 @@ mod policy;
 mod principal;
 mod rules;
 pub mod sts;
+mod watchers;
 
 pub use action::Action;
 pub use authorizer::{Authorizer, denied, reads_object_tags};
@@ -37,3 +38,4 @@ pub use permission::{ObjectTags, Permission, RoutedHead, has_policy_action, head
 pub use policy::{CallerFacts, ConditionValues, Effect, Observed, Policy, PolicyError, PolicyQuery};
 pub use principal::{Identity, Principal, SessionFacts, account};
 pub use rules::{Block, Rules};
+pub use watchers::WatcherPermit;

@@ -207,7 +207,8 @@ impl Ports {
 
     fn pipeline(&self, metrics: &Arc<Metrics>, stopped: watch::Receiver<bool>) -> PipelineService {
         let (node, config) = (&self.node, &self.config);
-        let authorizer = Authorizer::new(node.clone(), config.revocation_bound);
+        let connections_max = client_connections(config.connections_max.min(node.memory().plan().connections));
+        let authorizer = Authorizer::new(node.clone(), config.revocation_bound, connections_max);
         let s3_config = S3Config {
             region: config.region.clone(),
             body_idle_timeout: config.body_idle_timeout,

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use access::{Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, denied, reads_object_tags};
+use access::{
+    Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, WatcherPermit, denied, reads_object_tags,
+};
 use bytes::Bytes;
 use events::{Dialect, Event, Kind, Source, Support};
 use futures::future::try_join_all;
@@ -64,6 +66,7 @@ impl S3Api {
         if let Some(owners) = owners.filter(|_| !is_part) {
             return Box::pin(listen_in_groups(context, &owners, bucket, query)).await;
         }
+        let permit = self.authorizer.admit_watcher(&context.caller)?;
         let watch = self.node.watch(bucket.unwrap_or_default(), prefix, WatchFrom::Now).await;
         let listener = Listener {
             watch: watch.map_err(|error| refused(&error))?,
@@ -74,6 +77,7 @@ impl S3Api {
             groups: context.groups.clone(),
             base,
             selection,
+            _permit: permit,
         };
         let pieces = stream::unfold((listener, stopped), async |(mut listener, mut stopped)| {
             let text = tokio::select! {
@@ -173,6 +177,7 @@ struct Listener {
     /// The caller and the values for conditions, without an action.
     base: Permission,
     selection: Selection,
+    _permit: WatcherPermit,
 }
 
 impl Listener {

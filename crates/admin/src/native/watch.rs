@@ -5,7 +5,7 @@ mod shards;
 
 use std::fmt::Write as _;
 
-use access::{Action, Authorizer, Permission, RequestContext};
+use access::{Action, Authorizer, Permission, RequestContext, WatcherPermit};
 use api::objects::{Change as Event, ChangeKind as EventKind};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
@@ -74,8 +74,9 @@ impl NativeRoutes {
                     .map(event_stream);
             }
         }
+        let permit = self.authorizer.admit_watcher(&context.caller)?;
         let watch = self.node.watch(&bucket, &prefix, from).await.map_err(|error| refused(&error))?;
-        let watcher = AuthorizedWatch { watch, authorizer: self.authorizer.clone(), permission };
+        let watcher = AuthorizedWatch { watch, authorizer: self.authorizer.clone(), permission, _permit: permit };
         Ok(event_stream(events(watcher, self.stopped.clone())))
     }
 }
@@ -99,6 +100,7 @@ struct AuthorizedWatch {
     watch: Watch,
     authorizer: Authorizer,
     permission: Permission,
+    _permit: WatcherPermit,
 }
 
 /// The event stream. It ends when the ports drain, the node stops, or the permission is revoked. Clients then reconnect.

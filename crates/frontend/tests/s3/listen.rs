@@ -5,7 +5,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 
 use crate::client::Client;
-use crate::principals::{add_key, allow, iam};
+use crate::principals::{add_key, allow, iam, session, sts};
 use crate::server::{ACCESS_KEY, Server};
 
 const CHANGES: &str = "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:ObjectAccessed:*";
@@ -117,5 +117,37 @@ async fn a_call_that_cannot_be_served_is_refused() {
     for query in ["events=s3:Typo", "events", "events=s3:ObjectCreated:*&ping=0"] {
         admin.get(&format!("/bkt?{query}")).send().await.expect_error(400, "InvalidArgument");
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_key_takes_all_watchers_and_watchers_do_not_take_all_connections() {
+    // 24 watchers, of which one is reserved.
+    let server = Server::start_with(|config| config.connections_max = 32).await;
+    let (admin, all, mut open) = (server.client(), format!("/?{CHANGES}"), Vec::new());
+    admin.put("/bkt").send().await.expect_status(200);
+    let targets = [all.as_str(), "/_entangle/v1/watch?bucket=bkt"];
+    for (number, share) in [12, 6, 3, 1, 1, 0].into_iter().enumerate() {
+        let key = add_key(&admin, &format!("key-{number}"), allow("owner:s3://bkt")).await;
+        for target in targets.iter().cycle().take(share) {
+            open.push(Listener::open(&server, &key, target).await);
+        }
+        let of_session = session(&key, sts(&key, "AssumeRole", &[]).send().await);
+        for (client, target) in [(&key, targets[0]), (&key, targets[1]), (&of_session, targets[0])] {
+            client.get(target).send().await.expect_error(503, "SlowDown");
+        }
+    }
+    let mut listener = Listener::open(&server, &admin, &all).await;
+    admin.get(&all).send().await.expect_error(503, "SlowDown");
+    admin.put("/bkt/key").send().await.expect_status(200);
+    listener.until("key").await;
+
+    // The revocation ends the streams of the first key, which frees their share.
+    admin.delete("/_entangle/v1/keys/key-0").send().await.expect_status(204);
+    admin.put("/bkt/key").send().await.expect_status(200);
+    for ended in &mut open[..12] {
+        while ended.message().await.is_some() {}
+    }
+    Listener::open(&server, &add_key(&admin, "later", allow("read:s3://bkt")).await, &all).await;
     server.stop().await;
 }
