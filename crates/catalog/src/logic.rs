@@ -55,6 +55,8 @@ pub const LOGIC_WITH_HISTORY: u32 = 6;
 pub const LOGIC_WITH_GROUPS: u32 = 6;
 /// The version that knows generations of the root, the adoption of groups, and the quarantine of a restored copy.
 pub(crate) const LOGIC_WITH_GENERATIONS: u32 = 7;
+/// The version in which a put can stand for a copy ([`types::command::SourceRead`]).
+pub const LOGIC_WITH_SOURCE_READS: u32 = 7;
 /// The version in which a bucket can lower its inline limit.
 const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 /// The version in which a bucket can ignore the leading slash of a key.
@@ -103,6 +105,9 @@ pub(crate) fn principal_len_max(command: &Command) -> usize {
 pub fn logic_needed(op: &Op) -> u32 {
     if let Some(needed) = crate::import::logic_needed(op) {
         return needed;
+    }
+    if matches!(op, Op::PutObject(put) if put.source.is_some()) {
+        return LOGIC_WITH_SOURCE_READS;
     }
     if has_additional_checksum(op)
         || matches!(op, Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Inert(..), .. }))

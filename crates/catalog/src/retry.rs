@@ -19,6 +19,8 @@ use crate::rows::{Row, key};
 
 /// The number of a transaction, as in the encoding of [`Op`].
 const TRANSACT: u8 = 20;
+/// The number of a copy.
+const COPY_OBJECT: u8 = 6;
 
 /// A row of [`Table::Retry`]: the window of a key, or the marker of a completed upload.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -230,9 +232,11 @@ fn address(op: &Op) -> (u8, Vec<u8>) {
         Op::CreateBucket(op) => (1, key::shared_window(b'b', &op.bucket)),
         Op::DeleteBucket(op) => (2, key::shared_window(b'b', &op.bucket)),
         Op::SetVersioning(op) => (3, key::shared_window(b'b', &op.bucket)),
+        // One attempt of a copy may share the source's body, and another read it.
+        Op::PutObject(op) if op.source.is_some() => (COPY_OBJECT, key::window(&op.bucket, &op.key)),
         Op::PutObject(op) => (4, key::window(&op.bucket, &op.key)),
         Op::DeleteObjects(op) => (5, key::window(&op.bucket, op.items.first().map_or("", |item| item.key.as_str()))),
-        Op::CopyObject(op) => (6, key::window(&op.bucket, &op.key)),
+        Op::CopyObject(op) => (COPY_OBJECT, key::window(&op.bucket, &op.key)),
         Op::CreateUpload(op) => (7, key::window(&op.bucket, &op.key)),
         Op::UploadPart(op) => (8, key::window(&op.bucket, &op.key)),
         Op::CompleteUpload(op) => (9, key::window(&op.bucket, &op.key)),
@@ -277,6 +281,14 @@ pub enum Recollection {
     },
     /// None was whose outcome is kept, at or behind this timestamp. Of what was before, nothing is known any more.
     NotSince(Timestamp),
+}
+
+impl Recollection {
+    /// Whether a copy was executed under the ID.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        matches!(self, Self::Executed { operation: COPY_OBJECT, .. })
+    }
 }
 
 /// Asks the window of an object key, or of a bucket itself where `object` is empty, for the newest command that this principal sent

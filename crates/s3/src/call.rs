@@ -6,6 +6,7 @@ use access::{Permission, RequestContext};
 use http::HeaderMap;
 use s3s::{S3Request, S3Result};
 use types::attributes::CannedAcl;
+use types::command::RequestToken;
 
 use crate::{conditions, headers};
 
@@ -21,6 +22,8 @@ pub(crate) struct Call {
     pub(crate) publishes: Publishes,
     /// Replaces the digests of an SSE-C body in the retry token.
     pub(crate) fingerprint: Option<[u8; 32]>,
+    /// The retry token, if it must not depend on the command that is proposed.
+    pub(crate) token: Option<Box<RequestToken>>,
     /// The second write of a request, which must not reuse the request ID.
     pub(crate) is_follow_up: bool,
     /// The write makes an imported version, or a part of one. That needs an administrator.
@@ -46,6 +49,7 @@ impl Call {
             acl,
             publishes: Publishes::Nothing,
             fingerprint: None,
+            token: None,
             is_follow_up: false,
             is_import: false,
         })

@@ -5,27 +5,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use http::HeaderMap;
 use node::memory::Transfer;
 use node::{BodyStream, CachedObject};
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, MetadataDirective, TaggingDirective};
-use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3wire::body::{DigestChoice, Digests, Hashes, Sink, Stored};
 use s3wire::elements::ExtraElements;
-use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::{version_selector, version_text};
 use s3wire::{error, reads};
-use types::command::{Condition, CopyObject, PutObject, Source};
+use types::command::{Condition, CopyObject, Source};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
-use types::outcome::Written;
-use types::{Op, OrderKey, Outcome, Refusal};
+use types::{Op, OrderKey, Outcome};
 
 use crate::attributes::{self, lock_headers, named_tags};
 use crate::authorization::copied_tag_permissions;
 use crate::call::Call;
 use crate::checksums;
-use crate::convert::{etag, timestamp};
-use crate::copy_source::{Extent, SourcePlace, expect_copyable};
+use crate::convert::{etag, selector_text, timestamp};
+use crate::copy_source::{about_source, expect_copyable};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::put::checksum_of;
@@ -138,71 +135,14 @@ impl S3Api {
     }
 
     /// Names the source in an error about something missing, if the source is what is missing. A refusal does not say which side it is.
-    async fn name_source(&self, error: s3s::S3Error, source: &Source) -> s3s::S3Error {
-        let version = source.version.map(crate::convert::selector_text);
-        let fields = match error.code().as_str() {
-            "NoSuchBucket" => vec![("BucketName", source.bucket.as_str())],
-            "NoSuchKey" => vec![("Key", source.key.as_str())],
-            "NoSuchVersion" => {
-                vec![("Key", source.key.as_str()), ("VersionId", version.as_deref().unwrap_or_default())]
-            }
-            _ => return error,
-        };
+    async fn name_source(&self, error: S3Error, source: &Source) -> S3Error {
+        if !matches!(error.code(), S3ErrorCode::NoSuchBucket | S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion) {
+            return error;
+        }
+        let version = source.version.map(selector_text);
         match self.find(&source.bucket, &source.key, version.as_deref()).await {
-            Err(missing) if missing.code() == error.code() => {
-                fields.into_iter().fold(error, |error, (name, value)| error.field(name, value))
-            }
+            Err(missing) if missing.code() == error.code() => about_source(error, source),
             _ => error,
-        }
-    }
-
-    /// A copy from a snapshot, a time or another group, or with SSE-C on either side: reads the source, and writes it as a new object.
-    async fn copy_bytes(
-        &self,
-        call: &mut Call,
-        (copy, place): (CopyObject, &SourcePlace),
-        requested: Option<ChecksumAlgorithm>,
-        mut encryption: Encryption<'_>,
-    ) -> S3Result<(Written, HeaderMap)> {
-        let CopyObject { source, bucket, key, metadata, mut condition, mut attributes, replaces_tags, .. } = copy;
-        reads::expect_bucket(&self.node, &bucket).await?;
-        let extent = Extent { range: None, has_tags: !replaces_tags };
-        let opened = self.open_source(call, (&source, place), extent).await?;
-        let (row, point) = (&opened.row().clone(), place.point.as_ref());
-        // The copy of an encrypted object is never stored unencrypted.
-        encryption.by_node |= opened.is_encrypted() && encryption.customer_key.is_none();
-        if !catalog::may_copy(&source.condition, row) {
-            return Err(conditions::refusal(&Refusal::SourcePreconditionFailed, &call.headers));
-        }
-        expect_copyable(row.len)?;
-        let present =
-            row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
-        let algorithm =
-            requested.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
-        let pieces = self.source_body(opened, 0..row.len);
-        let stored = self.take_stored(call, &bucket, pieces, row.len, Some(algorithm), encryption).await?;
-        if !replaces_tags {
-            attributes.tags.clone_from(&row.attributes.tags);
-            let needed = copied_tag_permissions(call.context.permission()?, (&source, point), attributes.tags.clone());
-            // The first is for the source, whose own group has authorized it.
-            call.others.extend(needed.into_iter().skip(usize::from(place.is_foreign)));
-        }
-        let is_unconditional = condition == Condition::default();
-        // A key rotation must not put the old content over a write that arrived meanwhile.
-        if point.is_none() && (&source.bucket, &source.key, source.version) == (&bucket, &key, None) {
-            condition.if_version = Some(row.order);
-        }
-        let metadata = metadata.unwrap_or_else(|| row.metadata.clone());
-        let put = PutObject { bucket, key, metadata, condition, attributes, ..PutObject::default() };
-        match self.write_object(call, put, stored, encryption.customer_key).await {
-            Ok((written, headers)) => Ok((Written { source_version: row.version_id(), ..written }, headers)),
-            Err(error)
-                if is_unconditional
-                    && matches!(error.code(), S3ErrorCode::PreconditionFailed | S3ErrorCode::NoSuchKey) =>
-            {
-                Err(error::refusal(&Refusal::SourceChanged))
-            }
-            Err(error) => Err(error),
         }
     }
 

@@ -14,7 +14,7 @@ use http_body_util::StreamBody;
 use minicbor::{Decode, Encode};
 use node::memory::Transfer;
 use node::{BodyError, BodyStream, CachedObject};
-use s3s::{Body, S3Result, s3_error};
+use s3s::{Body, S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::{error, groups, reads};
 use tokio::time::timeout;
@@ -201,6 +201,18 @@ fn exactly(body: stream::BoxStream<'static, Result<Bytes, s3s::StdError>>, len: 
             _ => Err(broken()),
         }
     }))
+}
+
+/// Adds the fields that name the source to an error that says that it is missing.
+pub(crate) fn about_source(error: S3Error, source: &Source) -> S3Error {
+    match error.code() {
+        S3ErrorCode::NoSuchBucket => error.field("BucketName", &source.bucket),
+        S3ErrorCode::NoSuchKey => error.field("Key", &source.key),
+        S3ErrorCode::NoSuchVersion => {
+            error.field("Key", &source.key).field("VersionId", source.version.map(selector_text).unwrap_or_default())
+        }
+        _ => error,
+    }
 }
 
 pub(crate) fn expect_copyable(len: u64) -> S3Result<()> {

@@ -14,6 +14,7 @@ mod conditions;
 mod configuration;
 mod convert;
 mod copy;
+mod copy_bytes;
 mod copy_source;
 mod cors;
 mod customer_keys;

@@ -52,7 +52,10 @@ impl S3Api {
         versions: Vec<AccessVersion>,
     ) -> S3Result<Result<(Outcome, HeaderMap), RulesChanged>> {
         let invocation = call.context.summary.invocation.as_ref().filter(|_| !call.is_follow_up);
-        let request = invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?;
+        let request = match call.token.as_deref() {
+            Some(token) => Some(token.clone()),
+            None => invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?,
+        };
         let wait = headers::wait(&call.headers)?;
         let is_change = matches!(*op, Op::ChangeObject(_));
         let request = WriteRequest { principal: call.principal.clone(), request, op: *op, wait, judged: versions };

@@ -2,7 +2,7 @@
 //! has a reference row of its own. Inline bytes are copied. Only a copy that has to be encrypted, of a source that is
 //! not, brings a body of its own.
 
-use types::command::{CopyObject, Source};
+use types::command::{CopyObject, PutObject, Source, SourceRead};
 use types::fact::Fact;
 use types::limits::PUT_LEN_MAX;
 use types::object::EncryptedBody;
@@ -73,6 +73,21 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     fact::tell(fact, run.command, fact::written(bucket.versioning, current.as_ref()));
     versions::write(&mut run.draft, name, bucket.versioning, current, row)?;
     Ok(written)
+}
+
+/// Refuses a put that stands for a copy as [`copy`] would. Returns the version ID of its source.
+pub(super) fn check_source_read(op: &PutObject, current: Option<&ObjectRow>) -> Result<Option<OrderKey>, Stop> {
+    let Some(read) = op.source.as_deref() else { return Ok(None) };
+    // Only a copy onto itself has this condition. The retry window would keep a failed one, and no retry could succeed.
+    let is_replaced = op.condition.if_version.is_some_and(|version| current.is_none_or(|row| row.order != version));
+    match *read {
+        SourceRead::Found(version) if !is_replaced => Ok(version),
+        SourceRead::Found(_) | SourceRead::Skipped => Err(Refusal::SourceChanged.into()),
+        SourceRead::NoSuchKey => Err(Refusal::NoSuchKey.into()),
+        SourceRead::NoSuchVersion => Err(Refusal::NoSuchVersion.into()),
+        SourceRead::DeleteMarker => Err(Refusal::DeleteMarker.into()),
+        SourceRead::PreconditionFailed => Err(Stop::Condition(Refusal::SourcePreconditionFailed)),
+    }
 }
 
 /// The source with its own body.

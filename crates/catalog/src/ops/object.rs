@@ -26,6 +26,7 @@ pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
     }
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
+    let source_version = super::copy::check_source_read(op, current.as_ref())?;
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
     encrypted(bucket.encrypted, op.sealed_key.as_ref())?;
     let attributes = super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
@@ -50,7 +51,7 @@ pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
     let (written, versioning) = (written(&bucket, &row), import::versioning(&bucket, &row));
     fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
     versions::write(&mut run.draft, name, versioning, current, row)?;
-    Ok(written)
+    Ok(Written { source_version, ..written })
 }
 
 /// Where bodies have to be encrypted, one that is not is refused: what was said of the bucket a moment ago was not known yet to the

@@ -49,6 +49,10 @@ async fn collect(body: Body) -> S3Result<Bytes> {
     collected.ok().and_then(Result::ok).map(http_body_util::Collected::to_bytes).ok_or_else(interrupted)
 }
 
+/// The headers of an error that describe a refused write or a delete marker.
+const RESULT_HEADERS: [&str; 6] =
+    ["allow", "last-modified", "x-amz-delete-marker", "x-amz-version-id", "x-entangle-order", "x-entangle-receipt"];
+
 fn to_error(status: StatusCode, headers: &HeaderMap, document: &str) -> S3Error {
     let element = |name: &str| {
         let (text, _) = document.split_once(&format!("<{name}>"))?.1.split_once('<')?;
@@ -60,7 +64,9 @@ fn to_error(status: StatusCode, headers: &HeaderMap, document: &str) -> S3Error 
     if let Some(message) = element("Message") {
         error.set_message(message);
     }
-    let kept = headers.iter().filter(|(name, _)| **name == FIELD || **name == OUTCOME_HEADER);
+    let kept = headers
+        .iter()
+        .filter(|(name, _)| **name == FIELD || **name == OUTCOME_HEADER || RESULT_HEADERS.contains(&name.as_str()));
     error.set_headers(kept.map(|(name, value)| (name.clone(), value.clone())).collect());
     error
 }

@@ -17,7 +17,9 @@ pub use batch::Batch;
 pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
-pub use objects::{Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, VersionSelector};
+pub use objects::{
+    Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, SourceRead, VersionSelector,
+};
 pub use operate::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 

@@ -44,6 +44,33 @@ pub struct PutObject {
     /// encrypted ones. From version 3 of the logic on.
     #[n(10)]
     pub sealed_key: Option<SealedKey>,
+    /// Present if the put stands for a CopyObject whose source a node has read. From cluster version 7.
+    #[n(11)]
+    pub source: Option<Box<SourceRead>>,
+}
+
+/// What a node found when it read the source of a copy. Except with `Found`, the put has no body and is refused, unless the
+/// retry window has the outcome of an earlier attempt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum SourceRead {
+    /// The body is that of the source, which has this version ID.
+    #[n(0)]
+    Found(#[n(0)] Option<OrderKey>),
+    /// The key has no current object.
+    #[n(1)]
+    NoSuchKey,
+    /// The version does not exist.
+    #[n(2)]
+    NoSuchVersion,
+    /// The version is a delete marker.
+    #[n(3)]
+    DeleteMarker,
+    /// A condition on the source does not hold.
+    #[n(4)]
+    PreconditionFailed,
+    /// The node has not read the bytes, because it knows of an earlier attempt.
+    #[n(5)]
+    Skipped,
 }
 
 /// Matches an entity tag.
