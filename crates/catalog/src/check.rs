@@ -42,6 +42,7 @@ pub(crate) fn command(command: &Command) -> Checked {
         Op::Genesis(genesis) => first_configuration(genesis),
         Op::CreateBucket(create) => {
             bucket_name(&create.bucket)?;
+            ensure(create.unreachable.len() <= types::groups::GROUPS_MAX, "a cluster has at most 64 groups")?;
             ensure(create.region.as_ref().is_none_or(|region| region.len() <= TEXT_LEN_MAX), "the region is too long")
         }
         Op::DeleteBucket(_) => Ok(()),

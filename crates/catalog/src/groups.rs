@@ -14,7 +14,9 @@ use types::{GroupId, Op, OrderKey, Outcome, ReplicaId, Timestamp};
 
 use crate::query::{self, row};
 use crate::rows::key::{self, groups as place};
-use crate::rows::{DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, Row, StandingRow, TaskKind, TaskRow};
+use crate::rows::{
+    DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, RetainedRouteRow, Row, StandingRow, TaskKind, TaskRow,
+};
 
 /// What any group knows about itself; `None` in the root.
 pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError> {
@@ -82,6 +84,22 @@ pub fn locations(state: &dyn StateRead) -> Result<Vec<Location>, ReadError> {
 /// The location of buckets that are created without one; `None` for the root.
 pub fn default_location(state: &dyn StateRead) -> Result<Option<String>, ReadError> {
     Ok(directory(state)?.and_then(|directory| directory.default_location))
+}
+
+/// The one `LocationConstraint` that is accepted without being a location; `None` while there is no location.
+pub fn s3_region(state: &dyn StateRead) -> Result<Option<String>, ReadError> {
+    let mut has_location = false;
+    query::visit_prefix(state, place::ALL_LOCATIONS, |_, _| {
+        has_location = true;
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(directory(state)?.filter(|_| has_location).map(|directory| directory.s3_region))
+}
+
+/// The route that a deleted bucket has left to its name. It counts only while its location exists.
+pub fn retained_route(state: &dyn StateRead, bucket: &str) -> Result<Option<Route>, ReadError> {
+    let Some(RetainedRouteRow { route, .. }) = row(state, &place::retained_route(bucket))? else { return Ok(None) };
+    Ok(row::<Location>(state, &place::location(&route.location))?.map(|_| route))
 }
 
 /// The route of a bucket; `None` if it has no location or does not exist.

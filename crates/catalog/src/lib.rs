@@ -46,6 +46,7 @@ pub use logic::LOGIC_WITH_IDENTITIES;
 pub use logic::LOGIC_WITH_KEY_STATE;
 pub use logic::LOGIC_WITH_MEMBER_CODES;
 pub use logic::LOGIC_WITH_MORE_CHECKSUMS;
+pub use logic::LOGIC_WITH_ROUTE_CHOICE;
 pub use logic::LOGIC_WITH_SOURCE_READS;
 pub use logic::LOGIC_WITH_STORED_USAGE;
 pub use logic::LOGIC_WITH_VAULT_REPORTS;

@@ -55,6 +55,8 @@ pub const LOGIC_WITH_HISTORY: u32 = 6;
 pub const LOGIC_WITH_GROUPS: u32 = 6;
 /// The version that knows generations of the root, the adoption of groups, and the quarantine of a restored copy.
 pub(crate) const LOGIC_WITH_GENERATIONS: u32 = 7;
+/// The version in which a new bucket avoids unreachable groups, and returns to the groups of a deleted bucket of its name.
+pub const LOGIC_WITH_ROUTE_CHOICE: u32 = 7;
 /// The version in which a put can stand for a copy ([`types::command::SourceRead`]).
 pub const LOGIC_WITH_SOURCE_READS: u32 = 7;
 /// The version in which a bucket can lower its inline limit.
@@ -108,6 +110,9 @@ pub fn logic_needed(op: &Op) -> u32 {
     }
     if matches!(op, Op::PutObject(put) if put.source.is_some()) {
         return LOGIC_WITH_SOURCE_READS;
+    }
+    if matches!(op, Op::CreateBucket(create) if !create.unreachable.is_empty()) {
+        return LOGIC_WITH_ROUTE_CHOICE;
     }
     if has_additional_checksum(op)
         || matches!(op, Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Inert(..), .. }))

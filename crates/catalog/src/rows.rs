@@ -26,7 +26,7 @@ use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, Metadata, Placeme
 use types::state::ReadError;
 use types::{OrderKey, ReplicaId, Timestamp};
 
-pub(crate) use groups::{DirectoryRow, FormerOwnersRow, OutboxRow, TaskRow};
+pub(crate) use groups::{DirectoryRow, FormerOwnersRow, OutboxRow, RetainedRouteRow, TaskRow};
 pub use groups::{GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
 pub use history::{Base, History, Proof, Seal, SettingsRow, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};

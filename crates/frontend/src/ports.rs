@@ -156,7 +156,10 @@ impl Ports {
         let counted = Arc::downgrade(&metrics);
         self.node.count_requests_with(move || Some(counted.upgrade()?.requests_in_flight()));
         let (stop, stopped) = watch::channel(false);
-        let (pipeline, groups) = (self.pipeline(&metrics, stopped.clone()), self.config.groups.clone());
+        let connections_max =
+            client_connections(self.config.connections_max.min(self.node.memory().plan().connections));
+        let (pipeline, groups) =
+            (self.pipeline(&metrics, stopped.clone(), connections_max), self.config.groups.clone());
         let service = RouterService::new(pipeline.clone(), groups.map(|groups| groups.0), counts);
         let console = self.config.console.then(|| self.console(&pipeline.0, &service));
         drop(pipeline);
@@ -165,7 +168,7 @@ impl Ports {
         let s3 = Port {
             name: "s3",
             listener: self.s3,
-            connections_max: client_connections(self.config.connections_max.min(self.node.memory().plan().connections)),
+            connections_max,
             tls: self.tls,
             drain: self.config.drain_timeout,
             idle: self.config.idle_timeout,
@@ -205,9 +208,13 @@ impl Ports {
         }
     }
 
-    fn pipeline(&self, metrics: &Arc<Metrics>, stopped: watch::Receiver<bool>) -> PipelineService {
+    fn pipeline(
+        &self,
+        metrics: &Arc<Metrics>,
+        stopped: watch::Receiver<bool>,
+        connections_max: usize,
+    ) -> PipelineService {
         let (node, config) = (&self.node, &self.config);
-        let connections_max = client_connections(config.connections_max.min(node.memory().plan().connections));
         let authorizer = Authorizer::new(node.clone(), config.revocation_bound, connections_max);
         let s3_config = S3Config {
             region: config.region.clone(),

@@ -11,7 +11,7 @@ use s3s::dto::{
 };
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3wire::names::is_bucket_name;
-use s3wire::{error, reads};
+use s3wire::reads;
 use types::Op;
 use types::attributes::{BucketChange, CannedAcl, DocumentKind, InertSetting, Ownership};
 use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
@@ -42,7 +42,6 @@ impl S3Api {
             return Err(s3_error!(NotImplemented, "Directory buckets are not implemented; create an ordinary bucket."));
         }
         let region = configuration.location_constraint.map(|region| region.as_str().to_owned());
-        let region = self.without_own_region(region).await?;
         let location = format!("/{}", input.bucket);
         let requested = input.object_ownership.as_ref().and_then(|requested| ownership(requested.as_str()));
         let (acl, ownership) = (call.take_acl(), requested.unwrap_or_default());
@@ -54,29 +53,20 @@ impl S3Api {
         }
         let lock = input.object_lock_enabled_for_bucket.unwrap_or(false);
         let tags = tags::bucket_document(tags::of_bucket_configuration(&call.context.document())?)?;
-        let create = CreateBucket { bucket: input.bucket, region, lock, acl, ownership };
+        let unreachable = Box::pin(self.unreachable_groups(&call.context, &input.bucket, region.as_deref())).await?;
+        let create = CreateBucket { bucket: input.bucket, region, lock, acl, ownership, unreachable };
         let headers = match self.write(&call, Op::CreateBucket(create.clone())).await {
             Ok((_, headers)) => headers,
             Err(error) if tags.is_none() && self.is_same_bucket_again(&call, &create, &error).await? => {
                 error.headers().cloned().unwrap_or_default()
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(self.explain_location(error, &create)),
         };
         if tags.is_some() {
             call.is_follow_up = true;
             self.configure(&call, create.bucket, BucketChange::Document(DocumentKind::Tagging, tags)).await?;
         }
         Ok(S3Response::with_headers(CreateBucketOutput { location: Some(location) }, headers))
-    }
-
-    /// SDKs send their region as the constraint. Once locations exist, that asks for the default one, and any other name for a location.
-    async fn without_own_region(&self, constraint: Option<String>) -> S3Result<Option<String>> {
-        if !self.node.has_groups() || constraint.as_deref() != Some(&*self.region) {
-            return Ok(constraint);
-        }
-        let map = self.node.refresh_map().await.map_err(|error| error::write(&error))?;
-        let is_location = map.locations.iter().any(|location| *location.name == *self.region);
-        Ok(constraint.filter(|_| is_location || map.locations.is_empty()))
     }
 
     /// In `us-east-1` alone, AWS lets the owner create a bucket again, and scripts rely on that. Here the existing bucket must also
@@ -88,8 +78,8 @@ impl S3Api {
         error: &s3s::S3Error,
     ) -> S3Result<bool> {
         let signed_for = call.context.signer.as_ref().and_then(|signer| signer.region());
-        let regions =
-            [Some(&*self.region), signed_for, requested.region.as_deref().filter(|region| !region.is_empty())];
+        let s3_region = self.s3_region()?;
+        let regions = [Some(&*s3_region), signed_for, requested.region.as_deref().filter(|region| !region.is_empty())];
         if *error.code() != S3ErrorCode::BucketAlreadyOwnedByYou
             || regions.into_iter().flatten().any(|region| region != NAMELESS_REGION)
         {
@@ -122,8 +112,10 @@ impl S3Api {
         request: S3Request<HeadBucketInput>,
     ) -> S3Result<S3Response<HeadBucketOutput>> {
         let row = self.addressed_bucket(&*RequestContext::of(&request)?).await?;
-        let output =
-            HeadBucketOutput { bucket_region: Some(self.region_of(&row).to_owned()), ..HeadBucketOutput::default() };
+        let output = HeadBucketOutput {
+            bucket_region: Some(region_of(&row, &self.s3_region()?).to_owned()),
+            ..HeadBucketOutput::default()
+        };
         Ok(S3Response::new(output))
     }
 
@@ -132,19 +124,10 @@ impl S3Api {
         request: S3Request<GetBucketLocationInput>,
     ) -> S3Result<S3Response<GetBucketLocationOutput>> {
         let row = self.addressed_bucket(&*RequestContext::of(&request)?).await?;
-        let region = Some(self.region_of(&row)).filter(|region| *region != NAMELESS_REGION);
+        let s3_region = self.s3_region()?;
+        let region = Some(region_of(&row, &s3_region)).filter(|region| *region != NAMELESS_REGION);
         let region = region.map(|region| BucketLocationConstraint::from(region.to_owned()));
         Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region }))
-    }
-
-    /// The location of a bucket, the constraint with which it was created, or else the region of this node. Clients sign for this
-    /// region, so a constraint that cannot be part of a credential scope does not count.
-    fn region_of<'a>(&'a self, row: &'a BucketRow) -> &'a str {
-        let is_name = |region: &&str| {
-            !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        };
-        let location = row.route().map(|route| route.location.as_str());
-        location.filter(is_name).or_else(|| row.region.as_deref().filter(is_name)).unwrap_or(&self.region)
     }
 
     pub(crate) async fn list_buckets(
@@ -166,15 +149,16 @@ impl S3Api {
         let all = of_view(self.node.read(), |view| query::buckets(view)).await?;
         let (principal, permission) = (self.authorizer.identities.principal(&context.caller)?, context.permission()?);
         let prefix = input.prefix.as_deref().unwrap_or_default();
+        let s3_region = self.s3_region()?;
         let mut found: Vec<Bucket> = all
             .into_iter()
             .filter(|(name, _)| name.starts_with(prefix) && after.as_ref().is_none_or(|after| name > after))
-            .filter(|(_, row)| input.bucket_region.as_deref().is_none_or(|region| region == self.region_of(row)))
+            .filter(|(_, row)| input.bucket_region.as_deref().is_none_or(|region| region == region_of(row, &s3_region)))
             .filter(|(name, _)| self.authorizer.may_use(&principal, permission, name))
             .take(max + 1)
             .map(|(name, row)| Bucket {
                 creation_date: Some(timestamp(row.created_ms())),
-                bucket_region: input.max_buckets.is_some().then(|| self.region_of(&row).to_owned()),
+                bucket_region: input.max_buckets.is_some().then(|| region_of(&row, &s3_region).to_owned()),
                 name: Some(name),
             })
             .collect();
@@ -239,6 +223,16 @@ impl S3Api {
         }
         Ok(S3Response::with_headers(PutBucketVersioningOutput {}, headers))
     }
+}
+
+/// The location of a bucket, the constraint with which it was created, or else the S3 region. Clients sign for this region, so a
+/// constraint that cannot be part of a credential scope does not count.
+fn region_of<'a>(row: &'a BucketRow, s3_region: &'a str) -> &'a str {
+    let is_name = |region: &&str| {
+        !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let location = row.route().map(|route| route.location.as_str());
+    location.filter(is_name).or_else(|| row.region.as_deref().filter(is_name)).unwrap_or(s3_region)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use http::{HeaderMap, Response};
 use node::ReadView;
 use s3s::{Body, S3Result, s3_error};
 use s3wire::groups::{self, decode, encode};
-use s3wire::{error, leading_slash};
+use s3wire::{error, leading_slash, reads};
 use types::command::DeleteObjects;
 use types::object::Metadata;
 use types::state::ReadError;
@@ -46,6 +46,10 @@ impl S3Api {
                 let mut response = Response::new(Body::from(encode(&results)));
                 *response.headers_mut() = headers;
                 Ok(response)
+            }
+            "ready" => {
+                context.set_operation("GroupReady");
+                reads::catch_up_shared(&self.node).await.map(|()| Response::new(Body::empty()))
             }
             "source" => {
                 context.set_operation("GroupCopySource");

@@ -34,6 +34,7 @@ mod list;
 mod list_entries;
 mod listed_metadata;
 mod listen;
+mod locations;
 mod locks;
 mod multipart;
 mod notifications;

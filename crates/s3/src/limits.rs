@@ -16,6 +16,8 @@ pub const LIFECYCLE_CACHE_LEN_MAX: usize = 16 * 1024 * 1024;
 pub const WARNING_HEADERS_MAX: usize = 4;
 /// Bytes of a CORS configuration (AWS).
 pub const CORS_LEN_MAX: usize = 64 * 1024;
+/// Time after which a new bucket avoids a group that has not responded.
+pub const GROUP_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tags of a bucket (AWS).
 pub const BUCKET_TAGS_MAX: usize = 50;
 /// Event names in one listening call.

@@ -10,7 +10,7 @@ use s3s::{S3Result, s3_error};
 use s3wire::summary::Invocation;
 use types::Op;
 use types::attributes::Attributes;
-use types::command::{CopyObject, CreateUpload, PutObject, RequestToken, UploadPart};
+use types::command::{CopyObject, CreateBucket, CreateUpload, PutObject, RequestToken, UploadPart};
 use types::limits::REQUEST_ID_LEN_MAX;
 use types::object::Body;
 use types::transaction::{Operation, Transact};
@@ -49,6 +49,9 @@ fn call_digest(op: &Op, fingerprint: Option<[u8; 32]>) -> [u8; 32] {
         Op::CreateUpload(create) => {
             let attributes = Attributes { customer_key: None, ..create.attributes.clone() };
             Cow::Owned(Op::CreateUpload(CreateUpload { attributes, ..create.clone() }))
+        }
+        Op::CreateBucket(create) => {
+            Cow::Owned(Op::CreateBucket(CreateBucket { unreachable: Vec::new(), ..create.clone() }))
         }
         Op::CopyObject(copy) => Cow::Owned(Op::CopyObject(bodyless_copy(copy))),
         Op::Transact(transact) => {

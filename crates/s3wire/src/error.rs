@@ -133,7 +133,10 @@ fn group_refusal(reason: GroupRefusal) -> S3Error {
         }
         GroupRefusal::Orphaned => ("BucketOrphaned", StatusCode::CONFLICT),
         GroupRefusal::Sharded => ("BucketIsSharded", StatusCode::BAD_REQUEST),
-        GroupRefusal::UnknownLocation => ("InvalidLocationConstraint", StatusCode::BAD_REQUEST),
+        GroupRefusal::Unreachable => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
+        GroupRefusal::UnknownLocation | GroupRefusal::LocationRetained => {
+            ("InvalidLocationConstraint", StatusCode::BAD_REQUEST)
+        }
         GroupRefusal::NoSuchGroup => ("NoSuchGroup", StatusCode::NOT_FOUND),
         GroupRefusal::NoSuchLocation => ("NoSuchLocation", StatusCode::NOT_FOUND),
         GroupRefusal::Exists => ("NameTaken", StatusCode::CONFLICT),

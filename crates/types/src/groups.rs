@@ -251,6 +251,12 @@ pub enum GroupRefusal {
     /// Too few groups of the location are complete.
     #[n(5)]
     Forming,
+    /// The new bucket needs a group that does not respond. Try again.
+    #[n(30)]
+    Unreachable,
+    /// The name keeps the location and the groups of a deleted bucket.
+    #[n(31)]
+    LocationRetained,
     /// Another task for the bucket is not finished, or too many tasks are not. Try again.
     #[n(6)]
     Busy,
@@ -282,6 +288,10 @@ impl fmt::Display for GroupRefusal {
             Self::Sharded => "a bucket that is sharded across groups has no snapshots, history window or forks",
             Self::UnknownLocation => "the location constraint is neither a location of this cluster nor its S3 region",
             Self::Forming => "a group of the location is still waiting for its members",
+            Self::Unreachable => "the bucket was not created, because a group that it needs does not respond",
+            Self::LocationRetained => {
+                "this name keeps the location of a deleted bucket; create it without a location, or ask an administrator"
+            }
             Self::Busy => "an earlier change is still waiting for the bucket's groups; try again",
             Self::NoSuchGroup => "there is no such group",
             Self::NoSuchLocation => "there is no such location",

@@ -6,6 +6,8 @@ use access::RequestContext;
 use api::groups::{Location as Shown, Locations, NewLocation};
 use http::StatusCode;
 use s3s::{Body, S3Response, S3Result};
+use s3wire::error;
+use types::GroupId;
 use types::groups::{GroupOp, Location, Map};
 
 use super::groups::find_group;
@@ -29,7 +31,7 @@ impl NativeRoutes {
             location: Location { name: new.name, groups, shards, strict: new.strict },
             is_default: new.default,
             replaces: new.replace,
-            s3_region: self.node.config().region.clone(),
+            s3_region: self.s3_region(&map)?,
         };
         self.change_groups(context, op).await?;
         self.list_locations().await
@@ -38,6 +40,14 @@ impl NativeRoutes {
     pub(super) async fn remove_location(&self, context: &RequestContext, name: String) -> S3Result<S3Response<Body>> {
         self.change_groups(context, GroupOp::RemoveLocation(name)).await?;
         self.list_locations().await
+    }
+
+    /// The first location fixes the S3 region as that of the root's oldest member, whichever member gets the request.
+    fn s3_region(&self, map: &Map) -> S3Result<String> {
+        let stored = catalog::groups::s3_region(&self.node.read()).map_err(|error| error::read(&error))?;
+        let members = map.group(GroupId::ROOT).into_iter().flat_map(|root| &root.members);
+        let oldest = members.filter(|node| !node.region.is_empty()).min_by_key(|node| node.member.replica);
+        Ok(stored.unwrap_or_else(|| oldest.map_or(&self.node.config().region, |node| &node.region).clone()))
     }
 }
 

@@ -39,6 +39,11 @@ impl<'a> Others<'a> {
         join_all(reads.collect::<Vec<_>>()).await
     }
 
+    /// Reads a route in one group, which may be this node's own.
+    pub(super) async fn read_in<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
+        self.call(group, Method::GET, route).await
+    }
+
     /// Sends the request's own body to a route of one group.
     pub(super) async fn repeat<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
         self.call(group, Method::POST, route).await

@@ -3,11 +3,13 @@
 use std::collections::{BTreeSet, HashSet};
 
 use access::RequestContext;
+use api::buckets::Usage;
 use api::storage::{NewVault, Placement, PlacementChange, ScrubScope, Storage, StorageChange, VaultChange, VaultName};
 use http::StatusCode;
 use node::StorageError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
+use types::GroupId;
 use types::storage::{Rule, VaultSpec};
 
 use super::groups::holders;
@@ -47,6 +49,19 @@ impl NativeRoutes {
         )
     }
 
+    /// The groups that hold a bucket, or that have kept the placement of a deleted one.
+    async fn placement_groups(&self, others: &Others<'_>, bucket: &str) -> S3Result<Vec<GroupId>> {
+        let (map, mut keepers) = (self.current_map().await?, Vec::new());
+        let is_in_root = |usage: Usage| usage.buckets.iter().any(|known| known.name == bucket);
+        if map.route(bucket).is_none() && !is_in_root(others.read_in(GroupId::ROOT, "usage").await?) {
+            for group in self.node.erasure_groups(bucket).await.map_err(|error| error::write(&error))? {
+                let storage: Storage = others.read_in(group, "storage").await?;
+                keepers.extend(storage.buckets.contains_key(bucket).then_some(group));
+            }
+        }
+        Ok(if keepers.is_empty() { holders(&map, bucket) } else { keepers })
+    }
+
     pub(super) async fn change_storage(
         &self,
         context: &RequestContext,
@@ -58,7 +73,7 @@ impl NativeRoutes {
         if let (Some(others), StorageChange::Placement(PlacementChange { bucket: Some(bucket), .. })) =
             (others, &change)
         {
-            let (groups, mut last) = (holders(&*self.current_map().await?, bucket), None);
+            let (groups, mut last) = (self.placement_groups(others, bucket).await?, None);
             for group in groups {
                 last = Some(others.repeat::<Storage>(group, "storage").await?);
             }

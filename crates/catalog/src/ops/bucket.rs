@@ -19,7 +19,7 @@ use crate::versions;
 /// Makes a bucket in the location that it asks for.
 pub(super) fn create(run: &mut Run<'_>, op: &CreateBucket, fact: &Fact) -> Result<Outcome, Stop> {
     insert(run, op)?;
-    if let Some(route) = routes::choose(run, op.region.as_deref())? {
+    if let Some(route) = routes::choose(run, op)? {
         routes::assign(run, &op.bucket, route, fact)?;
     }
     Ok(Outcome::Done)
@@ -71,7 +71,7 @@ pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
     drop_uploads(&mut run.draft, &op.bucket, COMMAND_ROWS_MAX)?;
     let keeps_limits = retained::keeps_limits(run, &op.bucket, row.quota)?;
     retained::retain_if_possible(run, &op.bucket, row.quota, keeps_limits)?;
-    routes::release(run, &op.bucket, &row)?;
+    routes::release(run, &op.bucket, &row, keeps_limits)?;
     remove_rows(run, &op.bucket, &row)?;
     Ok(Outcome::Done)
 }

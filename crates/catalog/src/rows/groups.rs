@@ -304,6 +304,16 @@ pub(crate) struct TaskRow {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct FormerOwnersRow(#[n(0)] pub(crate) Vec<GroupId>);
 
+/// The route of a bucket that its owner has deleted (`Xk`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct RetainedRouteRow {
+    #[n(0)]
+    pub(crate) route: Route,
+    #[n(1)]
+    pub(crate) deleted: Timestamp,
+}
+
+row!(RetainedRouteRow, "retained route");
 row!(GroupRow, "group");
 row!(StandingRow, "standing");
 row!(DirectoryRow, "group directory");

@@ -457,6 +457,7 @@ impl Draw {
                 lock: self.one_in(2),
                 acl: self.acl(),
                 ownership: self.ownership(),
+                unreachable: Vec::new(),
             }),
             8..10 => {
                 let period = self.pick(&[RetentionPeriod::Days(1), RetentionPeriod::Years(1)]);

@@ -106,6 +106,7 @@ fn a_closed_shard_does_not_respond_for_the_next_bucket_of_its_name() {
     cluster.fetch(EU);
     let facts = cluster.at(ROOT).last.take().unwrap().facts;
     assert_eq!((facts[1].kind, facts[1].bucket.as_str()), (FactKind::BucketDelete, BUCKET));
+    cluster.at(ROOT).principal = "admin".to_owned();
     cluster.done(ROOT, create(BUCKET, "us"));
     cluster.sync(US);
     assert_eq!(cluster.bucket(US, BUCKET).unwrap().quota, quota, "the deleting key was no administrator");

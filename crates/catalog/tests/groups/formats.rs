@@ -15,6 +15,8 @@ fn the_groups_document_and_the_code_agree() {
     let row = |group, key: &[u8]| cluster.state(group).get(Table::Catalog, key).unwrap().unwrap().to_vec();
     let computed = [
         ("add", minicbor::to_vec(add("eu", 3)).unwrap()),
+        ("avoiding", minicbor::to_vec(routes::avoiding("both", &[EU])).unwrap()),
+        ("source-read", minicbor::to_vec(types::command::SourceRead::NoSuchKey).unwrap()),
         ("location", minicbor::to_vec(Op::from(change_location(europe, true, false))).unwrap()),
         ("report", minicbor::to_vec(report).unwrap()),
         ("deliver", minicbor::to_vec(deliver).unwrap()),

@@ -2,12 +2,14 @@
 
 mod adoption;
 mod buckets;
+mod copies;
 mod directory;
 mod exchange;
 mod formats;
 mod history;
 mod lost;
 mod restore;
+mod routes;
 
 use catalog::groups::exchange::{self as steps, Local};
 use catalog::groups::{self, TaskStatus};

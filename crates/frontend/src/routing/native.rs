@@ -29,7 +29,9 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
         ));
     }
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
-    if !head.headers.contains_key(GROUP_HEADER) || route == "txn" {
+    // Only the root knows the S3 region that a new location must keep.
+    let is_fixed = route == "txn" || (route == "locations" && plan.need == Need::Root);
+    if !head.headers.contains_key(GROUP_HEADER) || is_fixed {
         return Ok(plan);
     }
     named(node, head, plan.need.bucket().filter(|_| route != "log").map(str::to_owned))

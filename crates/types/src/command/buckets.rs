@@ -2,6 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
+use crate::GroupId;
 use crate::attributes::{CannedAcl, Ownership, is_default};
 
 /// See [`Op::CreateBucket`](super::Op::CreateBucket).
@@ -22,6 +23,9 @@ pub struct CreateBucket {
     /// Whether ACLs count in it. From version 3 of the logic on.
     #[cbor(n(4), skip_if = "is_default")]
     pub ownership: Ownership,
+    /// Groups that have just failed to respond, and must not get the bucket. From cluster version 7.
+    #[cbor(n(5), skip_if = "is_default")]
+    pub unreachable: Vec<GroupId>,
 }
 
 /// See [`Op::DeleteBucket`](super::Op::DeleteBucket).

@@ -1,6 +1,7 @@
 //! `*` The routes of buckets at the root: choosing the groups of a new bucket, and remembering those of a deleted one.
 
 use types::GroupId;
+use types::command::CreateBucket;
 use types::fact::{Fact, FactDetail, FactKind};
 use types::groups::{GroupRefusal, GroupState, Location, Route, is_name};
 use types::limits::BUCKETS_MAX;
@@ -9,21 +10,24 @@ use types::state::Table;
 use super::{directory, touch_map};
 use crate::execute::{Run, Stop};
 use crate::groups;
-use crate::ops::bucket_row;
+use crate::ops::{bucket_row, retained};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, FormerOwnersRow, Hosting};
 
-/// The route for a `LocationConstraint`; `None` for the root.
-pub(in crate::ops) fn choose(run: &Run<'_>, constraint: Option<&str>) -> Result<Option<Route>, Stop> {
+/// The route of a new bucket; `None` for the root.
+pub(in crate::ops) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, Stop> {
     let Some(directory) = groups::directory(&run.draft)? else { return Ok(None) };
     let find = |name: Option<&str>| match name.filter(|name| is_name(name)) {
         Some(name) => run.draft.row::<Location>(&place::location(name)),
         None => Ok(None),
     };
+    let (constraint, retained) = (op.region.as_deref(), retained::route(run, &op.bucket)?);
     let is_neutral = constraint.is_none_or(|name| name.is_empty() || name == directory.s3_region);
     let location = match find(constraint)? {
         Some(location) => Some(location),
-        None if is_neutral => find(directory.default_location.as_deref())?,
+        None if is_neutral => {
+            find(retained.as_ref().map(|route| route.location.as_str()).or(directory.default_location.as_deref()))?
+        }
         // A typing error must not put the bucket outside the region that was meant.
         None if run.draft.any(Table::Catalog, place::ALL_LOCATIONS)? => {
             return Err(GroupRefusal::UnknownLocation.into());
@@ -31,13 +35,31 @@ pub(in crate::ops) fn choose(run: &Run<'_>, constraint: Option<&str>) -> Result<
         None => None,
     };
     let Some(location) = location else { return Ok(None) };
+    if retained.as_ref().is_some_and(|route| route.location != location.name) {
+        retained::ensure_may_move(run)?;
+    }
     let mut candidates = groups::groups(&run.draft)?;
     candidates.retain(|row| row.state == GroupState::Complete && location.groups.contains(&row.profile.group));
-    candidates.sort_by_key(|row| (row.buckets, row.profile.group));
+    // The earlier groups have the placement rule, so an outage must not move the bucket away from them.
+    candidates.sort_by_key(|row| {
+        let group = row.profile.group;
+        (retained.as_ref().is_none_or(|route| !route.has(group)), op.unreachable.contains(&group), row.buckets, group)
+    });
     let chosen = candidates.get(..usize::from(location.shards)).ok_or(GroupRefusal::Forming)?;
     let mut chosen: Vec<GroupId> = chosen.iter().map(|row| row.profile.group).collect();
+    if chosen.iter().any(|group| op.unreachable.contains(group)) {
+        return Err(GroupRefusal::Unreachable.into());
+    }
     chosen.sort_unstable();
     Ok(Some(Route::over(&location, &chosen)))
+}
+
+/// A fork gets the route of its source, which must not take its name out of a retained one.
+pub(in crate::ops) fn ensure_fork_stays(run: &Run<'_>, bucket: &str, source: Option<&Route>) -> Result<(), Stop> {
+    match retained::route(run, bucket)? {
+        Some(route) if route != source.cloned().unwrap_or_default() => retained::ensure_may_move(run),
+        _ => Ok(()),
+    }
 }
 
 /// Gives a new bucket its route, and records the route in a ledger entry after the command's own.
@@ -64,7 +86,8 @@ pub(in crate::ops) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact
 }
 
 /// Notes that a bucket is deleted. The ledgers of its groups still name its objects, so an erasure must find those groups.
-pub(in crate::ops) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+pub(in crate::ops) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow, keeps_route: bool) -> Result<(), Stop> {
+    retained::retain_route(run, bucket, row, keeps_route)?;
     let owners = row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups);
     if row.hosting.is_some() {
         touch_map(run)?;

@@ -128,7 +128,7 @@ fn reopen(run: &mut Run<'_>, bucket: &str, mut row: BucketRow) -> Result<(), Rea
 
 fn delete(run: &mut Run<'_>, name: &str, row: &BucketRow, keeps_limits: bool, whole: &Fact) -> Result<(), Stop> {
     outbox::publish_bucket(run, name)?;
-    routes::release(run, name, row)?;
+    routes::release(run, name, row, keeps_limits)?;
     retained::retain_if_possible(run, name, row.quota, keeps_limits)?;
     bucket::remove_checked(run, name, row)?;
     let (order, bucket, key) = (run.order(run.facts.len()), name.to_owned(), String::new());

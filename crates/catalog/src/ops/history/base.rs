@@ -41,6 +41,7 @@ pub(super) fn fork(
         ..CreateBucket::default()
     };
     crate::ops::bucket::insert(run, &create)?;
+    routes::ensure_fork_stays(run, bucket, from.route())?;
     if let Some(route) = from.route() {
         routes::assign(run, bucket, route.clone(), fact)?;
     }

@@ -7,6 +7,7 @@ pub(crate) const DIRECTORY: &[u8] = b"Xd";
 pub(crate) const STANDING: &[u8] = b"Xs";
 pub(crate) const ALL_GROUPS: &[u8] = b"Xg";
 pub(crate) const ALL_LOCATIONS: &[u8] = b"Xl";
+pub(crate) const ALL_RETAINED_ROUTES: &[u8] = b"Xk";
 pub(crate) const ALL_TASKS: &[u8] = b"Xt";
 pub(crate) const ALL_VERDICTS: &[u8] = b"Xv";
 pub(crate) const ALL_ORPHANS: &[u8] = b"Xx";
@@ -31,6 +32,10 @@ pub(crate) fn task(task: OrderKey) -> Vec<u8> {
 /// The groups that held deleted buckets of this name.
 pub(crate) fn former_owners(bucket: &str) -> Vec<u8> {
     [b"Xf", bucket.as_bytes()].concat()
+}
+
+pub(crate) fn retained_route(bucket: &str) -> Vec<u8> {
+    [ALL_RETAINED_ROUTES, bucket.as_bytes()].concat()
 }
 
 pub(crate) fn verdict(bucket: &str) -> Vec<u8> {
