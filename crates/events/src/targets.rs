@@ -18,7 +18,7 @@ use crate::sink::{Message, Sink};
 pub use crate::sink::{SendError, SettingsError};
 
 /// How long a removal waits for the last events of a target. Its progress is recorded once a second.
-const REMOVE_WAIT: Duration = Duration::from_secs(3);
+pub const REMOVE_WAIT: Duration = Duration::from_secs(3);
 
 /// Why a target was not changed or tested.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,11 @@ pub async fn skip(node: &Node, principal: &str, name: &str) -> Result<(), Target
 /// Removes a target. Without `force`, no rule may name it and no event may wait for it.
 pub async fn remove(node: &Node, principal: &str, name: &str, force: bool) -> Result<(), TargetError> {
     node.read_caught_up(None).await?;
-    find(node, name)?;
+    if let Err(error) = find(node, name) {
+        // An earlier removal may not have reached every group, and those groups still send to the target.
+        node.await_confirmations(&types::Op::Notify(Box::new(Notify::DeleteTarget(name.to_owned())))).await?;
+        return Err(error);
+    }
     let deadline = Instant::now() + REMOVE_WAIT;
     while !force && has_unread_writes(node, name)? {
         if Instant::now() > deadline {

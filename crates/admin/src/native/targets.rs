@@ -4,8 +4,9 @@ use access::RequestContext;
 use api::targets::{Target, TargetChange, TargetName, TargetRemoval, Targets};
 use events::targets::{self, TargetError};
 use http::StatusCode;
-use s3s::{Body, S3Error, S3Response, S3Result};
-use s3wire::error;
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::{error, reads};
+use tokio::time::{Instant, sleep};
 
 use super::others::{Others, trouble};
 use super::{NativeRoutes, document, json, watch};
@@ -31,6 +32,9 @@ impl NativeRoutes {
         let (node, principal) = (&self.node, context.caller.name());
         let change: TargetChange = document(context, ("change of a target", SMALL_DOCUMENT_LEN_MAX))?;
         let is_per_group = matches!(change, TargetChange::Test(_) | TargetChange::Skip(_));
+        if let (Some(others), TargetChange::Remove(TargetRemoval { name, force: false })) = (others, &change) {
+            self.expect_delivered(others, name).await?;
+        }
         let changed = match change {
             TargetChange::Add(new) => targets::add(node, principal, *new).await,
             TargetChange::Test(TargetName { name }) => targets::test(node, &name).await,
@@ -48,6 +52,38 @@ impl NativeRoutes {
             }
         }
         self.list_targets(others).await
+    }
+
+    /// Refuses a removal that would drop the events of another group.
+    async fn expect_delivered(&self, others: &Others<'_>, name: &str) -> S3Result<()> {
+        reads::catch_up_shared(&self.node).await?;
+        if !self.node.targets().map_err(|error| error::read(&error))?.iter().any(|(row, _)| row.target.name == name) {
+            return Ok(());
+        }
+        let (map, deadline) = (self.node.map(), Instant::now() + targets::REMOVE_WAIT);
+        loop {
+            let mut behind = None;
+            for (group, report) in others.read::<Targets>("targets").await {
+                match report {
+                    Ok(report) if report.targets.iter().any(|part| part.name == name && part.lag_ms > 0) => {
+                        behind = Some(&group.name);
+                    }
+                    Err(error) if map.buckets.iter().any(|(_, route)| route.has(group.id)) => {
+                        let (group, reason) = (&group.name, trouble(&error));
+                        return Err(s3_error!(
+                            ServiceUnavailable,
+                            "The target was not removed: events may wait in the group {group} ({reason}). Use --force to drop them."
+                        ));
+                    }
+                    _ => {}
+                }
+            }
+            let Some(group) = behind else { return Ok(()) };
+            if Instant::now() > deadline {
+                return Err(refused(&TargetError::InUse(format!("events wait for this target in the group {group}"))));
+            }
+            sleep(targets::REMOVE_WAIT / 10).await;
+        }
     }
 }
 

@@ -82,6 +82,11 @@ impl Node {
         self.group().state.read_shared(|rows| groups::groups(rows))
     }
 
+    /// In the root, waits for the confirmations that `op` would wait for, without executing it.
+    pub async fn await_confirmations(&self, op: &Op) -> Result<(), WriteError> {
+        self.group().cluster.await_groups(op).await
+    }
+
     /// In the root, the age of the oldest change that a group has not confirmed.
     pub fn oldest_pending(&self, group: GroupId) -> Result<Option<Duration>, ReadError> {
         self.group().cluster.lag(group)
