@@ -139,7 +139,7 @@ impl S3Api {
             self.authorizer.authorize(&permission).await?;
         }
         let customer_key = CustomerKey::verify(CustomerKey::of_source(context)?, &object.row.attributes)?;
-        let range = copy_range(extent.range.as_deref(), object.row.len)?;
+        let range = sent_range(&extent, &object.row);
         let len = range.end - range.start;
         let memory =
             self.node.reserve(&bucket, Transfer::CopySource(len)).await.map_err(|error| error::write(&error))?;
@@ -175,9 +175,14 @@ async fn fetch(context: &RequestContext, query: SourceQuery, idle: Duration) -> 
     let row_len = row_len.ok_or_else(groups::interrupted)?;
     read_at_least(&mut body, &mut start, row_len, idle).await?;
     let row: ObjectRow = groups::decode(&start.split_to(row_len))?;
-    let range = copy_range(query.extent.range.as_deref(), row.len)?;
+    let range = sent_range(&query.extent, &row);
     let body = stream::iter([Ok(start.freeze())]).chain(body).boxed();
     Ok(OpenSource::Foreign(Box::new(row), exactly(body, range.end - range.start, idle)))
+}
+
+/// Nothing is sent for a range that is not valid. The copy refuses it later, because a failed condition comes first.
+fn sent_range(extent: &Extent, row: &ObjectRow) -> Range<u64> {
+    copy_range(extent.range.as_deref(), row.len).unwrap_or_default()
 }
 
 async fn read_at_least(body: &mut Body, buffer: &mut BytesMut, len: usize, idle: Duration) -> S3Result<()> {

@@ -114,7 +114,10 @@ impl S3Api {
                 }
             };
             let results = in_order(&parts);
-            headers = parts.iter().find_map(|(_, part)| Some(part.as_ref().ok()?.1.clone())).unwrap_or_default();
+            headers = parts
+                .iter()
+                .find_map(|(_, part)| Some(part.as_ref().ok()?.1.clone()).filter(|set| !set.is_empty()))
+                .unwrap_or_default();
             let quiet = input.delete.quiet.unwrap_or(false);
             let mut deleted = Vec::new();
             for (object, result) in requested.into_iter().zip(results) {

@@ -3,6 +3,7 @@
 use access::{Action, RequestContext};
 use api::objects::{RequestOutcome, RequestState};
 use api::transaction::OperationResult;
+use catalog::groups::{self, TaskStatus};
 use catalog::query::Recollection;
 use http::{HeaderMap, StatusCode};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
@@ -52,6 +53,7 @@ impl NativeRoutes {
         let found = node.recollect(&bucket, &key, principal, &id).map_err(|error| error::read(&error))?;
         let (found_outcome, headers) = match found {
             Recollection::Executed { order, outcome, .. } => {
+                let outcome = self.final_outcome(outcome)?;
                 let mut headers = receipt_headers(order, node.receipt(order).await.as_deref());
                 if let Outcome::Aborted(aborted) = &outcome {
                     headers.extend(failed_header(aborted.part));
@@ -66,6 +68,17 @@ impl NativeRoutes {
         let mut response = json(StatusCode::OK, &found_outcome)?;
         response.headers.extend(headers);
         Ok(response)
+    }
+
+    /// For a bucket outside the root, the retry window has only the task that the request began.
+    fn final_outcome(&self, outcome: Outcome) -> S3Result<Outcome> {
+        let Outcome::Pending(task) = outcome else { return Ok(outcome) };
+        match groups::task(&self.node.read(), task).map_err(|error| error::read(&error))? {
+            TaskStatus::Finished(outcome) => Ok(outcome),
+            TaskStatus::Waiting(_) | TaskStatus::Cancelled => {
+                Err(s3_error!(ServiceUnavailable, "The bucket's groups have not confirmed the request. Send it again."))
+            }
+        }
     }
 }
 

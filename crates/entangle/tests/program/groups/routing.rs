@@ -4,7 +4,10 @@ mod copies;
 mod endpoint;
 pub(crate) mod events;
 mod listings;
+mod locations;
 mod objects;
+mod parity;
+mod removals;
 mod snapshots;
 mod stored_names;
 
