@@ -140,9 +140,10 @@ impl S3Api {
         let (mut written, headers) = self.write_object(call, put, stored, customer_key).await?;
         // With SSE-C, the outcome has no checksum, and an earlier attempt may have written other bytes than this one has read.
         if let Some(customer_key) = customer_key.filter(|_| call.token.is_some()) {
-            reads::catch_up(&self.node, &bucket, &key).await?;
+            // The copy is committed, so a failure here costs only the checksum.
+            let _ = reads::catch_up(&self.node, &bucket, &key).await;
             let found = self.node.object(&bucket, &key, written.version.map(VersionSelector::Id));
-            let found = found.map_err(|error| error::read(&error))?.filter(|object| object.row.order == written.order);
+            let found = found.ok().flatten().filter(|object| object.row.order == written.order);
             written.checksum = found.and_then(|object| customer_key.checksum(&object.row.attributes));
         }
         Ok((written, headers))

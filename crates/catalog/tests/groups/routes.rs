@@ -59,7 +59,7 @@ fn a_placement_holds_a_name_in_the_root() {
     let mut cluster = Cluster::with_bucket("");
     let place =
         |rule| Op::ConfigureStorage(ConfigureStorage::SetRule { bucket: Some(BUCKET.into()), rule, force: true });
-    cluster.done(ROOT, place(Some(Rule::default())));
+    cluster.done(ROOT, place(Some(Rule { vaults: Vec::new(), data: 1, parity: 0, accepted: None })));
     cluster.done(ROOT, ops::delete_bucket(BUCKET));
     cluster.done(ROOT, change_location(location("us", &[US], 1), true, true));
     assert_eq!(cluster.refused(ROOT, create(BUCKET, "eu")), because(GroupRefusal::LocationRetained));
@@ -83,7 +83,7 @@ fn the_oldest_route_that_is_not_strict_is_forgotten_at_the_limit() {
     for number in 0..BUCKETS_MAX as u64 {
         let route = types::groups::Route::over(&Location { strict: number == 0, ..location("eu", &[EU], 1) }, &[EU]);
         let value = [vec![1], minicbor::to_vec((route, Timestamp(number))).unwrap()].concat();
-        rows.insert(format!("Xkold-{number}").into_bytes(), value.into());
+        rows.insert(format!("Xkold-{number}").into(), value.into());
     }
     cycle(&mut cluster, create(BUCKET, "eu"));
     let is_kept = |name| groups::retained_route(cluster.state(ROOT), name).unwrap().is_some();

@@ -136,3 +136,17 @@ async fn malformed_keys_and_plain_http_are_refused() {
     plain.close().await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retried_key_rotation_gets_its_first_response() {
+    let (server, client) = start().await;
+    keyed(client.put("/bkt/k"), OBJECT, 1).body(MARKER).send().await.expect_status(200);
+    let copy = client.put("/bkt/k").header("x-amz-copy-source", "bkt/k").header("x-entangle-request-id", "rotate");
+    let rotate = |new: u8| keyed(keyed(copy.clone(), SOURCE, 1), OBJECT, new);
+    let first = rotate(2).send().await.expect_status(200);
+    assert!(first.text().contains("<ChecksumCRC64NVME>"), "{}", first.text());
+    assert_eq!(rotate(2).send().await.expect_status(200).text(), first.text());
+    rotate(3).send().await.expect_error(400, "InvalidRequest");
+    assert_eq!(keyed(client.get("/bkt/k"), OBJECT, 2).send().await.text(), MARKER);
+    server.stop().await;
+}

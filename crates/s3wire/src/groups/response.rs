@@ -50,8 +50,8 @@ async fn collect(body: Body) -> S3Result<Bytes> {
 }
 
 /// The headers of an error that describe a refused write or a delete marker.
-const RESULT_HEADERS: [&str; 6] =
-    ["allow", "last-modified", "x-amz-delete-marker", "x-amz-version-id", "x-entangle-order", "x-entangle-receipt"];
+const RESULT_HEADERS: [&str; 5] =
+    ["allow", "x-amz-delete-marker", "x-amz-version-id", "x-entangle-order", "x-entangle-receipt"];
 
 fn to_error(status: StatusCode, headers: &HeaderMap, document: &str) -> S3Error {
     let element = |name: &str| {
