@@ -59,7 +59,7 @@ fn a_placement_holds_a_name_in_the_root() {
     let mut cluster = Cluster::with_bucket("");
     let place =
         |rule| Op::ConfigureStorage(ConfigureStorage::SetRule { bucket: Some(BUCKET.into()), rule, force: true });
-    cluster.done(ROOT, place(Some(Rule { vaults: Vec::new(), data: 1, parity: 0, accepted: None })));
+    cluster.done(ROOT, place(Some(Rule::MEMBERS)));
     cluster.done(ROOT, ops::delete_bucket(BUCKET));
     cluster.done(ROOT, change_location(location("us", &[US], 1), true, true));
     assert_eq!(cluster.refused(ROOT, create(BUCKET, "eu")), because(GroupRefusal::LocationRetained));

@@ -155,7 +155,12 @@ pub(super) async fn run_placement(
     if bucket.is_empty() {
         return Ok(place(&remote).await?);
     }
-    Ok(every_group::run(&remote, remote.groups_of(bucket).await?, console, place).await?)
+    let groups = remote.groups_of(bucket).await?;
+    // A deleted bucket counts as the root's. The node finds the groups that have kept its placement.
+    if args.reset && groups.len() == 1 {
+        return Ok(place(&remote).await?);
+    }
+    Ok(every_group::run(&remote, groups, console, place).await?)
 }
 
 fn placement_report(args: &PlacementArgs, bucket: &str, storage: Parsed<Storage>, console: Console) -> Report {
