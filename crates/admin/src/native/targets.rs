@@ -61,11 +61,12 @@ impl NativeRoutes {
             return Ok(());
         }
         let (map, deadline) = (self.node.map(), Instant::now() + targets::REMOVE_WAIT);
+        let is_behind = |part: &Target| part.name == name && (part.lag_ms > 0 || part.lag_known == Some(false));
         loop {
             let mut behind = None;
             for (group, report) in others.read::<Targets>("targets").await {
                 match report {
-                    Ok(report) if report.targets.iter().any(|part| part.name == name && part.lag_ms > 0) => {
+                    Ok(report) if report.targets.iter().any(is_behind) => {
                         behind = Some(&group.name);
                     }
                     Err(error) if map.buckets.iter().any(|(_, route)| route.has(group.id)) => {
@@ -80,7 +81,9 @@ impl NativeRoutes {
             }
             let Some(group) = behind else { return Ok(()) };
             if Instant::now() > deadline {
-                return Err(refused(&TargetError::InUse(format!("events wait for this target in the group {group}"))));
+                return Err(refused(&TargetError::InUse(format!(
+                    "events may wait for this target in the group {group}"
+                ))));
             }
             sleep(targets::REMOVE_WAIT / 10).await;
         }
