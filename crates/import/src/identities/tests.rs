@@ -102,6 +102,6 @@ fn an_incomplete_export_is_refused_without_showing_secrets() {
 #[test]
 fn an_export_that_would_fill_the_memory_is_refused() {
     let mut wide = files();
-    wide["policies"]["wide"] = json!(vec![json!({}); 500_000]);
+    wide["policies"]["wide"] = json!(vec![json!({}); 600_000]);
     assert!(parse(&wide, None).err().unwrap().to_string().contains("too many entries"));
 }
