@@ -89,6 +89,7 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
         reachable: reachable as u64,
         unreachable, failures_tolerated, repair_is_current, scrubbed_ms, cache_bytes,
         repair: repair.map(repair_report),
+        cluster: Some(cluster_health(cluster)),
         scrub: Some(convert!(scrub, node::ScrubPace => storage::ScrubPace {
             period_seconds, needed_seconds, overdue_seconds, behind,
         })),
@@ -103,6 +104,23 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
     })
 }
 
+pub(crate) fn cluster_health(health: node::ClusterHealth) -> api::health::ClusterHealth {
+    let tolerance = |of: node::Tolerance| convert!(of, node::Tolerance => api::health::Tolerance { members, regions, disks, vaults });
+    let verdict = |of: node::GroupVerdict| {
+        convert!(of, node::GroupVerdict => api::health::GroupVerdict {
+            id, name, problems,
+            state: state.name().into(),
+            tolerates: tolerates.map(tolerance),
+        })
+    };
+    convert!(health, node::ClusterHealth => api::health::ClusterHealth {
+        last_backup_ms,
+        state: state.name().into(),
+        tolerates: tolerates.map(tolerance),
+        groups: groups.into_iter().map(verdict).collect(),
+    })
+}
+
 pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
     convert!(disk, node::DiskStatus => api::disks::Disk {
         state: state.into(),
@@ -111,7 +129,7 @@ pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
     })
 }
 
-pub(crate) fn scrub(scrub: node::ScrubStatus) -> storage::Scrub {
+pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> storage::Scrub {
     let node::ScrubStatus { began_ms, scope, done, error, findings } = scrub;
     storage::Scrub {
         began_ms,
@@ -121,6 +139,7 @@ pub(crate) fn scrub(scrub: node::ScrubStatus) -> storage::Scrub {
         report: repair_report(findings.report),
         objects: findings.objects.into_iter().map(affected_object).collect(),
         problems: findings.problems.into_iter().collect(),
+        health: Some(cluster_health(health)),
     }
 }
 
@@ -197,6 +216,7 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         member_bytes,
         running_percent,
         vault_loads: _,
+        census: _,
         shard_bytes,
     } = report;
     let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();

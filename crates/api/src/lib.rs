@@ -22,6 +22,7 @@ pub mod cluster;
 pub mod disks;
 pub mod gateway;
 pub mod groups;
+pub mod health;
 pub mod identity;
 pub mod import;
 pub mod mesh;

@@ -289,6 +289,12 @@ pub struct MemberActivity {
     pub clock_offset_ms: Option<i64>,
     /// Its recent requests.
     pub traffic: Traffic,
+    /// The number of its disks. Since 0.4.0.
+    pub disks: Option<u32>,
+    /// How often one has gone out of service since its start. Since 0.4.0.
+    pub disk_losses: Option<u32>,
+    /// When the newest complete backup that it knows of was taken. Since 0.4.0.
+    pub last_backup_ms: Option<u64>,
 }
 
 /// The requests of the last 120 seconds.

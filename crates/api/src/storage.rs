@@ -99,8 +99,10 @@ pub struct Health {
     pub reachable: u64,
     /// The other members.
     pub unreachable: Vec<u32>,
-    /// Further member failures that the cluster tolerates.
+    /// Further member failures that the node's group tolerates; 0 while that is unknown.
     pub failures_tolerated: u32,
+    /// The health of all groups. Since 0.4.0.
+    pub cluster: Option<crate::health::ClusterHealth>,
     /// The last repair pass; `null` until one has been reported to the node.
     pub repair: Option<RepairReport>,
     /// Whether that pass applied the present placements.
@@ -286,6 +288,8 @@ pub struct Scrub {
     pub objects: Vec<AffectedObject>,
     /// Why members or vaults could not be listed or written; at most 20.
     pub problems: Vec<String>,
+    /// The present health of all groups. Since 0.4.0.
+    pub health: Option<crate::health::ClusterHealth>,
 }
 
 /// An object version that a scrub reports.

@@ -13,6 +13,7 @@ mod encoding;
 mod endpoint;
 mod error;
 mod groups;
+mod health;
 mod native;
 mod operate;
 mod request;

@@ -390,7 +390,7 @@ pub(crate) fn native(method: Method, route: &str) -> Request {
     Request::new(method, format!("{ROOT}/{route}"))
 }
 
-fn with_body(request: Request, body: &impl Serialize) -> Result<Request, Error> {
+pub(crate) fn with_body(request: Request, body: &impl Serialize) -> Result<Request, Error> {
     let body = serde_json::to_vec(body).map_err(|error| Error::Malformed(error.to_string()))?;
     Ok(request.header(CONTENT_TYPE, HeaderValue::from_static("application/json")).body(body))
 }

@@ -222,7 +222,7 @@ fn root() -> GroupName {
 }
 
 /// Whether the node's release lacks the route. Such a node belongs to a cluster of one group.
-fn is_unknown_route(error: &Error) -> bool {
+pub(crate) fn is_unknown_route(error: &Error) -> bool {
     matches!(error, Error::Refused(refused) if refused.code == "NoSuchRoute")
 }
 

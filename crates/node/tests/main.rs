@@ -24,6 +24,8 @@ mod evidence;
 mod folders_of_members;
 mod fresh;
 mod group;
+mod health;
+mod health_truth;
 mod history;
 mod homes;
 mod leases;

@@ -9,9 +9,8 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 26] = [
+const OF_NODE: [Row<HealthStatus>; 25] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
-    ("failures_tolerated", Gauge, "Further member failures tolerated", |health| Some(health.failures_tolerated.into())),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
         Some(health.repair.as_ref()?.under_replicated)
     }),

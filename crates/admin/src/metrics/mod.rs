@@ -4,6 +4,7 @@ mod autopilot;
 mod groups;
 mod health;
 mod links;
+mod redundancy;
 mod targets;
 mod time;
 mod usage;
@@ -71,6 +72,7 @@ impl Collector for NodeCollector {
         autopilot::encode(&status.autopilot, &mut encoder)?;
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
+        redundancy::encode(&status, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {

@@ -17,9 +17,15 @@ impl NativeRoutes {
         json(StatusCode::OK, &Disks { replica: self.node.replica().0, disks })
     }
 
-    pub(super) async fn change_disk(&self, context: &RequestContext, is_forwarded: bool) -> S3Result<S3Response<Body>> {
+    pub(super) async fn change_disk(
+        &self,
+        context: &RequestContext,
+        is_forwarded: bool,
+        force: bool,
+    ) -> S3Result<S3Response<Body>> {
         let (path, action) = match document(context, ("change of a disk", SMALL_DOCUMENT_LEN_MAX))? {
             DiskChange::Add(DiskPath { path }) => (path, DiskAction::Add),
+            DiskChange::Drain(DiskPath { path }) if force => (path, DiskAction::ForceDrain),
             DiskChange::Drain(DiskPath { path }) => (path, DiskAction::Drain),
             DiskChange::Replace(DiskPath { path }) => (path, DiskAction::Replace),
             DiskChange::Remove(DiskRemoval { path, force }) => {
@@ -43,7 +49,7 @@ fn refused(reason: &DiskChangeError) -> S3Error {
         DiskChangeError::Write(reason) => error::write(reason),
         DiskChangeError::Disk(DiskError::Unknown(_)) => custom("NoSuchDisk", StatusCode::NOT_FOUND),
         DiskChangeError::Disk(DiskError::Unusable { .. }) => custom("DiskUnusable", StatusCode::CONFLICT),
-        DiskChangeError::Disk(DiskError::NotDrained(_) | DiskError::InService(_)) => {
+        DiskChangeError::Disk(DiskError::NotDrained(_) | DiskError::InService(_)) | DiskChangeError::Redundancy(_) => {
             custom("DiskInUse", StatusCode::CONFLICT)
         }
         DiskChangeError::Disk(DiskError::Vault(_)) => custom("InternalError", StatusCode::INTERNAL_SERVER_ERROR),

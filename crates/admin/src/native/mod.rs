@@ -123,6 +123,7 @@ enum Route<'a> {
     Tokens,
     Token(&'a str),
     Backup,
+    LastBackup,
     Scrub,
     Storage,
     Disks,
@@ -158,6 +159,7 @@ impl<'a> Route<'a> {
             "qkd" => Self::Qkd,
             "tokens" => Self::Tokens,
             "backup" => Self::Backup,
+            "last-backup" => Self::LastBackup,
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
             "disks" => Self::Disks,
@@ -223,7 +225,7 @@ impl<'a> Route<'a> {
             Self::Locations | Self::Location(_) => "NativeLocations",
             Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
-            Self::Backup => "NativeBackup",
+            Self::Backup | Self::LastBackup => "NativeBackup",
             Self::Scrub => "NativeScrub",
             Self::Storage | Self::Disks => "NativeStorage",
             Self::Targets => "NativeTargets",
@@ -266,6 +268,7 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
                 Right::Administer
             }
+            Self::LastBackup => Right::Administer,
         }
     }
 
@@ -366,12 +369,13 @@ impl NativeRoutes {
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
-            (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context)).await,
+            (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context, is_forced(&request.uri))).await,
             (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,
             (Method::POST, Route::Qkd) => Box::pin(self.set_qkd_policy(&context)).await,
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
+            (Method::POST, Route::LastBackup) => Box::pin(self.record_backup(&context)).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
@@ -379,7 +383,7 @@ impl NativeRoutes {
             (Method::GET, Route::Disks) => self.list_disks(),
             (Method::POST, Route::Disks) => {
                 let is_forwarded = forwarded.is_some() && request.extensions.get::<FromConsole>().is_none();
-                Box::pin(self.change_disk(&context, is_forwarded)).await
+                Box::pin(self.change_disk(&context, is_forwarded, is_forced(&request.uri))).await
             }
             (Method::GET, Route::Targets) => Box::pin(self.list_targets(others)).await,
             (Method::POST, Route::Targets) => Box::pin(self.change_target(&context, others)).await,
@@ -473,6 +477,11 @@ fn asks_for_witnesses(uri: &Uri) -> bool {
 
 fn has_parameter(uri: &Uri, wanted: &str) -> bool {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == wanted)
+}
+
+fn is_forced(uri: &Uri) -> bool {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
+        .any(|(name, value)| name == "force" && value == "true")
 }
 
 /// Decodes a percent-encoded path segment.

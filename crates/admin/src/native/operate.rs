@@ -1,7 +1,8 @@
-//! Routes for operators and their automation: tokens, and the maintenance permit.
+//! Routes for operators and their automation: tokens, the maintenance permit, and the record of the last backup.
 
 use access::RequestContext;
 use api::cluster::{Maintenance, RevokedToken, TokenRequest};
+use api::health::CompletedBackup;
 use http::StatusCode;
 use node::OperateError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
@@ -29,14 +30,20 @@ impl NativeRoutes {
         json(StatusCode::OK, &RevokedToken { revoked: format!("{number:016x}") })
     }
 
-    pub(super) async fn maintain(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+    pub(super) async fn maintain(&self, context: &RequestContext, force: bool) -> S3Result<S3Response<Body>> {
         let (node, principal) = (&self.node, context.caller.name());
         let done = match document(context, ("maintenance request", SMALL_DOCUMENT_LEN_MAX))? {
-            Maintenance::Begin(member) => node.begin_maintenance(principal, self.node_named(&member)?).await,
+            Maintenance::Begin(member) => node.begin_maintenance(principal, self.node_named(&member)?, force).await,
             Maintenance::End(member) => node.end_maintenance(principal, self.node_named(&member)?).await,
         };
         done.map_err(|error| refused(&error))?;
         self.list_members()
+    }
+
+    pub(super) async fn record_backup(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let CompletedBackup { created_ms } = document(context, ("completed backup", SMALL_DOCUMENT_LEN_MAX))?;
+        self.node.record_backup(created_ms).await.map_err(S3Error::internal_error)?;
+        json(StatusCode::OK, &crate::documents::cluster_health(self.node.health().cluster))
     }
 
     /// The members with every change that was acknowledged before the request.

@@ -31,7 +31,7 @@ impl NativeRoutes {
     pub(super) fn scrub_status(&self) -> S3Result<S3Response<Body>> {
         let none =
             || error::custom("NoSuchScrub", StatusCode::NOT_FOUND, "This node has run no scrub since it started.");
-        json(StatusCode::OK, &documents::scrub(self.node.scrub_status().ok_or_else(none)?))
+        json(StatusCode::OK, &documents::scrub(self.node.scrub_status().ok_or_else(none)?, self.node.health().cluster))
     }
 
     pub(super) async fn storage(&self) -> S3Result<S3Response<Body>> {

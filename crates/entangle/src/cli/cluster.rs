@@ -148,7 +148,7 @@ pub(crate) struct ClusterReplaceArgs {
     pub(crate) old: String,
     /// Name or replica number of the node that replaces it
     pub(crate) new: String,
-    /// Continue even if some large objects cannot be given enough copies
+    /// Continue even if some large objects cannot be given enough copies, or if fewer regions could fail
     #[arg(long)]
     pub(crate) force: bool,
     /// A member that stays
@@ -221,8 +221,20 @@ pub(crate) struct ClusterRevokeArgs {
 /// `entangle cluster maintenance …`
 #[derive(Subcommand, Debug)]
 pub(crate) enum MaintenanceCommand {
-    /// Take the permit; refused while another member holds it, or if no further member may fail
-    Begin(ClusterChangeArgs),
+    /// Take the permit; refused while another member holds it, or if the quorum or any object needs this member
+    Begin(MaintenanceArgs),
     /// Return the permit once the member is ready again
-    End(ClusterChangeArgs),
+    End(MaintenanceArgs),
+}
+
+/// `entangle cluster maintenance begin` and `end`
+#[derive(Args, Debug)]
+pub(crate) struct MaintenanceArgs {
+    /// Name or replica number of the node
+    pub(crate) node: String,
+    /// With `begin`: take the permit even if objects cannot be read without the node
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }

@@ -38,6 +38,9 @@ pub(crate) struct DiskDrainArgs {
     /// Wait until the disk is drained
     #[arg(long)]
     pub(crate) wait: bool,
+    /// Drain even if the other disks are too few for an erasure code
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// `entangle disk remove`

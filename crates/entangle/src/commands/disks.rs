@@ -31,6 +31,9 @@ pub(super) async fn run(command: &DiskCommand, console: Console, environment: &E
     };
     let remote = Remote::open_for(remote, environment, CHANGE_TIMEOUT)?;
     let mut disks = match &change {
+        Some(change) if matches!(command, DiskCommand::Drain(args) if args.force) => {
+            remote.request(|api| api.force_disk_change(change)).await?
+        }
         Some(change) => remote.request(|api| api.change_disk(change)).await?,
         None => remote.request(|api| api.disks()).await?,
     };

@@ -3,6 +3,7 @@
 mod audit;
 mod autopilot;
 mod backup;
+mod backup_record;
 mod bench;
 mod bucket;
 mod check;
@@ -16,6 +17,7 @@ mod evidence;
 mod folder;
 mod gateway;
 mod groups;
+mod health;
 mod import;
 mod join;
 mod keys;

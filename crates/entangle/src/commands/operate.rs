@@ -35,6 +35,10 @@ pub(super) async fn run_maintenance(command: &MaintenanceCommand, environment: &
         }
     };
     let remote = Remote::open(&args.remote, environment)?;
-    let members = remote.request(|api| api.maintain(&request)).await?;
+    let members = if args.force {
+        remote.request(|api| api.force_maintenance(&request)).await?
+    } else {
+        remote.request(|api| api.maintain(&request)).await?
+    };
     Ok(Report::done(members.into_json(), format!("{} {outcome}.", args.node.escape_debug())))
 }

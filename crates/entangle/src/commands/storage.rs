@@ -78,6 +78,8 @@ fn describe_scrub(scrub: &Scrub, style: Style) -> String {
         lines.push(format!("  {} {name}", style.bad(&object.condition.to_string())));
     }
     lines.push(format!("Objects: {}.", objects(report, style)));
+    lines
+        .extend(scrub.health.iter().map(|health| format!("\n{}", columns(style, &super::health::rows(health, style)))));
     lines.join("\n")
 }
 
@@ -242,8 +244,11 @@ fn upkeep(monthly: &VaultUpkeep) -> String {
 /// Members, objects, scrub and vaults.
 fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     let (reachable, absent) = (health.reachable, health.unreachable.len() as u64);
-    let tolerated = counted(health.failures_tolerated.into(), "more failure", "more failures");
-    let members = format!("{reachable} of {} reachable, {tolerated} tolerated", reachable.saturating_add(absent));
+    let mut members = format!("{reachable} of {} reachable", reachable.saturating_add(absent));
+    if health.cluster.is_none() {
+        let tolerated = counted(health.failures_tolerated.into(), "more failure", "more failures");
+        members.push_str(&format!(", {tolerated} tolerated"));
+    }
     let mut state = match &health.repair {
         Some(report) if report.checked_ms > 0 => {
             format!("{} (checked {})", objects(report, style), age(report.checked_ms))
@@ -265,6 +270,10 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
         ("objects".to_owned(), state),
         ("scrub".to_owned(), scrub),
     ];
+    if let Some(cluster) = &health.cluster {
+        rows.splice(0..0, super::health::rows(cluster, style));
+        rows.push(("last backup".to_owned(), cluster.last_backup_ms.map_or("none recorded".to_owned(), age)));
+    }
     if let Some((report, shards)) = health.repair.as_ref().and_then(|report| Some((report, report.shard_bytes?)))
         && shards > 0
     {

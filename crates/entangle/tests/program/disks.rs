@@ -72,6 +72,18 @@ async fn disks_are_added_drained_and_removed_while_the_node_serves() {
 }
 
 #[tokio::test]
+async fn a_disk_that_a_code_needs_is_drained_only_with_force() {
+    let place = Place::new();
+    let serving = place.serve(&["--disk", "a", "--disk", "b", "--disk", "c"]);
+    assert_eq!(ask(&place, &serving, &["bucket", "placement", "s3://", "--members", "--code", "2+1"]).code, 0);
+    let refused = ask(&place, &serving, &["disk", "drain", "a"]);
+    assert!(refused.code == 1 && refused.sentence().contains("needs 3 working disks"), "{refused:?}");
+    assert_eq!(disks(&place, &serving)[0]["draining"], false);
+    assert_eq!(ask(&place, &serving, &["disk", "drain", "a", "--force"]).code, 0);
+    assert_eq!(disks(&place, &serving)[0]["draining"], true);
+}
+
+#[tokio::test]
 async fn offline_commands_see_all_disks_and_a_node_starts_without_one() {
     let (place, flags) = (Place::new(), ["--disk", "a", "--disk", "b"]);
     let serving = place.serve(&flags);

@@ -213,6 +213,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
     ("NativeBackup", "POST $N/backup", "", Admin, ""),
+    ("NativeBackup", "POST $N/last-backup", "{}", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),
     ("NativeScrub", "POST $N/scrub", "7", Admin, ""),
     ("NativeStorage", "GET $N/storage", "", Monitor, ""),

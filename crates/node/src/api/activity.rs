@@ -1,28 +1,15 @@
 //! The readiness, free space, clock and recent traffic of every member, collected on request.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use store::vault::DiskCondition;
 use types::ReplicaId;
 
 use super::Node;
 use crate::group::handle::Group;
-use crate::net::requests::{Request, ask_peer};
-
-/// The first cluster version whose members know [`Request::Activity`].
-const LOGIC_WITH_ACTIVITY: u32 = 5;
-/// How long a member may take to respond, beyond two round trips.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a suspected member. It may only be starting, but a dead one must not delay the status much.
-const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// Bytes of a member's response.
-const RESPONSE_LEN_MAX: usize = 64 * 1024;
-/// Disks that a response names, so that it stays within that length.
-const DISKS_NAMED_MAX: usize = 24;
+use crate::group::repair::pulse::{self, LOGIC_WITH_ACTIVITY};
 
 /// The health of one member (`docs/monitoring.md`). What the member has not reported is absent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -73,7 +60,7 @@ impl Node {
         let (group, membership) = (self.group(), self.membership());
         let mut asked = Vec::new();
         for member in &membership.members {
-            asked.push(report_of(group, *member, membership.logic));
+            asked.push(report_of(group, *member));
         }
         membership.members.iter().copied().zip(join_all(asked).await).collect()
     }
@@ -81,30 +68,23 @@ impl Node {
 
 /// This member's own document.
 pub(super) fn report(group: &Group) -> Value {
-    let host = &group.host;
-    let impaired = group.blobs.vault.disks().into_iter().filter(|disk| disk.condition != DiskCondition::Online);
-    let disk_states: BTreeMap<String, &str> =
-        impaired.take(DISKS_NAMED_MAX).map(|disk| (disk.path.display().to_string(), disk.condition.name())).collect();
+    let (host, pulse) = (&group.host, pulse::own(group));
     json!({
         "replica": group.identity.replica.0,
         "version": env!("CARGO_PKG_VERSION"),
-        "started_ms": host.started_ms,
-        "reason": group.ready().err().map(|error| error.to_string()),
-        "disk_free": host.space.free(),
-        "disk_reserve": host.space.reserve(),
-        "disk_states": disk_states,
+        "started_ms": pulse.started_ms,
+        "reason": pulse.reason,
+        "disk_free": pulse.disk_free,
+        "disk_reserve": pulse.disk_reserve,
+        "disk_states": pulse.disk_states,
+        "disks": pulse.disks,
+        "disk_losses": pulse.disk_losses,
+        "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
     })
 }
 
-async fn report_of(group: &Group, member: ReplicaId, cluster_version: u32) -> Option<Value> {
-    if member == group.identity.replica {
-        return Some(report(group));
-    }
-    let link = group.links.link_to(member).filter(|_| cluster_version >= LOGIC_WITH_ACTIVITY)?;
-    let timeout = if group.links.is_up(member) { REQUEST_TIMEOUT } else { SUSPECT_TIMEOUT };
-    let timeout = timeout + 2 * link.round_trip().unwrap_or_default();
-    let text: String = ask_peer(link.as_ref(), &Request::Activity, RESPONSE_LEN_MAX, timeout).await.ok()?;
-    serde_json::from_str(&text).ok()
+async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
+    if member == group.identity.replica { Some(report(group)) } else { pulse::ask(group, member).await }
 }

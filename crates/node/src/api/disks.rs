@@ -1,15 +1,17 @@
 //! The methods of [`Node`] for its own disks.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use store::vault::DiskError;
+use store::vault::{DiskError, Vault};
 
 use super::Node;
 use crate::error::WriteError;
+use crate::group::handle::Group;
 use crate::host::disks::may_have_disks;
 use crate::host::lifetime::blocking;
 use crate::jobs::background::Background;
+use crate::jobs::health::guards;
 
 /// One disk of this node (`docs/disks.md`).
 #[derive(Clone, Debug, Serialize)]
@@ -51,6 +53,8 @@ pub enum DiskAction {
     Add,
     /// Moves its files to the other disks, in the background.
     Drain,
+    /// The same, even if the other disks are too few for an erasure code.
+    ForceDrain,
     /// Takes the empty directory at its path into use in its place.
     Replace,
     /// Forgets it.
@@ -66,6 +70,9 @@ pub enum DiskChangeError {
     /// The disk or its state does not allow it.
     #[error(transparent)]
     Disk(#[from] DiskError),
+    /// Objects would survive fewer disk failures for good.
+    #[error("{0}")]
+    Redundancy(String),
     /// The node is stopping, or the cluster version is too old.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -102,15 +109,33 @@ impl Node {
             return Err(WriteError::Outdated { has: membership.logic, needed: catalog::LOGIC_WITH_DISKS }.into());
         }
         let change = move || {
-            let vault = &group.blobs.vault;
-            match action {
-                DiskAction::Add => vault.add_disk(&path),
-                DiskAction::Drain => vault.drain_disk(&path),
-                DiskAction::Replace => vault.replace_disk(&path),
-                DiskAction::Remove { force } => vault.remove_disk(&path, force),
-            }
-            .inspect(|()| tracing::info!(principal, disk = ?path, ?action, "an operator has changed a disk"))
+            apply(&group, &Vault::disk_path(&path)?, action)
+                .inspect(|()| tracing::info!(principal, disk = ?path, ?action, "an operator has changed a disk"))
         };
-        Ok(blocking(change).await.map_err(|_| WriteError::Stopping)??)
+        blocking(change).await.map_err(|_| WriteError::Stopping)?
     }
+}
+
+/// Blocks.
+fn apply(group: &Group, path: &Path, action: DiskAction) -> Result<(), DiskChangeError> {
+    let (vault, observed) = (&group.blobs.vault, &group.blobs.health.observed);
+    let _changing = observed.changing_disks.lock();
+    if action == DiskAction::Drain
+        && let Some(reason) = guards::disk_drain(group, path).map_err(WriteError::unreadable)?
+    {
+        return Err(DiskChangeError::Redundancy(reason));
+    }
+    let is_drained =
+        vault.disks().into_iter().any(|disk| disk.path == path && disk.drain.is_some_and(|drain| drain.is_done));
+    let has_files = !is_drained && !observed.is_counted_as_lost(path);
+    match action {
+        DiskAction::Add => vault.add_disk(path),
+        DiskAction::Drain | DiskAction::ForceDrain => vault.drain_disk(path),
+        DiskAction::Replace => vault.replace_disk(path),
+        DiskAction::Remove { force } => vault.remove_disk(path, force),
+    }?;
+    if has_files && matches!(action, DiskAction::Replace | DiskAction::Remove { .. }) {
+        observed.count_disk_loss();
+    }
+    Ok(())
 }

@@ -13,6 +13,8 @@ use types::{Op, Outcome, Refusal, ReplicaId};
 use super::Node;
 use crate::error::{ChangeError, WriteError};
 use crate::group::reconfig::{self, Change};
+use crate::jobs::health::guards;
+use crate::jobs::health::permit::{self, StopRefusal};
 use crate::net::requests::{Request, decode};
 
 /// Bytes of the response to [`Request::Promote`].
@@ -25,8 +27,8 @@ pub enum OperateError {
     #[error("node {0} is not a member")]
     NoMember(ReplicaId),
     /// Taking one more member down would exceed the failures that the cluster tolerates.
-    #[error("member {0} is unreachable; bring it back or replace it first")]
-    Degraded(ReplicaId),
+    #[error(transparent)]
+    Degraded(#[from] StopRefusal),
     /// The state machine refused the command.
     #[error("{0}")]
     Refused(String),
@@ -52,18 +54,14 @@ impl Node {
     }
 
     /// Grants the permit to take `member` down. One member holds it at a time, whichever nodes are asked.
-    pub async fn begin_maintenance(&self, principal: &str, member: ReplicaId) -> Result<(), OperateError> {
+    /// With `force`, it is granted even if objects cannot be read without the member.
+    pub async fn begin_maintenance(&self, principal: &str, member: ReplicaId, force: bool) -> Result<(), OperateError> {
         self.catch_up_shared().await?;
         let membership = self.membership();
         if !membership.has(member) {
             return Err(OperateError::NoMember(member));
         }
-        let is_down = |other: &ReplicaId| *other != member && self.group().members.is_suspected(*other);
-        let down: Vec<ReplicaId> = membership.members.iter().copied().filter(is_down).collect();
-        // A cluster that tolerates no failure still has to be upgraded.
-        if let Some(first) = down.first().filter(|_| down.len() as u64 >= u64::from(membership.f.max(1))) {
-            return Err(OperateError::Degraded(*first));
-        }
+        Box::pin(permit::check(self.group(), member, force)).await?;
         let left = self.departed()?;
         let departed = self.permit_holder()?.filter(|holder| left.contains(holder));
         self.operate(principal, Operate::BeginMaintenance { member, departed }).await
@@ -117,6 +115,11 @@ impl Node {
 
     /// Changes the members. A removal holds the permit, so that no other member is stopped while the cluster shrinks.
     pub(super) async fn change_with_permit(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
+        if let (Change::Replace(old, new), false) = (change, force)
+            && let Some(reason) = guards::replacement(self.group(), old, new)?
+        {
+            return Err(ChangeError::Redundancy(reason));
+        }
         let Change::Remove(leaving) = change else { return reconfig::change(self.group(), change, force).await };
         let is_taken = self.take_permit_to_remove(leaving).await?;
         let changed = reconfig::change(self.group(), change, force).await;

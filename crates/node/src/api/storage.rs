@@ -23,7 +23,10 @@ use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
 use crate::host::clock;
 use crate::host::keys::pieces::StorageKey;
 use crate::host::keys::random;
+use crate::host::lifetime::blocking;
 use crate::jobs::background::Background;
+use crate::jobs::health::{groups, guards};
+use crate::net::health::ClusterHealth;
 use crate::net::repair::Report;
 use crate::net::requests::Request;
 
@@ -34,8 +37,10 @@ pub struct HealthStatus {
     pub reachable: usize,
     /// The replicas of the others.
     pub unreachable: Vec<u32>,
-    /// Further member failures that the cluster tolerates.
+    /// Further member failures that this group tolerates; 0 while that is unknown.
     pub failures_tolerated: u32,
+    /// The health of all groups.
+    pub cluster: ClusterHealth,
     /// The last repair pass; absent until one has been reported to this node.
     pub repair: Option<Report>,
     /// Whether that pass applied the present placement rules.
@@ -183,9 +188,11 @@ impl Node {
             stored_bytes: repair.as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied()),
             traffic: vault.traffic(),
         });
+        let cluster = groups::of_cluster(group);
         HealthStatus {
             reachable: membership.members.len() - unreachable.len(),
-            failures_tolerated: membership.f.saturating_sub(u32::try_from(unreachable.len()).unwrap_or(u32::MAX)),
+            failures_tolerated: cluster.tolerance_of(group.identity.group.0).map_or(0, |tolerance| tolerance.members),
+            cluster,
             unreachable,
             disks: self.disks(),
             vaults: statuses.collect(),
@@ -198,6 +205,13 @@ impl Node {
             cache_bytes: group.blobs.cache.len(),
             counters: health.counters(),
         }
+    }
+
+    /// Records a backup that is complete for all groups, durably on this node. The other nodes learn of it within seconds.
+    pub async fn record_backup(&self, created_ms: u64) -> std::io::Result<()> {
+        let host = self.group().host.clone();
+        host.last_backup.merge(Some(created_ms.min(clock::now().wall_ns / 1_000_000)));
+        blocking(move || host.last_backup.save()).await.map_err(std::io::Error::other)?
     }
 
     /// Begins to read and repair every copy under a bucket and key prefix, or everywhere. If this node already runs
@@ -335,6 +349,9 @@ impl Node {
         match self.group().blobs.vaults()?.named(name).map(|vault| vault.row.state) {
             None => Err(StorageError::NoSuchVault(name.to_owned())),
             Some(VaultState::Active) => {
+                if !force && let Some(reason) = guards::vault_drain(self.group(), name)? {
+                    return Err(StorageError::Invalid(reason));
+                }
                 self.configure_storage(principal, ConfigureStorage::DrainVault { name: name.to_owned(), force }).await
             }
             Some(_) => Ok(()),

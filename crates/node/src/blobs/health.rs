@@ -8,6 +8,7 @@ use types::ReplicaId;
 use types::object::PlacementId;
 
 use super::garbage::Garbage;
+use super::observed::Observed;
 use super::survey::Survey;
 use crate::net::repair::Report;
 use crate::net::requests::WireChunk;
@@ -55,6 +56,7 @@ pub(crate) struct Health {
     /// Held during a sweep of the external vaults.
     pub(crate) sweeping: tokio::sync::Mutex<()>,
     pub(crate) survey: Mutex<Survey>,
+    pub(crate) observed: Observed,
     /// The generation of the placement rules, and when this node first saw it.
     generation: Mutex<(u64, Instant)>,
 }
@@ -71,6 +73,7 @@ impl Default for Health {
             garbage: Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
             survey: Mutex::default(),
+            observed: Observed::default(),
             generation: Mutex::new((0, Instant::now())),
         }
     }

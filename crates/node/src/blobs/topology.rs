@@ -1,6 +1,6 @@
 //! Computes where the chunks of a body belong. Every member comes to the same result from the same catalog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use store::external::Shape;
@@ -64,6 +64,12 @@ impl Stripe {
         (pieces, spares.iter().map(|(_, at)| self.vaults[*at].clone()).collect())
     }
 
+    /// The same code over the other vaults.
+    pub(crate) fn without(&self, name: &str) -> Self {
+        let vaults = self.vaults.iter().filter(|vault| vault.name() != name).cloned().collect();
+        Self { rule: self.rule.clone(), vaults, window: self.window.clone() }
+    }
+
     /// Whether these pieces survive one more failure: of a region, or of a vault if the rule was forced.
     pub(crate) fn is_safe(&self, pieces: &[Piece]) -> bool {
         let regions: Vec<&str> = self.vaults.iter().map(|vault| vault.region()).collect();
@@ -79,16 +85,5 @@ impl Stripe {
 
 /// How many vaults may fail before these pieces no longer give the chunk; `None` if they do not give it now.
 pub(crate) fn tolerance<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> Option<usize> {
-    type Spread<'a> = (BTreeSet<u8>, BTreeSet<&'a str>);
-    let mut codes: BTreeMap<(u8, u8), Spread<'_>> = BTreeMap::new();
-    for (vault, shape) in pieces {
-        let (shards, vaults) = codes.entry(shape.code()).or_default();
-        shards.insert(shape.shard);
-        vaults.insert(vault.name());
-    }
-    let of_code = |((data, _), (shards, vaults)): ((u8, u8), Spread<'_>)| {
-        let spare_vaults = vaults.len().saturating_sub(data.into());
-        if data == 1 { Some(spare_vaults) } else { Some(shards.len().checked_sub(data.into())?.min(spare_vaults)) }
-    };
-    codes.into_iter().filter_map(of_code).max()
+    super::survival::survived(pieces.into_iter().map(|(vault, shape)| (vault.name(), *shape)))
 }

@@ -30,6 +30,9 @@ pub enum ChangeError {
     /// A smaller cluster might not tolerate the member that is about to be stopped.
     #[error("member {0} is in maintenance; wait for it, or run `entangle cluster maintenance end`")]
     InMaintenance(ReplicaId),
+    /// The cluster would tolerate fewer failures for good.
+    #[error("{0}")]
+    Redundancy(String),
     /// It is the last one.
     #[error("node {0} is the only member, and removing it would lose the data; add another member first")]
     Last(ReplicaId),

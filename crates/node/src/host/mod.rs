@@ -9,6 +9,7 @@ pub(crate) mod first_start;
 pub(crate) mod folder;
 pub(crate) mod key_usage;
 pub mod keys;
+mod last_backup;
 pub(crate) mod lifetime;
 pub mod memory;
 mod space;
@@ -25,6 +26,7 @@ use departure::Departure;
 use folder::DataFolder;
 use key_usage::KeyUsage;
 use keys::Keys;
+use last_backup::LastBackup;
 use lifetime::Lifetime;
 use memory::Memory;
 use space::Space;
@@ -35,6 +37,7 @@ pub(crate) struct Host {
     pub(crate) config: NodeConfig,
     pub(crate) keys: Keys,
     pub(crate) key_usage: KeyUsage,
+    pub(crate) last_backup: LastBackup,
     pub(crate) metrics: Metrics,
     pub(crate) memory: Memory,
     pub(crate) space: Space,
@@ -54,6 +57,7 @@ impl Host {
             space: Space::new(config.data.clone(), config.reserve_len),
             memory: Memory::new(&config),
             key_usage: KeyUsage::load(&config.data),
+            last_backup: LastBackup::load(&config.data),
             config,
             keys,
             metrics: Metrics::default(),

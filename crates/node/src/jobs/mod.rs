@@ -10,6 +10,7 @@ pub(crate) mod duty;
 pub(crate) mod erase;
 pub(crate) mod exchange;
 mod handovers;
+pub(crate) mod health;
 mod history;
 mod housekeeping;
 pub(crate) mod key_usage;
@@ -47,6 +48,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(deletions::run(Background::of(group)));
     tokio::spawn(usage::run(Background::of(group)));
     tokio::spawn(key_usage::run(Background::of(group)));
+    tokio::spawn(health::run(Background::of(group)));
     tokio::spawn(seal::run(Background::of(group)));
     tokio::spawn(exchange::run(Background::of(group)));
     tokio::spawn(restored::run(Background::of(group)));

@@ -110,6 +110,7 @@ impl Situation {
 async fn run_passes(background: Background) -> Option<()> {
     let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
     let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
+    let mut known_uncounted = Vec::new();
     loop {
         tokio::time::sleep(TICK).await;
         let group = background.begin()?;
@@ -136,9 +137,14 @@ async fn run_passes(background: Background) -> Option<()> {
             continue;
         }
         let began = Instant::now();
-        if began < earliest || (situation == known && began < due) {
+        // A member that has restarted counts as a failure until a pass has listed it.
+        let uncounted = repair::census::uncounted(&group);
+        known_uncounted.retain(|member| uncounted.contains(member));
+        if began < earliest || (situation == known && uncounted == known_uncounted && began < due) {
             continue;
         }
+        // A pass for another reason may come before such a member can be listed, and is then repeated once.
+        known_uncounted = if situation == known { uncounted } else { Vec::new() };
         let has_new_epoch =
             known.as_ref().zip(situation.as_ref()).is_some_and(|(old, new): (&Situation, _)| old.epoch != new.epoch);
         let config = &group.host.config;

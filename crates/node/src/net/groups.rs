@@ -85,6 +85,9 @@ pub(crate) enum Call {
     /// The objects and bytes of each of these buckets in the recipient's group; `None` while it counts.
     #[n(20)]
     Usage(#[n(0)] Vec<String>),
+    /// The health of the recipient's group or, at the root, of all groups. From cluster version 7 on.
+    #[n(21)]
+    Health,
 }
 
 impl Call {

@@ -15,6 +15,7 @@
 
 pub(crate) mod feed;
 pub(crate) mod groups;
+pub(crate) mod health;
 mod links;
 pub(crate) mod repair;
 pub(crate) mod requests;

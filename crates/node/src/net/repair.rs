@@ -83,6 +83,10 @@ pub struct Report {
     /// The part of `member_bytes` that is in shards; absent if there are none.
     #[n(15)]
     pub shard_bytes: Option<u64>,
+    /// The failures that the chunks survive; absent in the reports of earlier releases, and of passes over a part.
+    #[n(16)]
+    #[serde(skip)]
+    pub census: Option<super::health::Census>,
 }
 
 impl Report {

@@ -138,6 +138,11 @@ impl Vault {
         self.add(&normalize(path)?, false)
     }
 
+    /// A path in the form that [`Vault::disks`] reports.
+    pub fn disk_path(path: &Path) -> Result<PathBuf, DiskError> {
+        normalize(path)
+    }
+
     /// Stops writes to a disk. [`Vault::move_files`] then empties it.
     pub fn drain_disk(&self, path: &Path) -> Result<(), DiskError> {
         let path = normalize(path)?;

@@ -20,6 +20,7 @@ mod direct;
 mod directory;
 mod disk;
 mod listing;
+mod locate;
 mod manage;
 mod moves;
 mod name;
@@ -34,6 +35,7 @@ mod volumes;
 mod write;
 
 pub use collect::{Swept, collectable};
+pub use locate::LocatedFile;
 pub use manage::{DISKS_MAX, DiskError};
 pub use moves::{FailureDomain, Moved};
 pub use name::ChunkName;

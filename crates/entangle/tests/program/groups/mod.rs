@@ -4,6 +4,7 @@ mod admin;
 mod erasure;
 mod evidence;
 mod exchange;
+mod health;
 mod interrupted;
 mod joining;
 mod lost;

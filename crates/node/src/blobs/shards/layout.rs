@@ -1,6 +1,6 @@
 //! Computes which member holds which shard of a body, and how many failures some copies and shards survive.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use catalog::query;
 use dace::Membership;
@@ -11,6 +11,7 @@ use types::storage::{PIECES_MAX, Rule};
 use types::{ReplicaId, Timestamp};
 
 use super::Shard;
+use crate::blobs::survival;
 use crate::blobs::topology::copies;
 
 /// Everything besides the rule that decides where shards belong.
@@ -33,7 +34,7 @@ pub(crate) struct Layout {
     /// Data and parity shards.
     pub(crate) code: (u8, u8),
     /// The failures that a chunk must survive before a write is acknowledged or a member leaves.
-    required: usize,
+    pub(crate) required: usize,
     /// The failures that a chunk survives with all its shards.
     pub(crate) promised: usize,
 }
@@ -145,32 +146,20 @@ impl Layout {
 /// How many of `members` may fail before these copies and shards no longer give the chunk; `None` if they do not give it
 /// now. For a single node, how many disks may fail.
 pub(crate) fn tolerance(members: &[ReplicaId], copies: &[ReplicaId], shards: &[Shard]) -> Option<usize> {
-    let bit = |member: &ReplicaId| members.iter().position(|known| known == member).map_or(0, |at| 1 << (at % 64));
-    let with_copies: u64 = copies.iter().map(bit).fold(0, |all, one| all | one);
-    let mut codes: BTreeMap<(u8, u8), BTreeMap<u8, u64>> = BTreeMap::new();
-    for (member, shape) in shards.iter().filter(|(member, _)| members.contains(member)) {
-        *codes.entry(shape.code()).or_default().entry(shape.shard).or_default() |= bit(member);
+    let copies = copies.iter().map(|member| (*member, Shape::COPY));
+    let held = copies.chain(shards.iter().copied()).filter(|(member, _)| members.contains(member));
+    if members.len() > 1 {
+        return survival::survived(held);
     }
-    let of_code = |((data, _), holders): ((u8, u8), BTreeMap<u8, u64>)| {
-        let (spare, holders) = (holders.len().checked_sub(data.into())?, Vec::from_iter(holders.into_values()));
-        Some(if members.len() == 1 { spare } else { fewest_losses(&holders, spare + 1, with_copies) - 1 })
-    };
-    codes.into_iter().filter_map(of_code).chain((with_copies.count_ones() as usize).checked_sub(1)).max()
+    // A single node writes each shard to a disk of its own, and a full copy may share a disk with any of them.
+    let (copies, shards): (Vec<Shard>, Vec<Shard>) = held.partition(|(_, shape)| *shape == Shape::COPY);
+    survival::survived(shards.into_iter().map(|(_, shape)| (shape.shard, shape))).max(survival::survived(copies))
 }
 
 /// Whether these shards give the chunk.
 pub(crate) fn are_enough(shards: &[Shard]) -> bool {
     let shapes: BTreeSet<Shape> = shards.iter().map(|(_, shape)| *shape).collect();
     shapes.iter().any(|one| shapes.iter().filter(|other| other.code() == one.code()).count() >= one.data.into())
-}
-
-/// The fewest members, `lost` included, whose loss takes `count` shards away. Each shard has a bit mask of its holders.
-fn fewest_losses(holders: &[u64], count: usize, lost: u64) -> usize {
-    if count == 0 {
-        return lost.count_ones() as usize;
-    }
-    let with = |at: usize| fewest_losses(&holders[at + 1..], count - 1, lost | holders[at]);
-    (0..=holders.len() - count).map(with).min().unwrap_or(usize::MAX)
 }
 
 fn width((data, parity): (u8, u8)) -> usize {

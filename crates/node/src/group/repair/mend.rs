@@ -45,6 +45,8 @@ pub(super) struct Mender<'a> {
     still_suspect: Mutex<BTreeSet<(PlacementId, u32)>>,
     /// Bodies whose pieces are not just those that their placement wants.
     unsettled: Mutex<BodySet>,
+    /// Where the chunks of the present batch are after their repair.
+    outcomes: Mutex<Vec<(WireChunk, Found)>>,
 }
 
 impl<'a> Mender<'a> {
@@ -85,6 +87,7 @@ impl<'a> Mender<'a> {
             surplus: Mutex::default(),
             still_suspect: Mutex::default(),
             unsettled: Mutex::default(),
+            outcomes: Mutex::default(),
         }
     }
 
@@ -102,6 +105,11 @@ impl<'a> Mender<'a> {
                 && holders().any(|member| !self.members.contains(member));
             let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let wanted = body.wanted();
+            if *self.purpose == Purpose::Assess {
+                let condition = self.condition(body, chunk, &wanted, &found, is_sure);
+                self.outcomes.lock().push((chunk, found));
+                return condition;
+            }
             let damaged_before = found.count() < body.found[index as usize].count();
             let mut condition = self.place(body, chunk, &wanted, &mut found, is_sure).await;
             // A copy that is listed and not readable shows only when something has to be copied from it.
@@ -121,6 +129,7 @@ impl<'a> Mender<'a> {
             if condition == Condition::Healthy && matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_)) {
                 self.shed(body, chunk, &wanted, &found).await;
             }
+            self.outcomes.lock().push((chunk, found));
             condition
         }
         .boxed()
@@ -131,6 +140,10 @@ impl<'a> Mender<'a> {
         let is_visible = |(vault, _): &&Piece| self.inventory.listed_vaults.contains(vault.name());
         wanted.iter().filter(is_visible).all(|piece| has(&found.pieces, piece))
             && listed.pieces.iter().chain(&found.pieces).all(|piece| !piece.0.is_own() || has(wanted, piece))
+    }
+
+    pub(super) fn take_outcomes(&self) -> Vec<(WireChunk, Found)> {
+        std::mem::take(&mut self.outcomes.lock())
     }
 
     pub(super) fn take_unsettled(&self) -> BodySet {

@@ -4,10 +4,12 @@
 //! Passes may run concurrently on any members: writing a copy is idempotent, and `blobs::surplus` and `retire` explain
 //! why removals are safe.
 
+pub(crate) mod census;
 mod inventory;
 mod mend;
 pub(crate) mod peers;
 mod pieces;
+pub(crate) mod pulse;
 pub(crate) mod reports;
 mod retire;
 mod shards;
@@ -31,6 +33,7 @@ use crate::host::lifetime::Stopping;
 use crate::host::{Host, clock};
 use crate::net::repair::Report;
 use crate::net::requests::Request;
+use census::Tally;
 use inventory::{Inventory, Tracked};
 use mend::Mender;
 use reports::Reports;
@@ -58,6 +61,8 @@ pub(crate) enum Purpose {
     Members(Vec<ReplicaId>, u32, Vec<ReplicaId>),
     /// Moves bodies off this vault, and counts the objects that still depend on it. Removes nothing.
     Without(String),
+    /// Lists the members, to learn which of them are needed to read all objects. Writes and removes nothing.
+    Assess,
 }
 
 /// How an object stands, from best to worst.
@@ -222,11 +227,16 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         _ if group.blobs.vaults()?.handles.is_empty() => Reports::default(),
         Purpose::Repair => Reports::update_survey(group).await?,
         Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
-        Purpose::Members(..) | Purpose::Without(_) => Reports::default(),
+        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess => Reports::default(),
+    };
+    let mut tally = match purpose {
+        Purpose::Repair | Purpose::Scrub(None) | Purpose::Assess => Some(Tally::begin(group).await),
+        _ => None,
     };
     let mut scan = None;
     loop {
         let inventory = Inventory::take(group, purpose, first..=last, &mut scan, findings).await?;
+        tally.iter_mut().for_each(|tally| tally.note_listings(&inventory));
         let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
         let mut bodies = inventory.bodies.values();
         loop {
@@ -239,6 +249,10 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
             let Some(&(end, _)) = batch.last() else { break };
             let work: Vec<_> = batch.iter().map(|(body, index)| mender.mend(body, *index)).collect();
             let conditions: Vec<Condition> = stream::iter(work).buffered(CHUNKS_AT_ONCE).collect().await;
+            let (outcomes, repaired) = (mender.take_outcomes(), findings.lock().report.repaired);
+            if let Some(tally) = &mut tally {
+                tally.add(outcomes, repaired).await;
+            }
             mender.retire().await;
             record(&mut findings.lock(), purpose, &batch, &conditions);
             findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
@@ -251,7 +265,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
                 unsettled.bodies.iter().map(|body| body.0[0]).chain(unsettled.prefixes).collect();
             reports::relist(group, prefixes.into_iter().collect()).await;
         }
-        let cleared = mender.cleared();
+        let cleared = if *purpose == Purpose::Assess { Vec::new() } else { mender.cleared() };
         for batch in cleared.chunks(1000) {
             tell(group, &inventory.membership, &Request::Clear(batch.to_vec())).await;
         }
@@ -266,6 +280,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         let (reader, is_remote) = reports.reader(name, own).unwrap_or((own, true));
         (load.reader, load.is_remote) = (reader.0, is_remote);
     }
+    report.census = tally.map(Tally::finish);
     (report.checked_ms, report.running_percent) = (clock::now().wall_ns / 1_000_000, None);
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! Finds the pieces of an inventory's bodies in the external vaults. Background repair lists only what its survey names
-//! (`blobs::survey`); every other pass lists everything.
+//! (`blobs::survey`), a pass for the maintenance permit only the bodies that are moving, and every other pass everything.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -35,6 +35,7 @@ impl Search<'_> {
         }
         let wanted = match self.purpose {
             Purpose::Repair => self.changed(bodies, suspects).await,
+            Purpose::Assess => moving(bodies),
             _ => BodySet { prefixes: self.range.clone().collect(), ..BodySet::default() },
         };
         let chunks = bodies.values().filter(|body| !body.stripes.is_empty()).map(|body| body.found.len() as u64);
@@ -77,12 +78,7 @@ impl Search<'_> {
                 survey.lock().unsettled.insert(body);
             }
         }
-        // Such a body is on its way between the members and the vaults, or it has no copy on the members that respond.
-        let is_moving = |body: &&Tracked| {
-            let is_for_members = body.is_for_members || !body.layouts.is_empty();
-            body.found.iter().any(|found| found.is_readable_on_members() != is_for_members)
-        };
-        bodies.values().filter(is_moving).for_each(|body| wanted.insert(body.placement.id));
+        wanted.merge(moving(bodies));
         if *self.range.start() == 0 && survey.lock().begin_sample(self.group.host.config.storage.repair_every) {
             let working = self.vaults.own().filter(|vault| vault.trouble().is_none());
             let samples: Vec<_> = working.map(|vault| sample(vault, bodies, &wanted)).collect();
@@ -101,7 +97,7 @@ impl Search<'_> {
         bodies: &Mutex<&mut Bodies>,
     ) -> Result<(), VaultFailure> {
         // The probes of a failing vault decide when it works again. Waiting for it here would only delay the pass.
-        if let Some(failure) = vault.outage().filter(|_| *self.purpose == Purpose::Repair) {
+        if let Some(failure) = vault.outage().filter(|_| matches!(self.purpose, Purpose::Repair | Purpose::Assess)) {
             return Err(failure);
         }
         let has_all_bodies = !matches!(self.purpose, Purpose::Scrub(Some(_)));
@@ -139,6 +135,17 @@ impl Search<'_> {
             report.vault_loads.get_or_insert_default().entry(name.to_owned()).or_default().pieces += pieces;
         }
     }
+}
+
+/// The bodies that are on their way between the members and the vaults, or have no copy on the members that respond.
+fn moving(bodies: &Bodies) -> BodySet {
+    let is_moving = |body: &&Tracked| {
+        let is_for_members = body.is_for_members || !body.layouts.is_empty();
+        body.found.iter().any(|found| found.is_readable_on_members() != is_for_members)
+    };
+    let mut moving = BodySet::default();
+    bodies.values().filter(is_moving).for_each(|body| moving.insert(body.placement.id));
+    moving
 }
 
 /// Looks for one random piece that is taken to be in a vault, or else for its marker. This one request finds a vault that

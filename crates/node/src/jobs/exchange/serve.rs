@@ -25,6 +25,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
     let (from, at_root) = (GroupId::of(peer), group.cluster.is_root());
     match decode(request).map_err(Failure::declined)? {
         Call::Usage(buckets) => ok(usage::serve(group, &buckets)?),
+        Call::Health => ok(crate::jobs::health::groups::serve(group)?),
         Call::Poll(poll) if at_root && poll.report.as_ref().is_none_or(|report| report.group == from) => {
             ok(outbox::serve(group, &poll).await?)
         }

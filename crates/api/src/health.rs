@@ -1,0 +1,66 @@
+//! How many more failures a cluster tolerates, and the route `last-backup`. Since 0.4.0; `docs/health.md` explains the terms.
+
+use serde::{Deserialize, Serialize};
+
+/// The health of the whole cluster, as one node sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClusterHealth {
+    /// The worst state of any group.
+    pub state: HealthState,
+    /// The lowest figures of all groups; `null` if they are unknown.
+    pub tolerates: Option<Tolerance>,
+    /// Every group that has a node, by number.
+    pub groups: Vec<GroupVerdict>,
+    /// When the newest complete online backup was taken; `null` if none is recorded.
+    pub last_backup_ms: Option<u64>,
+}
+
+/// The health of one group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct GroupVerdict {
+    /// Its number.
+    pub id: u32,
+    /// Its name.
+    pub name: String,
+    /// Its state.
+    pub state: HealthState,
+    /// Its figures; `null` if they are unknown.
+    pub tolerates: Option<Tolerance>,
+    /// Why it is not healthy; at most 20 sentences.
+    pub problems: Vec<String>,
+}
+
+/// How many more failures of each kind leave every object readable, whichever they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tolerance {
+    /// Members.
+    pub members: u32,
+    /// Regions, each with its members and vaults.
+    pub regions: u32,
+    /// Disks for large bodies; `null` if no object depends on one.
+    pub disks: Option<u32>,
+    /// Vaults; `null` if no object depends on one.
+    pub vaults: Option<u32>,
+}
+
+open_enum! {
+    /// The state of a group or of the cluster.
+    HealthState {
+        /// Nothing has failed, and all objects have the redundancy of their placement.
+        Healthy = "healthy",
+        /// No fault is known, but the stored objects have not been checked.
+        Unknown = "unknown",
+        /// Something has failed, or objects lack redundancy.
+        Degraded = "degraded",
+        /// Some objects cannot be read.
+        Unavailable = "unavailable",
+    }
+}
+
+/// The body of `POST last-backup`, which records a backup of all groups. The response is a [`ClusterHealth`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CompletedBackup {
+    /// When the backup was taken.
+    pub created_ms: u64,
+}

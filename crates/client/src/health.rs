@@ -1,0 +1,27 @@
+//! The record of the last backup, and the requests that override a check of the cluster's health.
+
+use api::cluster::{Maintenance, Members};
+use api::disks::{DiskChange, Disks};
+use api::health::{ClusterHealth, CompletedBackup};
+use http::Method;
+
+use crate::typed::{native, with_body};
+use crate::{Api, Error, Parsed};
+
+/// Health.
+impl Api<'_> {
+    /// Records a backup that is complete for all groups. Releases before 0.4.0 lack the route.
+    pub async fn record_backup(self, backup: &CompletedBackup) -> Result<Parsed<ClusterHealth>, Error> {
+        self.send(Method::POST, "last-backup", backup).await
+    }
+
+    /// Like [`Api::maintain`], but takes the permit even if objects are unreadable without the member.
+    pub async fn force_maintenance(self, request: &Maintenance) -> Result<Parsed<Members>, Error> {
+        self.call(with_body(native(Method::POST, "maintenance").query("force", "true"), request)?).await
+    }
+
+    /// Like [`Api::change_disk`], but begins a drain even if the other disks are too few for an erasure code.
+    pub async fn force_disk_change(self, request: &DiskChange) -> Result<Parsed<Disks>, Error> {
+        self.call(with_body(native(Method::POST, "disks").query("force", "true"), request)?).await
+    }
+}

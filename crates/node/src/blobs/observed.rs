@@ -1,0 +1,82 @@
+//! What this node has lately observed of its disks, the other members and the other groups. `jobs::health` draws the conclusions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use store::vault::{DiskCondition, Vault};
+use types::ReplicaId;
+use types::storage::Rule;
+
+use crate::net::health::{DiskMark, GroupVerdict};
+use crate::net::repair::Report;
+use crate::replica::gate::SharedGeneration;
+
+/// The distinct placements of the group's buckets, each with one of its buckets.
+pub(crate) type RulesInUse = Arc<Vec<(Rule, String)>>;
+
+#[derive(Default)]
+pub(crate) struct Observed {
+    /// The last response of each other member, and when it was requested.
+    pub(crate) members: Mutex<BTreeMap<ReplicaId, (Instant, Pulse)>>,
+    /// The last verdict on each other group, and when it was received.
+    pub(crate) groups: Mutex<BTreeMap<u32, (Instant, GroupVerdict)>>,
+    /// Cached for a generation of the buckets and one of the placement rules.
+    pub(crate) rules: Mutex<Option<((SharedGeneration, u64), RulesInUse)>>,
+    /// The last pass for the maintenance permit, and until when it may be used again. Locked while one runs.
+    pub(crate) assessment: Arc<tokio::sync::Mutex<Option<(Instant, Report)>>>,
+    /// Held during a change of disks, so that two drains cannot each count on the other's disk.
+    pub(crate) changing_disks: Mutex<()>,
+    /// The disks that were out of service at the last look, and how often one has gone out of service.
+    disk_losses: Mutex<(BTreeSet<PathBuf>, u32)>,
+}
+
+impl Observed {
+    /// How often a disk of this node has gone out of service since the start.
+    pub(crate) fn disk_losses(&self, vault: &Vault) -> u32 {
+        let (known, losses) = &mut *self.disk_losses.lock();
+        let offline = vault.disks().into_iter().filter(|disk| !disk.condition.is_readable());
+        let offline: BTreeSet<PathBuf> = offline.map(|disk| disk.path).collect();
+        *losses = losses.saturating_add(offline.difference(known).count() as u32);
+        *known = offline;
+        *losses
+    }
+
+    /// Whether the loss of this disk has been counted.
+    pub(crate) fn is_counted_as_lost(&self, disk: &Path) -> bool {
+        self.disk_losses.lock().0.contains(disk)
+    }
+
+    /// Counts a disk that an operator has replaced or removed before it was seen to fail.
+    pub(crate) fn count_disk_loss(&self) {
+        self.disk_losses.lock().1 += 1;
+    }
+}
+
+/// The part of a member's activity report that concerns health.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Pulse {
+    pub(crate) started_ms: u64,
+    /// Why it is not ready.
+    pub(crate) reason: Option<String>,
+    pub(crate) disk_free: u64,
+    pub(crate) disk_reserve: u64,
+    /// The state of each disk that is not online, by path.
+    pub(crate) disk_states: BTreeMap<String, String>,
+    /// This and the next two are absent before release 0.4.0.
+    pub(crate) disks: Option<u32>,
+    pub(crate) disk_losses: Option<u32>,
+    pub(crate) last_backup_ms: Option<u64>,
+}
+
+impl Pulse {
+    pub(crate) fn mark(&self) -> DiskMark {
+        let readable = [DiskCondition::Full.name(), DiskCondition::Failing.name()];
+        let offline = self.disk_states.values().filter(|state| !readable.contains(&state.as_str())).count() as u32;
+        DiskMark { started_ms: self.started_ms, losses: self.disk_losses.unwrap_or(offline), offline }
+    }
+}

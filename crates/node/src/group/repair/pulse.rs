@@ -1,0 +1,102 @@
+//! Asks the members whether they are ready and their disks work, and remembers the responses.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use serde::Deserialize as _;
+use serde_json::Value;
+use store::vault::DiskCondition;
+use types::ReplicaId;
+
+use crate::blobs::observed::Pulse;
+use crate::group::handle::Group;
+use crate::net::health::DiskMark;
+use crate::net::requests::{Request, ask_peer};
+
+/// The first cluster version whose members know [`Request::Activity`].
+pub(crate) const LOGIC_WITH_ACTIVITY: u32 = 5;
+/// An older response of a member or a group says nothing about it.
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(30);
+/// How long a member may take to respond, beyond two round trips.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a suspected member. It may only be starting, but a dead one must not delay the status much.
+const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
+/// Bytes of a member's response.
+const RESPONSE_LEN_MAX: usize = 64 * 1024;
+/// Disks that a response names, so that it stays within that length.
+const DISKS_NAMED_MAX: usize = 24;
+
+/// The members that are reachable and have responded, this one included.
+pub(crate) type Pulses = BTreeMap<ReplicaId, Pulse>;
+
+pub(crate) fn own(group: &Group) -> Pulse {
+    let (host, blobs) = (&group.host, &group.blobs);
+    let disks = blobs.vault.disks();
+    let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
+    Pulse {
+        started_ms: host.started_ms,
+        reason: group.ready().err().map(|error| error.to_string()),
+        disk_free: host.space.free(),
+        disk_reserve: host.space.reserve(),
+        disk_states: impaired.map(|disk| (disk.path.display().to_string(), disk.condition.name().to_owned())).collect(),
+        disks: Some(disks.len() as u32),
+        disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
+        last_backup_ms: host.last_backup.unix_ms(),
+    }
+}
+
+/// What the members have reported lately. Sends no message.
+pub(crate) fn recent(group: &Group) -> Pulses {
+    let membership = group.members.current();
+    let of = |member: ReplicaId| {
+        if member == group.identity.replica {
+            Some(own(group))
+        } else if !group.links.is_up(member) {
+            None
+        } else if membership.logic < LOGIC_WITH_ACTIVITY {
+            // Such a member cannot be asked, and cannot have disks.
+            Some(Pulse { disks: Some(0), ..Pulse::default() })
+        } else {
+            let known = group.blobs.health.observed.members.lock().get(&member).cloned();
+            known.filter(|(at, _)| at.elapsed() <= AGE_MAX).map(|(_, pulse)| pulse)
+        }
+    };
+    membership.members.iter().filter_map(|member| Some((*member, of(*member)?))).collect()
+}
+
+/// Asks every reachable member, and returns those that have responded.
+pub(crate) async fn refresh(group: &Group) -> Pulses {
+    let mut others = group.members.current().members.clone();
+    others.retain(|member| *member != group.identity.replica && group.links.is_up(*member));
+    group.blobs.health.observed.members.lock().retain(|_, (at, _)| at.elapsed() <= AGE_MAX);
+    let asked: Vec<_> = others.iter().map(|member| ask(group, *member)).collect();
+    let responses = join_all(asked).await;
+    let mut pulses = recent(group);
+    if group.members.current().logic >= LOGIC_WITH_ACTIVITY {
+        let responded =
+            |member: &ReplicaId| others.iter().zip(&responses).any(|(of, told)| of == member && told.is_some());
+        pulses.retain(|member, _| *member == group.identity.replica || responded(member));
+    }
+    pulses
+}
+
+pub(crate) fn marks(pulses: &Pulses) -> BTreeMap<ReplicaId, DiskMark> {
+    pulses.iter().map(|(member, pulse)| (*member, pulse.mark())).collect()
+}
+
+/// The activity report of another member.
+pub(crate) async fn ask(group: &Group, member: ReplicaId) -> Option<Value> {
+    let link = group.links.link_to(member).filter(|_| group.members.current().logic >= LOGIC_WITH_ACTIVITY)?;
+    let timeout = if group.links.is_up(member) { REQUEST_TIMEOUT } else { SUSPECT_TIMEOUT };
+    let (timeout, asked_at) = (timeout + 2 * link.round_trip().unwrap_or_default(), Instant::now());
+    let text: String = ask_peer(link.as_ref(), &Request::Activity, RESPONSE_LEN_MAX, timeout).await.ok()?;
+    let report: Value = serde_json::from_str(&text).ok()?;
+    let pulse = Pulse::deserialize(&report).ok()?;
+    group.host.last_backup.merge(pulse.last_backup_ms);
+    let mut known = group.blobs.health.observed.members.lock();
+    if known.get(&member).is_none_or(|(at, _)| *at < asked_at) {
+        known.insert(member, (asked_at, pulse));
+    }
+    Some(report)
+}

@@ -1,0 +1,71 @@
+//! Finds the changes that would lower a figure of health for good. Each function returns the reason for a refusal, if any.
+
+use std::path::Path;
+
+use store::vault::DiskStatus;
+use types::ReplicaId;
+use types::state::ReadError;
+
+use super::promise::{of_stripe, on_disks, rules_in_use};
+use super::verdict::Facts;
+use crate::group::handle::Group;
+use crate::group::repair::pulse;
+
+/// In a cluster the failure domain is the member, which keeps all its files, so only a single node can lose by a drain.
+pub(crate) fn disk_drain(group: &Group, path: &Path) -> Result<Option<String>, ReadError> {
+    let (disks, membership) = (group.blobs.vault.disks(), group.members.current());
+    let active: Vec<&DiskStatus> = disks.iter().filter(|disk| disk.drain.is_none()).collect();
+    if membership.members.len() > 1 || active.len() < 2 || active.iter().all(|disk| disk.path != path) {
+        return Ok(None);
+    }
+    let left = active.iter().filter(|disk| disk.path != path && disk.problem.is_none()).count();
+    let (rules, vaults) = (rules_in_use(group)?, group.blobs.vaults()?);
+    let of_buckets = rules.iter().map(|(rule, bucket)| (rule, format!("s3://{bucket}")));
+    let default = vaults.row.default.iter().map(|rule| (rule, "the default placement".to_owned()));
+    Ok(of_buckets.chain(default).find_map(|(rule, owner)| {
+        let (data, parity) = rule.member_code().filter(|code| on_disks(*code, left) < usize::from(code.1))?;
+        Some(format!(
+            "the code {data}+{parity} of {owner} needs {} working disks, and the drain would leave {left}; add a disk or \
+             choose a narrower code first, or use --force",
+            rule.width()
+        ))
+    }))
+}
+
+/// The catalog refuses a drain that leaves a placement too few vaults, or unable to lose any region.
+pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, ReadError> {
+    for (rule, bucket) in rules_in_use(group)?.iter() {
+        let Some(stripe) = group.blobs.stripe(bucket)? else { continue };
+        let rest = stripe.without(name);
+        if rest.vaults.len() >= rule.width()
+            && let (Some(before), Some(after)) = (of_stripe(&stripe).vault_regions, of_stripe(&rest).vault_regions)
+            && (1..before).contains(&after)
+        {
+            return Ok(Some(format!(
+                "s3://{bucket} survives the loss of {before} regions, and without {name} only that of {after}; add a \
+                 vault to its placement first, or use --force"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Replacing a member that is down can only help, wherever its successor is.
+pub(crate) fn replacement(group: &Group, old: ReplicaId, new: ReplicaId) -> Result<Option<String>, ReadError> {
+    let facts = Facts::read(group, pulse::recent(group), None)?;
+    let (members, f) = (&facts.membership.members, facts.membership.f);
+    let is_running = old == group.identity.replica || group.links.is_up(old);
+    if !is_running || members.contains(&new) || facts.node(new).is_none() {
+        return Ok(None);
+    }
+    let next: Vec<ReplicaId> = members.iter().map(|member| if *member == old { new } else { *member }).collect();
+    let (before, after) = (facts.regions_within(members, f), facts.regions_within(&next, f));
+    Ok((after < before).then(|| {
+        format!(
+            "with {} in place of {}, the regions that can fail would drop from {before} to {after}; choose a node in \
+             another region, or use --force",
+            facts.label(new),
+            facts.label(old)
+        )
+    }))
+}

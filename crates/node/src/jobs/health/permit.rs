@@ -1,0 +1,118 @@
+//! Decides whether a member may be stopped: the others must keep a quorum, and be able to read every object.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use types::ReplicaId;
+use types::state::ReadError;
+
+use super::verdict::Facts;
+use crate::group::handle::Group;
+use crate::group::repair::{self, Findings, Purpose, pulse};
+use crate::jobs::background::Background;
+use crate::net::repair::Report;
+
+/// How long a request waits for a listing of the members. The Kubernetes operator waits 10 s for the response.
+const LISTING_WAIT: Duration = Duration::from_secs(5);
+/// A listing that its request could not wait for serves later requests for ten times its duration, up to this long.
+const REUSE_FOR: Duration = Duration::from_secs(300);
+/// Between two listings, if a member or a disk has changed during the first.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Why a member may not be stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum StopRefusal {
+    /// The others would have no quorum.
+    #[error("{0} is unreachable or not ready; bring it back or replace it first")]
+    Quorum(String),
+    /// Objects depend on the member.
+    #[error(
+        "some objects cannot be read without {0}; correct what `entangle status` shows and wait for repair, or use --force"
+    )]
+    Indispensable(String),
+    /// A placement survives no failure.
+    #[error("a bucket has a forced erasure code that survives the loss of no member; change it, or use --force")]
+    WeakCode,
+    /// No listing is recent enough.
+    #[error("it is not known yet whether all objects can be read without {0}; try again, or use --force")]
+    Unknown(String),
+    /// The state could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+/// With `force`, only the quorum is checked.
+pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
+    let (deadline, mut report) = (tokio::time::Instant::now() + LISTING_WAIT, None);
+    loop {
+        let is_last = tokio::time::Instant::now() >= deadline;
+        let facts = Facts::read(group, pulse::refresh(group).await, report.take())?;
+        match decide(group, &facts, member, force) {
+            Err(StopRefusal::Unknown(_)) if !is_last => {}
+            decision => return decision,
+        }
+        // A task of its own, so that the listing of a large store outlives the request and serves the next one.
+        let listing = async {
+            let slot = group.blobs.health.observed.assessment.clone().lock_owned().await;
+            tokio::spawn(assess(Background::of(group), slot, deadline.into_std())).await.ok().flatten()
+        };
+        report = match tokio::time::timeout_at(deadline, listing).await {
+            Ok(Some(report)) => Some(report),
+            Ok(None) => {
+                tokio::time::sleep(RETRY_AFTER).await;
+                None
+            }
+            Err(_) => group.blobs.health.report.lock().clone(),
+        };
+    }
+}
+
+fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
+    let is_reachable = |member: ReplicaId| member == group.identity.replica || group.links.is_up(member);
+    let mut down = facts.down();
+    down.retain(|other| *other != member && !(force && is_reachable(*other)));
+    // A cluster that tolerates no failure still has to be upgraded.
+    if let Some(first) = down.first().filter(|_| down.len() >= facts.membership.f.max(1) as usize) {
+        return Err(StopRefusal::Quorum(facts.label(*first)));
+    }
+    if force || facts.membership.f == 0 {
+        return Ok(());
+    }
+    if facts.promise.present.holders == Some(0) {
+        return Err(StopRefusal::WeakCode);
+    }
+    // Such members may be unable to list their files. They store only full copies, on a quorum.
+    if facts.membership.logic < catalog::LOGIC_WITH_VAULTS {
+        return Ok(());
+    }
+    match facts.exact_census() {
+        None => Err(StopRefusal::Unknown(facts.label(member))),
+        // A member that is only suspected for a moment was not listed, and its objects then look unavailable.
+        Some(census) if census.indispensable.contains(&member) || facts.may_hold_unavailable(member) => {
+            Err(StopRefusal::Indispensable(facts.label(member)))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Lists the members, without repairing anything. `None` if that fails, or if something changes meanwhile.
+async fn assess(
+    background: Background,
+    mut slot: tokio::sync::OwnedMutexGuard<Option<(Instant, Report)>>,
+    awaited_until: Instant,
+) -> Option<Report> {
+    let group = background.begin()?;
+    let is_exact = |report: &Report| {
+        Facts::read(&group, pulse::recent(&group), Some(report.clone()))
+            .is_ok_and(|facts| facts.exact_census().is_some())
+    };
+    if let Some((_, report)) = slot.as_ref().filter(|(until, report)| Instant::now() < *until && is_exact(report)) {
+        return Some(report.clone());
+    }
+    let (began, findings) = (Instant::now(), Mutex::new(Findings::default()));
+    repair::run(&group, &Purpose::Assess, &findings).await.ok()?;
+    let (report, now) = (findings.into_inner().report, Instant::now());
+    *slot = (now >= awaited_until).then(|| (now + REUSE_FOR.min(began.elapsed() * 10), report.clone()));
+    Some(report).filter(is_exact)
+}

@@ -1,0 +1,94 @@
+//! What the placements of a group's buckets guarantee. This covers the objects that no pass has seen yet.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::query;
+use store::vault::DiskCondition;
+use types::object::PlacementId;
+use types::state::{ReadError, StateRead};
+use types::storage::Rule;
+
+use crate::blobs::observed::RulesInUse;
+use crate::blobs::survival::in_vaults;
+use crate::blobs::topology::{Stripe, copies};
+use crate::group::handle::Group;
+use crate::net::health::Margins;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Promise {
+    /// While everything works.
+    pub(super) intact: Margins,
+    /// With the disks and vaults that take writes now.
+    pub(super) present: Margins,
+}
+
+impl Promise {
+    pub(super) fn of(group: &Group) -> Result<Self, ReadError> {
+        let (blobs, membership) = (&group.blobs, group.members.current());
+        let roster = group.state.read(|rows| blobs.roster(rows, &membership))?;
+        let disks = blobs.vault.disks();
+        let online =
+            disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()).count();
+        let mut all = Self::default();
+        for (rule, bucket) in rules_in_use(group)?.iter() {
+            let (intact, present) = match (blobs.stripe(bucket)?, roster.layout(rule)) {
+                (Some(stripe), _) => {
+                    let failing = stripe.vaults.iter().filter(|vault| vault.trouble().is_some()).count();
+                    let intact = of_stripe(&stripe);
+                    (intact, intact.after(0, failing as u32))
+                }
+                (None, Some(layout)) if layout.is_single_node() => {
+                    (on_holders(layout.promised), on_holders(on_disks(layout.code, online)))
+                }
+                (None, layout) => {
+                    let of_copies = copies(membership.f, membership.members.len()).saturating_sub(1);
+                    let margins = on_holders(layout.map_or(of_copies, |layout| layout.required));
+                    (margins, margins)
+                }
+            };
+            all = Self { intact: all.intact.least(intact), present: all.present.least(present) };
+        }
+        Ok(all)
+    }
+}
+
+/// The disk failures that a code survives on a single node with so many disks.
+pub(super) fn on_disks((data, parity): (u8, u8), disks: usize) -> usize {
+    disks.saturating_sub(data.into()).min(parity.into())
+}
+
+/// Bodies differ in their vaults, but not in how their pieces divide among regions, so any one body stands for all.
+pub(super) fn of_stripe(stripe: &Stripe) -> Margins {
+    let nothing = Margins { holders: None, vaults: Some(0), vault_regions: Some(0) };
+    in_vaults(&stripe.assign(PlacementId([0; 16])).0).unwrap_or(nothing)
+}
+
+pub(super) fn rules_in_use(group: &Group) -> Result<RulesInUse, ReadError> {
+    let (cache, vaults) = (&group.blobs.health.observed.rules, group.blobs.vaults()?);
+    let key = (group.state.overlay.shared_generation(), vaults.row.generation);
+    if let Some((_, rules)) = cache.lock().as_ref().filter(|(known, _)| *known == key && key.0.is_settled()) {
+        return Ok(rules.clone());
+    }
+    let rules = Arc::new(group.state.read_shared(|rows| read_rules(group, rows))?);
+    *cache.lock() = Some((key, rules.clone()));
+    Ok(rules)
+}
+
+fn read_rules(group: &Group, rows: &dyn StateRead) -> Result<Vec<(Rule, String)>, ReadError> {
+    let default = query::storage(rows)?.default.unwrap_or(Rule::MEMBERS);
+    let mut of_buckets: HashMap<String, Rule> = query::rules(rows)?.into_iter().collect();
+    let mut distinct = HashMap::new();
+    for (bucket, row) in query::buckets(rows)? {
+        if row.route().is_none_or(|route| route.has(group.identity.group)) {
+            distinct.entry(of_buckets.remove(&bucket).unwrap_or_else(|| default.clone())).or_insert(bucket);
+        }
+    }
+    let mut rules: Vec<(Rule, String)> = distinct.into_iter().collect();
+    rules.sort_by(|one, other| one.1.cmp(&other.1));
+    Ok(rules)
+}
+
+fn on_holders(margin: usize) -> Margins {
+    Margins { holders: Some(margin as u32), ..Margins::default() }
+}

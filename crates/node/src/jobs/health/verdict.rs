@@ -1,0 +1,185 @@
+//! The state and the figures of this node's group, from what the node has observed. Sends no message.
+
+use std::sync::Arc;
+
+use catalog::rows::NodeRow;
+use dace::Membership;
+use types::ReplicaId;
+use types::command::PutNode;
+use types::state::ReadError;
+
+use super::promise::Promise;
+use crate::blobs::survival::domains_within;
+use crate::blobs::vaults::Vaults;
+use crate::group::handle::Group;
+use crate::group::repair::pulse::{self, Pulses};
+use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
+use crate::net::health::{Census, GroupVerdict, HealthState, Margins, Tolerance};
+use crate::net::repair::Report;
+
+/// Problems that a verdict names.
+const PROBLEMS_MAX: usize = 20;
+
+pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
+    let report = group.blobs.health.report.lock().clone();
+    let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
+        Ok(facts) => (facts.problems(group), facts.tolerance()),
+        Err(error) => (vec![(Unknown, format!("this node cannot read its state: {error}"))], None),
+    };
+    problems.sort_by_key(|(state, _)| std::cmp::Reverse(*state));
+    let state = problems.first().map_or(Healthy, |(state, _)| *state);
+    GroupVerdict {
+        id: group.identity.group.0,
+        name,
+        state,
+        tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
+        problems: problems.into_iter().take(PROBLEMS_MAX).map(|(_, problem)| problem).collect(),
+    }
+}
+
+/// Everything that the health of a group follows from.
+pub(super) struct Facts {
+    pub(super) membership: Arc<Membership>,
+    pub(super) pulses: Pulses,
+    pub(super) promise: Promise,
+    nodes: Vec<NodeRow>,
+    vaults: Arc<Vaults>,
+    report: Report,
+}
+
+impl Facts {
+    pub(super) fn read(group: &Group, pulses: Pulses, report: Option<Report>) -> Result<Self, ReadError> {
+        Ok(Self {
+            membership: group.members.current(),
+            pulses,
+            promise: Promise::of(group)?,
+            nodes: group.members.nodes()?,
+            vaults: group.blobs.vaults()?,
+            report: report.unwrap_or_default(),
+        })
+    }
+
+    /// The members that are unreachable or not ready.
+    pub(super) fn down(&self) -> Vec<ReplicaId> {
+        let is_down = |member: &ReplicaId| self.pulses.get(member).is_none_or(|pulse| pulse.reason.is_some());
+        self.membership.members.iter().copied().filter(is_down).collect()
+    }
+
+    /// The census, if no member, disk, vault or placement has changed since its pass began.
+    pub(super) fn exact_census(&self) -> Option<&Census> {
+        self.census().filter(|census| {
+            census.counted_members == pulse::marks(&self.pulses)
+                && self.report.generation == self.vaults.row.generation
+                && self.lost_vaults(census) == 0
+        })
+    }
+
+    /// How many regions of these members can fail, if `spare` members can.
+    pub(super) fn regions_within(&self, members: &[ReplicaId], spare: u32) -> u32 {
+        let regions: Option<Vec<&String>> = members.iter().map(|member| Some(&self.node(*member)?.region)).collect();
+        regions.map_or(0, |regions| domains_within(regions, spare as usize) as u32)
+    }
+
+    pub(super) fn label(&self, member: ReplicaId) -> String {
+        self.node(member).map_or_else(|| format!("member {member}"), |node| node.label.clone())
+    }
+
+    /// Whether objects are unavailable while this member cannot be listed.
+    pub(super) fn may_hold_unavailable(&self, member: ReplicaId) -> bool {
+        self.report.unavailable > 0 && !self.pulses.contains_key(&member)
+    }
+
+    pub(super) fn node(&self, member: ReplicaId) -> Option<&PutNode> {
+        self.nodes.iter().map(|row| &row.node).find(|node| node.member.replica == member)
+    }
+
+    fn census(&self) -> Option<&Census> {
+        self.report.census.as_ref().filter(|census| census.members == self.membership.members)
+    }
+
+    fn tolerance(&self) -> Option<Tolerance> {
+        let (margins, down) = (self.margins()?, self.down());
+        let members = self.membership.f.saturating_sub(down.len() as u32).min(margins.holders.unwrap_or(u32::MAX));
+        // A member that is not ready still serves its files, so the loss of its region counts.
+        let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
+        Some(Tolerance {
+            members,
+            regions: self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX)),
+            disks: margins.holders.filter(|_| self.pulses.values().any(|pulse| pulse.disks != Some(0))),
+            vaults: margins.vaults,
+        })
+    }
+
+    fn margins(&self) -> Option<Margins> {
+        let census = self.census()?;
+        let stored = census.margins.least(self.promise.intact);
+        Some(stored.after(self.lost_holders(census), self.lost_vaults(census)).least(self.promise.present))
+    }
+
+    /// The members, or the disks of a single node, that the census has counted and that may have lost files since.
+    fn lost_holders(&self, census: &Census) -> u32 {
+        let most_per_member = if census.members.len() == 1 { u32::MAX } else { 1 };
+        let losses = census.counted_members.iter().map(|(member, counted)| {
+            let mark = self.pulses.get(member).map(|pulse| pulse.mark());
+            let same_process = mark.filter(|mark| mark.started_ms == counted.started_ms);
+            same_process.map_or(u32::MAX, |mark| mark.losses.saturating_sub(counted.losses)).min(most_per_member)
+        });
+        losses.fold(0, u32::saturating_add)
+    }
+
+    fn lost_vaults(&self, census: &Census) -> u32 {
+        let is_lost = |name: &&String| self.vaults.named(name).is_none_or(|vault| vault.trouble().is_some());
+        census.counted_vaults.iter().filter(is_lost).count() as u32
+    }
+
+    fn problems(&self, group: &Group) -> Vec<(HealthState, String)> {
+        let mut problems = self.member_problems(group);
+        for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
+            problems.push((Degraded, format!("the vault {} is failing", vault.name())));
+        }
+        for (state, count, condition) in [
+            (Unavailable, self.report.lost, "lost"),
+            (Unavailable, self.report.unavailable, "unavailable"),
+            (Degraded, self.report.under_replicated, "under-replicated"),
+        ] {
+            let objects = if count == 1 { "object is" } else { "objects are" };
+            problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
+        }
+        let Promise { intact, present } = self.promise;
+        let (state, problem) = match (self.margins(), self.exact_census()) {
+            (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
+            (Some(_), _) if present.is_below(intact) => (Degraded, "too few disks take writes for the erasure code"),
+            (Some(_), Some(_)) => (Degraded, "some objects survive fewer failures than their placement should give"),
+            _ => (Unknown, "no repair pass has checked the objects since the last restart or change"),
+        };
+        problems.push((state, problem.to_owned()));
+        problems
+    }
+
+    fn member_problems(&self, group: &Group) -> Vec<(HealthState, String)> {
+        let (mut problems, members) = (Vec::new(), &self.membership.members);
+        for member in members {
+            let name = self.label(*member);
+            let Some(pulse) = self.pulses.get(member) else {
+                problems.push(if group.links.is_up(*member) {
+                    (Unknown, format!("{name} has not reported its health"))
+                } else {
+                    (Degraded, format!("{name} is unreachable"))
+                });
+                continue;
+            };
+            problems.extend(pulse.reason.as_ref().map(|_| (Degraded, format!("{name} is not ready"))));
+            if pulse.disk_free < pulse.disk_reserve {
+                problems.push((Degraded, format!("the data directory of {name} is full")));
+            }
+            for (path, state) in &pulse.disk_states {
+                problems.push((Degraded, format!("the disk {path} of {name} is {state}")));
+            }
+        }
+        let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
+        if members.iter().filter(is_absent).count() > self.membership.f as usize {
+            problems.push((Unavailable, "too few members are reachable for a quorum".to_owned()));
+        }
+        problems
+    }
+}
