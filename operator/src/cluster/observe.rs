@@ -98,6 +98,7 @@ fn store(site: &Site<'_>, members: &Members) -> Store {
         departed: local(&|node| node.departed == Some(true)),
         permit: local(&|node| Some(node.replica) == members.maintenance).pop_first(),
         can_upgrade: members.logic_max.is_some_and(|newest| members.logic < newest),
+        lacks_redundancy: members.health.as_ref().is_none_or(|health| health.failures_tolerated == 0),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::health::{ClusterHealth, HealthState};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::runtime::events::EventType;
@@ -32,6 +33,8 @@ pub async fn update(site: &Site<'_>, found: &Observation, step: Step, status: &m
         }
         Err(error) => ("Available", false, "NoResponse", error.to_string()),
     }];
+    let health = found.members.as_ref().ok().and_then(|members| members.health.as_ref()?.cluster.as_ref());
+    verdicts.push(health_verdict(health));
     let (reason, message) = perform::describe(site, step);
     verdicts.push(("Progressing", step != Step::Settled, reason, message));
     verdicts.push(match found.seen.store.as_ref().map(|store| plan::target(&found.seen, store)) {
@@ -85,6 +88,22 @@ pub async fn update(site: &Site<'_>, found: &Observation, step: Step, status: &m
     // While pods come and go, the last verdict stands.
     status.conditions.extend(before.into_iter().filter(|old| old.type_ == SPREAD && step != Step::Settled));
     outcome
+}
+
+/// The condition `Healthy`, which covers all groups of the store.
+fn health_verdict(health: Option<&ClusterHealth>) -> (&'static str, bool, &'static str, String) {
+    let Some(health) = health else {
+        return ("Healthy", false, "Unknown", "The store does not report its health".to_owned());
+    };
+    let reason = match health.state {
+        HealthState::Healthy => "Healthy",
+        HealthState::Degraded => "Degraded",
+        HealthState::Unavailable => "Unavailable",
+        HealthState::Unknown | HealthState::Other(_) => "Unknown",
+    };
+    let problems =
+        health.groups.iter().filter_map(|group| Some(format!("{}: {}", group.name, group.problems.first()?)));
+    ("Healthy", health.state == HealthState::Healthy, reason, problems.take(10).collect::<Vec<_>>().join("; "))
 }
 
 /// What to do, if the certificate in `secret` lacks a name.

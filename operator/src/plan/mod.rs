@@ -79,6 +79,8 @@ pub struct Store {
     /// The local member that holds the maintenance permit.
     pub permit: Option<Serial>,
     pub can_upgrade: bool,
+    /// The store cannot lose another member, for example because a disk is lost, or does not know whether it can.
+    pub lacks_redundancy: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +156,7 @@ pub fn target(seen: &Observed, store: &Store) -> usize {
 /// performed, and the observation before a restart then shows an eviction that came first.
 pub fn allows_eviction(seen: &Observed, step: Step) -> bool {
     let is_safe = |store: &Store| store.size >= FLOOR && store.members.len() == store.size && store.permit.is_none();
-    step == Step::Settled && seen.store.as_ref().is_some_and(is_safe)
+    step == Step::Settled && seen.store.as_ref().is_some_and(|store| is_safe(store) && !store.lacks_redundancy)
 }
 
 fn without_store(seen: &Observed) -> Option<Step> {

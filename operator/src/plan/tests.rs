@@ -67,6 +67,7 @@ impl World {
             departed: local(&self.departed),
             permit: self.permit.filter(|node| node.0 == site && self.members.contains(node)).map(|node| node.1),
             can_upgrade: false,
+            lacks_redundancy: false,
         });
         Observed { store, ..self.sites[site].seen.clone() }
     }
@@ -338,4 +339,11 @@ fn only_a_settled_store_without_other_regions_allows_an_eviction() {
     assert!(!allows(5, None, Step::Settled));
     assert!(!allows(3, Some(1), Step::Settled));
     assert!(!allows(3, None, Step::Mark(3)));
+}
+
+#[test]
+fn a_store_that_lacks_redundancy_allows_no_eviction() {
+    let mut seen = with_permit(false);
+    seen.store.iter_mut().for_each(|store| (store.permit, store.lacks_redundancy) = (None, true));
+    assert!(!allows_eviction(&seen, Step::Settled));
 }
