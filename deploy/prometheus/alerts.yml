@@ -39,6 +39,51 @@ groups:
           summary: The cluster of {{ $labels.instance }} cannot lose another member
           runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
 
+      - alert: EntangleGroupUnavailable
+        expr: entangle_group_health{state="unavailable"} == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Objects of the group {{ $labels.group }} cannot be read
+          runbook_url: docs/troubleshooting.md#entanglegroupunavailable
+
+      - alert: EntangleGroupDegraded
+        expr: entangle_group_health{state="degraded"} == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The group {{ $labels.group }} is degraded
+          runbook_url: docs/troubleshooting.md#entanglegroupdegraded
+
+      - alert: EntangleHealthUnknown
+        expr: entangle_group_health{state="unknown"} == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The health of the group {{ $labels.group }} is unknown
+          runbook_url: docs/troubleshooting.md#entanglehealthunknown
+
+      - alert: EntangleBackupOld
+        expr: entangle_backup_age_seconds > 48 * 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last backup of {{ $labels.instance }} is over 48 hours old
+          runbook_url: docs/troubleshooting.md#entanglebackupold
+
+      - alert: EntangleBackupMissing
+        expr: entangle_backup_recorded == 0
+        for: 48h
+        labels:
+          severity: warning
+        annotations:
+          summary: No backup of {{ $labels.instance }} is recorded
+          runbook_url: docs/troubleshooting.md#entanglebackupmissing
+
       - alert: EntangleClockOffset
         expr: abs(entangle_clock_offset_seconds) > 0.3
         for: 5m

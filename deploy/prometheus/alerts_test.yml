@@ -63,6 +63,76 @@ tests:
               summary: The cluster of bad cannot lose another member
               runbook_url: docs/troubleshooting.md#entanglenofailuretolerated
 
+  - name: EntangleGroupUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_health{instance="bad",group="eu",state="unavailable"}', values: 1+0x90 }
+      - { series: 'entangle_group_health{instance="good",group="eu",state="unavailable"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupUnavailable
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad, group: eu, state: unavailable }
+            exp_annotations:
+              summary: Objects of the group eu cannot be read
+              runbook_url: docs/troubleshooting.md#entanglegroupunavailable
+
+  - name: EntangleGroupDegraded
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_health{instance="bad",group="eu",state="degraded"}', values: 1+0x90 }
+      - { series: 'entangle_group_health{instance="good",group="eu",state="degraded"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupDegraded
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, group: eu, state: degraded }
+            exp_annotations:
+              summary: The group eu is degraded
+              runbook_url: docs/troubleshooting.md#entanglegroupdegraded
+
+  - name: EntangleHealthUnknown
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_health{instance="bad",group="eu",state="unknown"}', values: 1+0x90 }
+      - { series: 'entangle_group_health{instance="good",group="eu",state="unknown"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleHealthUnknown
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, group: eu, state: unknown }
+            exp_annotations:
+              summary: The health of the group eu is unknown
+              runbook_url: docs/troubleshooting.md#entanglehealthunknown
+
+  - name: EntangleBackupOld
+    interval: 1m
+    input_series:
+      - { series: 'entangle_backup_age_seconds{instance="bad"}', values: 200000+0x90 }
+      - { series: 'entangle_backup_age_seconds{instance="good"}', values: 90000+0x90 }
+    alert_rule_test:
+      - alertname: EntangleBackupOld
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The last backup of bad is over 48 hours old
+              runbook_url: docs/troubleshooting.md#entanglebackupold
+
+  - name: EntangleBackupMissing
+    interval: 1m
+    input_series:
+      - { series: 'entangle_backup_recorded{instance="bad"}', values: 0+0x3000 }
+      - { series: 'entangle_backup_recorded{instance="good"}', values: 1+0x3000 }
+    alert_rule_test:
+      - alertname: EntangleBackupMissing
+        eval_time: 3000m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: No backup of bad is recorded
+              runbook_url: docs/troubleshooting.md#entanglebackupmissing
+
   - name: EntangleClockOffset
     interval: 1m
     input_series:

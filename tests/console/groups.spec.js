@@ -68,4 +68,7 @@ test("adds a group and a location, creates a bucket there, and shows that group"
   member.process.kill("SIGKILL");
   await visit(page, "groups");
   await expect(row("Group 2")).toContainText("Not responding", { timeout: 60_000 });
+  await visit(page, "overview");
+  const health = page.getByRole("region", { name: "Health" });
+  await expect(health).toContainText("The group eu is unavailable", { timeout: 60_000 });
 });

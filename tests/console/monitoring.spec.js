@@ -54,6 +54,7 @@ test.describe("a Prometheus that scrapes three members, a second group and a gat
     });
     await cluster.native("POST", "storage", { placement: { bucket: "data", vaults: ["near"], force: true } });
     await cluster.run("scrub");
+    await cluster.native("POST", "last-backup", { created_ms: Date.now() });
     mkdirSync(cluster.path("disk"));
     await cluster.native("POST", "disks", { add: { path: cluster.path("disk") } });
     await cluster.native("POST", "targets", { add: { name: "hook", settings: { url: `http://${gateway.admin}/` } } });

@@ -1,19 +1,21 @@
 // The status of the node, polled once for all pages, and what it means for the cluster.
 
 import { ApiError, chosen, get, repeat, unreachable } from "./api.js";
-import { bytes, counted, duration, offset } from "./format.js";
+import { ago, bytes, capitalized, counted, duration, offset } from "./format.js";
 
 const POLL_MS = 2000;
 const ACTIVITY_POLL_MS = 3000;
 /** Clocks that differ by more may keep a member from writing. */
 const CLOCK_OFFSET_MS_MAX = 500;
 const TARGET_LAG_MS_MAX = 60_000;
+/** As in the alert EntangleBackupOld. */
+const BACKUP_AGE_MS_MAX = 48 * 3600_000;
 /** A change that has waited longer for a group, or a longer silence of the root, is a problem. */
 export const GROUP_LAG_MS_MAX = 30_000;
 /** A node that takes longer to return its status counts as down. */
 const TIMEOUT_MS = 4000;
 
-/** @typedef {{ tone: "warn" | "bad", title: string, advice: string }} Problem */
+/** @typedef {{ tone: "warn" | "bad", title: string, advice: string, unknown?: boolean }} Problem */
 /** @typedef {MeshNode & { up: boolean, own: boolean }} Member */
 /** @typedef {{ from: Member, to: Member, state: "direct" | "relayed" | "down", via?: Member, link?: MeshLink }} Pair */
 
@@ -206,6 +208,7 @@ export function problemsOf(status) {
       `Check its service and credentials. The error is: ${vault.trouble}`,
     );
   }
+  problems.push(...groupProblems(status, problems));
   for (const { name, trouble, lag_ms } of status.targets ?? []) {
     if (trouble) add("warn", `The notification target ${name} is failing`, `Its events wait. The error is: ${trouble}`);
     else if (lag_ms > TARGET_LAG_MS_MAX)
@@ -240,7 +243,43 @@ export function problemsOf(status) {
       "Check that authority.key is in the keys directory, and restart the node.",
     );
   }
+  const backup_ms = health.cluster?.last_backup_ms;
+  if (backup_ms && Date.now() - backup_ms > BACKUP_AGE_MS_MAX)
+    add("warn", `The last backup was taken ${ago(backup_ms)}`, "Check the job that runs “entangle backup”.");
   return problems.sort((a, b) => a.tone.localeCompare(b.tone));
+}
+
+/**
+ * Every group that the node does not call healthy. Its own is left out if `shown` already explains its state.
+ * @param {Status} status
+ * @param {Problem[]} shown
+ * @returns {Problem[]}
+ */
+function groupProblems({ health, group }, shown) {
+  const groups = health.cluster?.groups;
+  if (!groups) return [{ tone: "warn", title: "The health is unknown", advice: "Upgrade this group.", unknown: true }];
+  return groups.flatMap(({ id, name, state, problems }) => {
+    /** @type {Problem["tone"]} */
+    const tone = state === "unavailable" ? "bad" : "warn";
+    if (state === "healthy" || (id === group && shown.some((problem) => problem.tone === tone))) return [];
+    const unknown = state === "unknown";
+    const subject = groups.length > 1 ? `the group ${name}` : "the cluster";
+    const title = capitalized(`${unknown ? "the health of " : ""}${subject} is ${state}`);
+    return [{ tone, title, advice: `Cause: ${problems.join("; ")}.`, unknown }];
+  });
+}
+
+/**
+ * The figures of a verdict, such as "1 member, 0 regions".
+ * @param {Verdict} [verdict]
+ */
+export function toleranceOf(verdict) {
+  if (!verdict?.tolerates) return "unknown";
+  if (verdict.state === "unavailable") return "none";
+  const { members, regions, disks, vaults } = verdict.tolerates;
+  return Object.entries({ member: members, region: regions, disk: disks, vault: vaults })
+    .flatMap(([kind, figure]) => (figure == null ? [] : [counted(figure, kind)]))
+    .join(", ");
 }
 
 /**
@@ -248,9 +287,8 @@ export function problemsOf(status) {
  * @returns {{ tone: "good" | "warn" | "bad", word: string }}
  */
 export function verdictOf(status) {
-  const tone = problemsOf(status)[0]?.tone ?? "good";
-  return {
-    tone,
-    word: status.ready ? { good: "Healthy", warn: "Degraded", bad: "Needs attention" }[tone] : "Unavailable",
-  };
+  const problems = problemsOf(status);
+  const tone = problems[0]?.tone ?? "good";
+  const warn = problems.every(({ unknown }) => unknown) ? "Unknown" : "Degraded";
+  return { tone, word: status.ready ? { good: "Healthy", warn, bad: "Needs attention" }[tone] : "Unavailable" };
 }

@@ -65,10 +65,22 @@ interface Disk {
   errors: number;
 }
 
+interface Verdict {
+  state: "healthy" | "unknown" | "degraded" | "unavailable";
+  tolerates: { members: number; regions: number; disks: number | null; vaults: number | null } | null;
+}
+
+interface GroupVerdict extends Verdict {
+  id: number;
+  name: string;
+  problems: string[];
+}
+
 interface Health {
   reachable: number;
   unreachable: number[];
   failures_tolerated: number;
+  cluster?: Verdict & { groups: GroupVerdict[]; last_backup_ms: number | null };
   repair: RepairReport | null;
   scrubbed_ms: number | null;
   scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
@@ -110,6 +122,7 @@ interface Status {
   quarantined?: boolean;
   ready: boolean;
   reason: string | null;
+  group: number;
   epoch: number;
   members: number[];
   faults: number;

@@ -1,10 +1,10 @@
 // The groups of the cluster, and the locations that buckets are created in.
 
 import { encode, get, native } from "../api.js";
-import { GROUP_LAG_MS_MAX, chooseGroup } from "../cluster.js";
+import { GROUP_LAG_MS_MAX, chooseGroup, status, toleranceOf } from "../cluster.js";
 import { ask, checkbox, confirm, field, show } from "../dialogs.js";
 import { h } from "../dom.js";
-import { count, counted, duration } from "../format.js";
+import { count, counted, duration, words } from "../format.js";
 import { go, href, reload } from "../router.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
 
@@ -16,6 +16,7 @@ export function groupsPage({ session, signal }) {
   const draw = async () => {
     /** @type {[{ groups: Group[] }, { locations: BucketLocation[] }]} */
     const [{ groups }, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
+    const verdicts = (await status().catch(() => null))?.health.cluster?.groups ?? [];
     return [
       groups.map((group) => orphans(group, session)),
       card(
@@ -34,7 +35,7 @@ export function groupsPage({ session, signal }) {
             ["Pending changes", "number"],
             ["Actions", "tools"],
           ],
-          groups.map((group) => groupRow(group, groups.length > 1, session)),
+          groups.map((group) => groupRow(group, verdicts, groups.length > 1, session)),
         ),
       ),
       card(
@@ -67,10 +68,11 @@ export function groupsPage({ session, signal }) {
 
 /**
  * @param {Group} group
+ * @param {GroupVerdict[]} verdicts
  * @param {boolean} hasOthers
  * @param {Session} session
  */
-function groupRow(group, hasOthers, session) {
+function groupRow(group, verdicts, hasOthers, session) {
   const { id, state, health, members, size, lag_ms } = group;
   const about = `${group.name} (group ${id})`;
   const open = () => {
@@ -83,14 +85,15 @@ function groupRow(group, hasOthers, session) {
       "It must have no bucket and be in no location. Stop its nodes afterwards, and delete their directories.",
       () => native("DELETE", `groups/${id}`).then(reload),
     );
+  const verdict = verdicts.find((verdict) => verdict.id === id);
   let shown = health ? badge("warn", "Not ready") : badge("bad", "Not responding");
   if (state === "forming") shown = badge("info", "Forming");
   else if (health?.ready)
-    shown = health.reachable < members.length ? badge("warn", "Degraded") : badge("good", "Ready");
+    shown = verdict?.state === "healthy" ? badge("good", "Ready") : badge("warn", words(verdict?.state ?? "unknown"));
   const present = health ? `${health.reachable} of ${members.length} up` : count(members.length);
   return [
     [h("strong", "", name(group.name)), h("div", "muted small", `Group ${id}`, group.trouble && [": ", group.trouble])],
-    shown,
+    [shown, verdict?.tolerates && h("div", "muted small", `Can lose ${toleranceOf(verdict)}`)],
     state === "forming" && size ? `${members.length} of ${size} joined` : present,
     regions(group.regions),
     count(group.buckets),

@@ -2,9 +2,9 @@
 
 import { get, repeat } from "../api.js";
 import { bars, diagram, legend, mean, rateChart } from "../charts.js";
-import { activity, limitOf, membersOf, problemsOf, status, verdictOf } from "../cluster.js";
+import { activity, limitOf, membersOf, problemsOf, status, toleranceOf, verdictOf } from "../cluster.js";
 import { h } from "../dom.js";
-import { bytes, count, counted, decimal, microseconds } from "../format.js";
+import { ago, bytes, count, counted, decimal, microseconds } from "../format.js";
 import { icon } from "../icons.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
 
@@ -56,15 +56,21 @@ export function overviewPage({ signal }) {
 /** @param {Status} now */
 function health(now) {
   const { tone, word } = verdictOf(now);
-  const spare = now.health.failures_tolerated;
+  const { cluster } = now.health;
+  const spare = cluster?.tolerates?.members;
   let margin = spare
     ? `The cluster can lose ${counted(spare, "more member")} and keep serving.`
     : "The cluster cannot lose another member.";
-  if (now.members.length === 1)
-    margin = "This is a single node, so it has no redundancy. Add two members to survive the loss of one.";
+  if (spare == null) margin = "It is not known how many failures the cluster tolerates.";
+  if (now.members.length === 1 && !now.groups)
+    margin = "This is a single node. Add two members to survive the loss of one.";
+  if (cluster?.state === "unavailable") margin = "Some objects cannot be read.";
   if (!now.ready) margin = now.clock.wrong ? "Use another node." : "This node serves no reads or writes.";
   const problems = problemsOf(now).map(({ title, advice }) => h("li", "", h("strong", "", title, ". "), advice));
-  const text = h("div", "", h("h2", "", word), h("p", "", margin), problems.length > 0 && h("ul", "", problems));
+  const backup = cluster?.last_backup_ms ? ago(cluster.last_backup_ms) : "none recorded";
+  const figures = h("p", "", `Further failures tolerated: ${toleranceOf(cluster)}. Last backup: ${backup}.`);
+  const list = problems.length > 0 && h("ul", "", problems);
+  const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, list);
   return h("section", { class: `notice verdict ${tone}`, "aria-label": "Health" }, icon(tone), text);
 }
 
