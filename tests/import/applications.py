@@ -14,8 +14,21 @@ SDKS = Path(__file__).resolve().parent / "sdks"
 TOOLS = Path(os.environ.get("IMPORT_TOOLS_DIR", Path.home() / ".cache/entangle-import"))
 
 # Entangle's result for each call in which it differs from MinIO on purpose. docs/minio.md has the reasons.
-JAVASCRIPT_DIFFERENCES = {}
-JAVA_DIFFERENCES = {}
+JAVASCRIPT_DIFFERENCES = {
+    "makeBucket again": "undefined",
+    "removeObject forced": "error NotImplemented",
+    "putObject empty stream": "error MalformedXML",
+    "listIncompleteUploads by prefix": '[["open/a",0],["open/b",0]]',
+    "abortMultipartUpload again": "error NoSuchUpload",
+    "removeObject locked": "error AccessDenied",
+}
+JAVA_DIFFERENCES = {
+    "makeBucket again": "done",
+    "uploadSnowballObjects": "error NotImplemented",
+    "selectObjectContent": "error NotImplemented",
+    "listMultipartUploads open": "[open]",
+    "removeObjects locked": "[AccessDenied]",
+}
 
 
 def run(directory, *command, **variables):

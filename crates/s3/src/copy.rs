@@ -113,6 +113,11 @@ impl S3Api {
             let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };
             (written, headers)
         };
+        // MinIO's SDK for JavaScript takes the ETag from the header.
+        let mut headers = headers;
+        headers.extend(
+            http::HeaderValue::try_from(format!("\"{}\"", written.etag)).map(|value| (http::header::ETAG, value)),
+        );
         let mut result = CopyObjectResult {
             e_tag: Some(etag(written.etag)),
             last_modified: Some(timestamp(written.modified_ms)),

@@ -103,7 +103,9 @@ impl S3Api {
         };
         let rule = ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(default),
-            bucket_key_enabled: Some(row.has(InertSetting::BucketKey)),
+            // MinIO's SDK for Java fails on this element.
+            bucket_key_enabled: (!crate::headers::is_from_minio_sdk(&request.headers))
+                .then(|| row.has(InertSetting::BucketKey)),
         };
         let configuration = ServerSideEncryptionConfiguration { rules: vec![rule] };
         let output = GetBucketEncryptionOutput { server_side_encryption_configuration: Some(configuration) };

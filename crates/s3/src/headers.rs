@@ -53,6 +53,11 @@ pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
+/// Whether one of MinIO's SDKs or `mc` has sent the request. Where MinIO and AWS contradict each other, they get MinIO's behaviour.
+pub(crate) fn is_from_minio_sdk(headers: &HeaderMap) -> bool {
+    find(headers, "user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"MinIO ("))
+}
+
 /// The stage that a write must reach before the response is sent: `x-entangle-wait`.
 pub(crate) fn wait(headers: &HeaderMap) -> S3Result<Wait> {
     match find(headers, "x-entangle-wait").map(HeaderValue::as_bytes) {

@@ -74,7 +74,14 @@ impl S3Api {
                     return Err(s3_error!(InvalidRequest, "Invalid TransitionDefaultMinimumObjectSize found: {other}"));
                 }
             };
-        let lifecycle = of_document(input.lifecycle_configuration.ok_or_else(|| s3_error!(MalformedXML))?)?;
+        let mut document = input.lifecycle_configuration.ok_or_else(|| s3_error!(MalformedXML))?;
+        // MinIO applies a rule without a filter to every object. For other clients, such a rule is a dangerous mistake.
+        if crate::headers::is_from_minio_sdk(&call.headers) {
+            for rule in document.rules.iter_mut().filter(|rule| rule.prefix.is_none()) {
+                rule.filter.get_or_insert_default();
+            }
+        }
+        let lifecycle = of_document(document)?;
         let headers = self.configure(&call, input.bucket.clone(), BucketChange::Lifecycle(Some(lifecycle))).await?;
         self.set_inert(&mut call, input.bucket, InertSetting::TransitionSizeVaries, varies).await?;
         let output = PutBucketLifecycleConfigurationOutput {

@@ -290,7 +290,10 @@ impl S3Api {
             upload_id: Some(input.upload_id),
             max_parts: i32::try_from(max).ok(),
             part_number_marker: Some(marker),
-            next_part_number_marker: page.next.map(i32::from),
+            // Also on the last page: MinIO's SDK for Java fails without it.
+            next_part_number_marker: Some(
+                page.next.or(page.parts.last().map(|(number, _)| *number)).map_or(0, i32::from),
+            ),
             is_truncated: Some(page.next.is_some()),
             parts: Some(page.parts.into_iter().map(part).collect()),
             initiator: Some(s3s::dto::Initiator { display_name: Some(page.upload.principal), id: owner.id.clone() }),

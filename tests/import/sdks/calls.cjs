@@ -9,7 +9,7 @@ const [port, accessKey, secretKey] = process.argv.slice(2);
 const options = { endPoint: "127.0.0.1", port: Number(port), useSSL: false, accessKey, secretKey, partSize: 5 * MIB };
 const s3 = new Minio.Client(options);
 const [B, LOCKED] = ["js-plain", "js-locked"];
-const large = Buffer.alloc(6 * MIB, "0123456789a");
+const large = [Buffer.alloc(5 * MIB, "0123456789a"), Buffer.alloc(MIB, "b")];
 const md5 = (bytes) => createHash("md5").update(bytes).digest("hex");
 const read = async (stream) => md5(Buffer.concat(await (await stream).toArray()));
 const source = (Object, more) => new Minio.CopySourceOptions({ Bucket: B, Object, ...more });
@@ -17,6 +17,7 @@ const destination = (Object, more) => new Minio.CopyDestinationOptions({ Bucket:
 
 /** Sorts fields, and keeps only the presence of the values that each store chooses. */
 function comparable(name, value) {
+  if (name === "?xml" || (name === "size" && this.isDeleteMarker)) return undefined;
   if (value && /^(.*versionId|uploadId|lastModified|creationDate|initiated)$/i.test(name)) return "set";
   return value?.constructor === Object ? Object.fromEntries(Object.entries(value).sort()) : value;
 }
@@ -121,7 +122,7 @@ async function presigned() {
 }
 
 async function multipart() {
-  await call("putObject stream", () => s3.putObject(B, "large", Readable.from([large])));
+  await call("putObject stream", () => s3.putObject(B, "large", Readable.from(large)));
   await call("putObject empty stream", () => s3.putObject(B, "nothing", Readable.from([])));
   await call("composeObject", () => s3.composeObject(destination("joined"), [source("large"), source("k")]));
   await call("getObject composed", () => read(s3.getObject(B, "joined")));
@@ -129,7 +130,7 @@ async function multipart() {
   const uploads = async (prefix) => (await s3.listIncompleteUploads(B, prefix, true).toArray()).map(({ key, size }) => [key, size]);
   await call("listIncompleteUploads", () => uploads("open/a"));
   await call("listIncompleteUploads by prefix", () => uploads("open/"));
-  await call("putObject resuming", () => s3.putObject(B, "open/a", Readable.from([large])));
+  await call("putObject resuming", () => s3.putObject(B, "open/a", Readable.from(large)));
   const id = await s3.findUploadId(B, "open/b");
   await call("completeMultipartUpload wrong part", () => s3.completeMultipartUpload(B, "open/b", id, [{ part: 1, etag: md5("") }]));
   await call("removeIncompleteUpload", () => s3.removeIncompleteUpload(B, "open/b").then(() => uploads("open/b")));
@@ -140,7 +141,7 @@ async function versions() {
   await call("setObjectLockConfig", () => s3.setObjectLockConfig(LOCKED, { mode: "GOVERNANCE", unit: "Days", validity: 1 }));
   await call("getObjectLockConfig", () => s3.getObjectLockConfig(LOCKED));
   const { versionId } = (await call("putObject locked", () => s3.putObject(LOCKED, "k", "one"))) ?? {};
-  await call("putObject stream locked", () => s3.putObject(LOCKED, "large", Readable.from([large])));
+  await call("putObject stream locked", () => s3.putObject(LOCKED, "large", Readable.from(large)));
   await call("setObjectLockConfig empty", () => s3.setObjectLockConfig(LOCKED, {}).then(() => s3.getObjectLockConfig(LOCKED)));
   const retention = { versionId, mode: "GOVERNANCE", retainUntilDate: "2090-01-01T00:00:00.000Z" };
   await call("putObjectRetention", () => s3.putObjectRetention(LOCKED, "k", retention));

@@ -116,3 +116,27 @@ async fn a_plus_in_a_copy_source_of_the_javascript_sdk_is_a_plus() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn documents_have_the_form_that_the_sdks_need() {
+    let (server, client) = Server::with_bucket().await;
+    let put = client.put("/bkt/k").send().await.expect_status(200);
+    assert_eq!(
+        client.put("/bkt/copy").header("x-amz-copy-source", "bkt/k").send().await.header("etag"),
+        put.header("etag")
+    );
+    let upload = client.post("/bkt/k?uploads").send().await.element("UploadId");
+    client.put("/bkt/k?partNumber=7").query("uploadId", &upload).send().await.expect_status(200);
+    assert_eq!(client.get("/bkt/k").query("uploadId", &upload).send().await.element("NextPartNumberMarker"), "7");
+    let encryption = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+        <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+    client.put("/bkt?encryption").body(encryption).send().await.expect_status(200);
+    let unfiltered = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Expiration><Days>9</Days></Expiration>\
+        </Rule></LifecycleConfiguration>";
+    for (agent, bucket_keys, status) in [("MinIO (Linux; amd64) minio-java/8.5.17", 0, 200), ("other", 1, 400)] {
+        let read = client.get("/bkt?encryption").header("user-agent", agent).send().await.expect_status(200);
+        assert_eq!(read.elements("BucketKeyEnabled").len(), bucket_keys);
+        client.put("/bkt?lifecycle").header("user-agent", agent).body(unfiltered).send().await.expect_status(status);
+    }
+    server.stop().await;
+}
