@@ -43,12 +43,12 @@ pub(super) async fn run_backup(
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
     let repository = open(&args.to, &args.repository, true, console)?;
     // A wrong endpoint or access key fails here, at once and before anything is written.
-    remote.client.status().await.map_err(|error| remote.failure(&error))?;
+    let is_quarantined = remote.request(|api| api.status()).await?.quarantined == Some(true);
     let groups = remote.groups().await?;
     args.groups.check(groups.iter().map(|group| (group.id, group.name.as_str())).skip(1))?;
     let warnings = if groups.len() > 1 { Some(residency_warnings(&args, &remote).await) } else { None };
     warnings.iter().flatten().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    let run = run::Run { args: &args, remote: &remote, repository, console };
+    let run = run::Run { args: &args, remote: &remote, repository, is_quarantined, console };
     let mut report = Box::pin(run.execute(groups)).await?;
     if let Some(warnings) = warnings {
         report.json["warnings"] = json!(warnings);

@@ -50,6 +50,9 @@ impl Node {
         if group.readiness.check().is_err() {
             return Some("this node is not up to date with its cluster");
         }
+        if self.is_quarantined() {
+            return Some("this restored copy is in quarantine, and sends no events until `entangle cluster release`");
+        }
         match group.duty.holder().map(|holder| group.duty.fitness_of(holder)) {
             Some(Fitness::Ready) => None,
             Some(Fitness::DiskFull) => Some("the member that sends events has no free space to record its progress"),

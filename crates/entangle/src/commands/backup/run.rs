@@ -1,6 +1,6 @@
 //! The steps of one run of `entangle backup`: back up each group, verify what is kept, and delete the rest.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use node::repository::{self, GroupBackup, Repository, RepositoryError, Scope, TakeOptions};
 
@@ -20,6 +20,8 @@ pub(super) struct Run<'a> {
     pub(super) remote: &'a Remote,
     /// The one at `--to`.
     pub(super) repository: Repository,
+    /// Whether the cluster is a restored copy that is not released.
+    pub(super) is_quarantined: bool,
     pub(super) console: Console,
 }
 
@@ -27,11 +29,18 @@ impl<'a> Run<'a> {
     /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
     pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
         let (first, rest) = groups.split_first().ok_or_else(|| Failure::failed("the node names no group"))?;
+        if self.is_quarantined {
+            refuse_live_repository(&self.args.to, &self.repository).await?;
+            for group in rest {
+                let (url, repository) = self.open(group)?;
+                refuse_live_repository(&url, &repository).await?;
+            }
+        }
         let options = TakeOptions {
             verify: self.args.verify,
             without_bodies: self.args.without_bodies,
             scope: if self.args.remote.group.is_some() { Scope::Group } else { Scope::Cluster },
-            is_quarantined: false,
+            is_quarantined: self.is_quarantined,
         };
         let mut others = Vec::new();
         // Until the root's manifest names the new parts, only this lock keeps another run from deleting them.
@@ -124,4 +133,17 @@ impl<'a> Run<'a> {
         let (url, repository) = open_group(&self.args.to, &record, flags, true, self.console)?;
         Ok((record.repository.map_or(url, PathBuf::from), repository))
     }
+}
+
+/// A copy has the ID of its source, so its backups would count as the source's newest, and `--keep` would delete the real ones.
+async fn refuse_live_repository(url: &Path, repository: &Repository) -> Result<(), Failure> {
+    let (backups, unreadable) = repository.list().await.map_err(|error| Failure::from(&error))?;
+    if unreadable.is_empty() && backups.iter().all(|backup| backup.quarantined) {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "this cluster is a restored copy in quarantine, and {} holds backups that may be its source's; name another \
+         repository, or run `entangle cluster release` if the copy replaces its source",
+        url.display()
+    )))
 }

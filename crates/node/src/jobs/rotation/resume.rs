@@ -38,7 +38,8 @@ async fn resume(group: &Group) -> Result<(), RotationError> {
         RotationStage::Active => &[RotationStage::Done],
         RotationStage::Done => return Ok(()),
     };
-    if order.timestamp.plus_ns(STAGE_AGE_NS_MAX) < group.host.cluster_clock.now() {
+    // A restored copy must not continue a rotation of its source.
+    if order.timestamp.plus_ns(STAGE_AGE_NS_MAX) < group.host.cluster_clock.now() || group.cluster.is_quarantined() {
         return Ok(());
     }
     let (epoch, others) = (group.members.current().epoch, groups::others(group)?);
