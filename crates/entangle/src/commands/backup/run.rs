@@ -8,8 +8,8 @@ use super::outcome::{Deleted, Outcome};
 use super::retention::Retention;
 use super::{absolute_url, open_group};
 use crate::cli::BackupArgs;
-use crate::commands::every_group;
 use crate::commands::folder::show;
+use crate::commands::{backup_record, every_group};
 use crate::console::{Console, Report};
 use crate::exit::Failure;
 use crate::progress::Progress;
@@ -100,7 +100,7 @@ impl<'a> Run<'a> {
         Ok(Outcome::new(url, repository, taken.map_err(|error| Failure::from(&error))?))
     }
 
-    /// Deletes old backups, unless they may hold something that the newer ones lack.
+    /// Records a complete backup in the cluster. Deletes old backups, unless they may hold something that the newer ones lack.
     async fn conclude(
         &self,
         mut main: Outcome,
@@ -109,6 +109,12 @@ impl<'a> Run<'a> {
     ) -> Outcome {
         let has_bodies = |outcome: &Outcome| outcome.taken.missing.is_empty();
         let is_complete = has_bodies(&main) && others.iter().all(|other| other.as_ref().is_ok_and(has_bodies));
+        if is_complete
+            && main.taken.backup.scope == Some(Scope::Cluster)
+            && let Err(failure) = backup_record::record(self.remote, &main.taken.backup).await
+        {
+            self.console.remark(&format!("warning: the cluster has not recorded the time of this backup: {failure}"));
+        }
         let Some(retention) = retention.filter(|_| self.args.keep.is_some()) else { return main };
         let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
         if is_complete && !main.has_damage() && !others.iter().any(|other| other.has_damage()) {
