@@ -12,6 +12,7 @@ import threading
 import time
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 import fill
 import servers
@@ -151,6 +152,8 @@ def seaweedfs(work):
         assert (summarize("a second run", report), report["exit"]) == (0, 0), json.dumps(report["findings"], indent=1)
 
 
+# Huge pages round each of the allocator's regions up to 2 MiB, which blurs the difference that is measured.
+@mock.patch.dict(os.environ, MIMALLOC_ALLOW_THP="0")
 def memory(work):
     """Imports the buckets with 2% and with 60% of the keys, each in a process of its own."""
     with filled_minio(work) as source, servers.entangle(work) as target:
