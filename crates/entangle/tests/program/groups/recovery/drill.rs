@@ -76,6 +76,7 @@ async fn is_quarantined(cluster: &Groups, node: &Serving) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn a_drill_changes_nothing_in_the_live_cluster_and_a_released_copy_takes_over() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     let mut events = add_vault_and_target(&cluster).await;
