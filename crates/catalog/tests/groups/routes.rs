@@ -2,7 +2,7 @@
 
 use types::history::{Change, Point};
 use types::limits::BUCKETS_MAX;
-use types::state::Table;
+use types::state::{Table, Write};
 use types::storage::{ConfigureStorage, Rule};
 
 use super::*;
@@ -79,13 +79,14 @@ fn version_6_retains_no_route() {
 #[test]
 fn the_oldest_route_that_is_not_strict_is_forgotten_at_the_limit() {
     let mut cluster = Cluster::new();
-    let rows = cluster.at(ROOT).state.rows.get_mut(&Table::Catalog).unwrap();
     for number in 0..BUCKETS_MAX as u64 {
         let route = types::groups::Route::over(&Location { strict: number == 0, ..location("eu", &[EU], 1) }, &[EU]);
         let value = [vec![1], minicbor::to_vec((route, Timestamp(number))).unwrap()].concat();
-        rows.insert(format!("Xkold-{number}").into(), value.into());
+        let write = Write { table: Table::Catalog, key: format!("Xkold-{number}").into(), value: Some(value.into()) };
+        cluster.at(ROOT).state.apply(&[write]);
     }
-    cycle(&mut cluster, create(BUCKET, "eu"));
+    cluster.bulk(ROOT, [put_location("home", &[ROOT], 1).into(), create(BUCKET, "home")]);
+    cluster.done(ROOT, ops::delete_bucket(BUCKET));
     let is_kept = |name| groups::retained_route(cluster.state(ROOT), name).unwrap().is_some();
     assert_eq!(["old-0", "old-1", "old-2", BUCKET].map(is_kept), [true, false, true, true]);
 }
