@@ -27,9 +27,10 @@ fn every_mutant_is_caught() {
         assert_eq!(mutant.name().parse(), Ok(*mutant));
         // Few seeds show these, so the search begins where it has found them before.
         let first = match mutant {
-            Mutant::IgnoreOverflow => 56,
-            Mutant::KeepTerm => 54,
-            Mutant::CompareNamesOnly => 36,
+            Mutant::IgnoreOverflow => 91,
+            Mutant::KeepTerm => 120,
+            Mutant::NoFence => 62,
+            Mutant::IgnoreGeneration => 32,
             _ => 0,
         };
         assert!(catch(*mutant, first..first + 300).is_some(), "{}: its check is silent in 300 seeds", mutant.name());
