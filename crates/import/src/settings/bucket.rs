@@ -78,12 +78,12 @@ impl<'a> Bucket<'a> {
     pub(super) async fn read_source(&self, path: &str, query: (&str, &str)) -> Result<Option<Bytes>, Error> {
         let source = &self.import.source;
         let Some(body) = Fact::of_setting(source.document(path, &[query]).await).known()? else { return Ok(None) };
-        if body.len() > SETTING_LEN_MAX {
-            return Err(Error::TooLong { limit: SETTING_LEN_MAX });
-        }
         // Some stores respond to an unknown parameter with a listing.
         if Element::parse(&body).is_ok_and(|root| root.name == "ListBucketResult") {
             return Ok(None);
+        }
+        if body.len() > SETTING_LEN_MAX {
+            return Err(Error::TooLong { limit: SETTING_LEN_MAX });
         }
         // MinIO returns sets in any order.
         let sorted = |bytes: &[u8]| {
@@ -101,7 +101,8 @@ impl<'a> Bucket<'a> {
     pub(super) async fn of_source(&self, (query, name): Setting) -> Result<Option<Element>, Error> {
         let Some(body) = self.read_source(&self.path(), (query, "")).await? else { return Ok(None) };
         let root = parse(&body)?;
-        if root.name != name {
+        // Google Cloud Storage has its own document for CORS, which is a finding only if it has rules.
+        if root.name != name && (root.name != "CorsConfig" || !root.children.is_empty()) {
             return Err(Error::Unexpected(format!("the setting is not a {name}")));
         }
         Ok(Some(root).filter(|root| !meaning(root).is_empty()))

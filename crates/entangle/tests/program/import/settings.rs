@@ -1,9 +1,10 @@
 //! Bucket settings that change between runs, cannot be read, or would affect objects that were not imported.
 
+use client::Credentials;
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{Setup, send, tagging};
+use super::{Setup, Store, send, tagging};
 use crate::relay::Fault;
 use crate::support::client;
 
@@ -66,4 +67,27 @@ async fn local_objects_are_neither_published_nor_expired() {
     as_planned(&setup, 0, "--switch-over");
     assert!(is_public(&setup, "/data/a b+c").await);
     assert!(target.text("/data?lifecycle").await.contains("Enabled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_strict_policy_implies_neither_history_nor_attributes_nor_bucket_names() {
+    let store = Store::new();
+    store.put("/data", &[], "").await;
+    store.put("/data/key", &[], "x").await;
+    store.send(Method::POST, "/_entangle/v1/snapshots/data", &[], br#"{"create":{"name":"v1"}}"#).await;
+    for (id, is_strict) in [("usual", false), ("strict", true)] {
+        let reads = json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:GetObjectVersion"], "Resource": "*" });
+        let policy = json!({ "Strict": is_strict, "Statement": [reads] }).to_string();
+        let key = json!({ "access_key": id, "secret_key": "reader-secret", "rights": { "policy": policy } });
+        store.send(Method::POST, "/_entangle/v1/keys", &[], key.to_string().as_bytes()).await;
+        let reader = client(store.node.endpoint(), Some(Credentials::new(id, "reader-secret")));
+        for (path, is_allowed) in
+            [("/data/key", true), ("/data--v1-s3alias/key", !is_strict), ("/data/key?attributes", !is_strict)]
+        {
+            let response = send(&reader, Method::GET, path, &[("x-amz-object-attributes", "ETag")], b"").await;
+            assert_eq!(response.is_ok(), is_allowed, "{id} {path}");
+        }
+        let buckets = send(&reader, Method::GET, "/", &[], b"").await.unwrap().1;
+        assert_eq!(String::from_utf8_lossy(&buckets).contains("<Name>data<"), !is_strict);
+    }
 }
