@@ -8,7 +8,9 @@ use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
-use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_WELCOME_LEN_MAX};
+use types::limits::{
+    MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX, MESH_STREAM_WINDOW_LEN, MESH_WELCOME_LEN_MAX,
+};
 use types::{GroupId, ReplicaId};
 
 use super::config::{Admitted, Config, Newcomer};
@@ -128,7 +130,13 @@ async fn receive(shared: Arc<Shared>, incoming: quinn::Incoming, address: Socket
 
 async fn handshake(shared: &Shared, incoming: quinn::Incoming, address: SocketAddr) -> Option<quinn::Connection> {
     let connected = async {
-        let mut connecting = if is_expected(shared, address) {
+        let is_member = is_expected(shared, address);
+        let mut connecting = if is_tunnel(incoming.remote_address()) {
+            let window_len = if is_member { transport::MEMBER_STREAM_WINDOW_LEN } else { MESH_STREAM_WINDOW_LEN };
+            let mut config = shared.credentials.server_config();
+            config.transport_config(transport::in_tunnel(shared.config.idle_timeout, window_len));
+            incoming.accept_with(Arc::new(config))?
+        } else if is_member {
             incoming.accept_with(shared.credentials.server_config_for_members())?
         } else {
             incoming.accept()?

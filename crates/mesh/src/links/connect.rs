@@ -40,6 +40,8 @@ pub(super) struct Target {
     /// The TLS server name.
     pub(super) name: String,
     pub(super) config: quinn::ClientConfig,
+    /// Replaces the transport settings of `config` in a TCP tunnel.
+    pub(super) in_tunnel: Option<Arc<quinn::TransportConfig>>,
     /// The limit for each step that takes one round trip.
     pub(super) timeout: Duration,
 }
@@ -172,7 +174,11 @@ impl Connector {
 
     /// Never returns if nothing responds; the caller sets the time limit.
     async fn handshake(&self, address: SocketAddr, target: &Target) -> Result<quinn::Connection, ConnectError> {
-        let connecting = self.quinn.connect_with(target.config.clone(), address, &target.name);
+        let mut config = target.config.clone();
+        if let Some(transport) = target.in_tunnel.as_ref().filter(|_| is_tunnel(address)) {
+            config.transport_config(transport.clone());
+        }
+        let connecting = self.quinn.connect_with(config, address, &target.name);
         match connecting.map_err(|error| ConnectError::Unreachable(error.to_string()))?.await {
             Err(quinn::ConnectionError::TimedOut) => pending().await,
             connected => connected.map_err(|error| ConnectError::from(&error)),

@@ -161,7 +161,7 @@ impl GatewayLink {
 
 fn target(token: &Token, address: SocketAddr, clock: &Clock) -> Result<Target, LinkError> {
     let (tls, name) = identity::gateway(token, clock).map_err(unreachable)?;
-    Ok(Target { address, name, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT })
+    Ok(Target { address, name, in_tunnel: None, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT })
 }
 
 pub(super) fn unreachable(error: impl std::fmt::Display) -> LinkError {

@@ -104,7 +104,8 @@ impl GroupDialer {
         let trust = TrustVersion(shared.credentials.trust_version.load(Ordering::SeqCst));
         let own = shared.credentials.identity();
         let (tls, name) = identity::group_client(&own, group, &shared.config.clock).map_err(unreachable)?;
-        let target = Target { address, name, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT };
+        let target =
+            Target { address, name, in_tunnel: None, config: transport::gateway_config(tls), timeout: IDLE_TIMEOUT };
         Ok((shared.connector.clone(), target, trust))
     }
 

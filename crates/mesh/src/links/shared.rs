@@ -19,6 +19,7 @@ use super::keying::{ClusterPolicies, Policy};
 use super::peers::PeerTable;
 use super::refusal::{Refusal, RefusalKind};
 use super::router::Router;
+use super::transport;
 
 pub(super) struct Shared {
     pub(super) config: Config,
@@ -44,7 +45,8 @@ impl Shared {
     /// How to dial `peer` at `address`.
     pub(super) fn target(&self, peer: ReplicaId, address: SocketAddr) -> Target {
         let name = replica_name(self.credentials.identity().cluster(), peer);
-        Target { address, name, config: self.credentials.client_config(), timeout: self.config.dial_timeout }
+        let in_tunnel = Some(transport::in_tunnel(self.config.idle_timeout, transport::MEMBER_STREAM_WINDOW_LEN));
+        Target { address, name, in_tunnel, config: self.credentials.client_config(), timeout: self.config.dial_timeout }
     }
 
     /// Uses this identity for all further handshakes.

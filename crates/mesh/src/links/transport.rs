@@ -86,6 +86,17 @@ pub(super) fn transport(idle_timeout: Duration, stream_window_len: u32) -> Trans
     transport
 }
 
+/// For a connection through a TCP tunnel. A burst waits in TCP's buffers, where heartbeats cannot overtake it, so the window
+/// starts small. Packets keep the size of Ethernet: a tunnel carries larger ones however narrow its path is, and congestion
+/// control, whose minimum is counted in packets, could then not slow down to that path.
+pub(super) fn in_tunnel(idle_timeout: Duration, stream_window_len: u32) -> Arc<TransportConfig> {
+    let mut transport = transport(idle_timeout, stream_window_len);
+    transport
+        .mtu_discovery_config(Some(MtuDiscoveryConfig::default()))
+        .congestion_controller_factory(Arc::new(super::congestion::Factory::new(CubicConfig::default())));
+    Arc::new(transport)
+}
+
 /// For dialling.
 pub(super) fn client_config(tls: QuicClientConfig, idle_timeout: Duration) -> ClientConfig {
     let mut config = ClientConfig::new(Arc::new(tls));

@@ -217,7 +217,8 @@ impl Newcomer<'_> {
         let tls = tls::newcomer(self.token, (shown, self.key.to_pkcs8()), self.clock).map_err(|error| other(&error))?;
         let connector = Connector::client(address, TIMEOUT).map_err(|error| other(&error))?;
         let (name, config) = (names::newcomer_name(self.token.cluster), transport::client_config(tls, TIMEOUT));
-        let connection = connector.connect(&Target { address, name, config, timeout: HANDSHAKE_TIMEOUT }).await?;
+        let connection =
+            connector.connect(&Target { address, name, in_tunnel: None, config, timeout: HANDSHAKE_TIMEOUT }).await?;
         let answer = tokio::time::timeout(TIMEOUT + 3 * connection.rtt(), self.exchange(&connection)).await;
         let answer = answer.map_err(|_| Trouble::Other("no response".to_owned()))?;
         let answer = match (answer, connection.close_reason()) {
