@@ -44,6 +44,10 @@ async fn every_metric_and_json_field_still_exists() {
         peer
     });
     change(&place, &first, &["zone", "s3://photos/", "--leases", "everyone"]);
+    first.client().create_bucket("plain").await.unwrap();
+    let quota = ["bucket", "quota", "plain", "--size", "1GiB", "--objects", "9"];
+    let set = place.run(&[&quota[..], &["--endpoint", first.endpoint(), "--keys", "data-keys"]].concat());
+    assert_eq!(set.code, 0, "{set:?}");
 
     for (command, fields) in released("documents") {
         let flags = ["--json", "--endpoint", first.endpoint(), "--keys", "data-keys"];
