@@ -116,7 +116,7 @@ pub(super) async fn run_restore(
     let mut progress = Progress::new(&console);
     let made = blocking(move || {
         node::backup::restore_to_disks(&from, (&data, &disks), &keys, &first_start, &mut |step: Step| {
-            show(&mut progress, &step)
+            show(&mut progress, &step);
         })
     });
     let made: BackupReport = made.await?.map_err(|error| Failure::failed(error.to_string()))?;

@@ -10,7 +10,7 @@ use super::{Finding, Tree};
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 29] = [
+const LAYERS: [&str; 30] = [
     "api",
     "repository",
     "offline",
