@@ -56,8 +56,10 @@ const DEVELOPMENT: [&str; 4] = ["sim", "bench", "chaos", "xtask"];
 const OFFERED: (&str, &str) = ("bench", "entangle");
 
 /// The upper layers, lowest first. No product crate depends on one of them, except those later in this list.
-const LAYERS: [&str; 11] =
-    ["serving", "node", "events", "s3wire", "gateway", "access", "s3", "admin", "frontend", "server", "entangle"];
+const LAYERS: [&str; 12] = [
+    "serving", "node", "events", "s3wire", "gateway", "access", "import", "s3", "admin", "frontend", "server",
+    "entangle",
+];
 
 /// Pairs in which the first crate may not use the second although that is a lower layer, so that the two compile side by side.
 const INDEPENDENT: [(&str, &str); 5] =

@@ -55,14 +55,15 @@ impl Outcome {
         if taken.repaired > 0 {
             rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
         }
-        let mut json = json!({ "backup": self.url.display().to_string(), "report": taken });
+        let mut report = json!(taken);
         if let Some(verified) = &self.verified {
             let intact = counted(verified.intact.len() as u64, "backup", "backups");
             rows.push(("verified", format!("{intact} can be restored")));
             rows.extend(self.incomplete.iter().map(|(id, why)| ("incomplete", format!("{id}: {}", why.join("; ")))));
-            json["report"]["verified"] = json!(verified);
-            json["report"]["incomplete"] = json!(self.incomplete);
+            report["verified"] = json!(verified);
+            report["incomplete"] = json!(self.incomplete);
         }
+        let mut json = json!({ "backup": self.url.display().to_string(), "report": report });
         let (exit, head) = match self.defects(&mut rows) {
             Some(head) => (Exit::Unverified, console.style.bad(&head)),
             // The failed group's own report sets the exit code.
