@@ -127,6 +127,15 @@ impl TryFrom<ChangeFields> for ChangeMembers {
     }
 }
 
+/// The response of `POST upgrade`. Since 0.4.0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgraded {
+    /// The groups whose cluster version the request has raised.
+    pub upgraded: Vec<u32>,
+    /// Whether all groups now have the newest version that the responding node knows.
+    pub done: bool,
+}
+
 /// The response of `POST release`. Since 0.4.0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Released {

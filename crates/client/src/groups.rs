@@ -1,12 +1,12 @@
 //! Groups and locations.
 
-use api::cluster::Released;
+use api::cluster::{Released, Upgraded};
 use api::groups::{
     BucketGroups, Group, GroupNames, Groups, Locations, Losses, NewGroup, NewLocation, Purge, Purged, RemoveLost,
 };
 use http::Method;
 
-use crate::typed::native;
+use crate::typed::{native, with_body};
 use crate::{Api, Client, Error, Parsed, Request};
 
 /// Groups and locations.
@@ -45,6 +45,17 @@ impl Api<'_> {
     /// Deletes a part of an orphaned bucket. Repeat it until the response says that it is done.
     pub async fn purge_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
         self.client.for_group(group)?.api().send(Method::POST, &format!("groups/{group}/purge"), request).await
+    }
+
+    /// Deletes all of an orphaned bucket, even if the client disconnects. A node before 0.4.0 deletes only a part.
+    pub async fn purge_whole_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
+        let purge = native(Method::POST, &format!("groups/{group}/purge")).query("all", "");
+        self.client.for_group(group)?.api().call(with_body(purge, request)?).await
+    }
+
+    /// Raises the cluster version of all groups, even if the client disconnects.
+    pub async fn upgrade(self) -> Result<Parsed<Upgraded>, Error> {
+        self.call(native(Method::POST, "upgrade")).await
     }
 
     /// Ends the quarantine of one group of a restored copy.

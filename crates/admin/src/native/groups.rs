@@ -108,7 +108,9 @@ impl NativeRoutes {
         let op = match (method, action) {
             (Method::DELETE, "") => GroupOp::Remove { group, force: has_parameter(uri, "force") },
             (Method::POST, "resync") => GroupOp::Resync(group),
-            (Method::POST, "purge") => return json(StatusCode::OK, &self.purge(context, others, group).await?),
+            (Method::POST, "purge") => {
+                return json(StatusCode::OK, &self.purge(context, others, group, has_parameter(uri, "all")).await?);
+            }
             (Method::POST, "remove-lost") => {
                 let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
                 return json(StatusCode::OK, &losses);
@@ -155,14 +157,22 @@ impl NativeRoutes {
         Ok(Arc::new(Map { groups: vec![root], ..Map::default() }))
     }
 
-    async fn purge(&self, context: &RequestContext, others: Option<&Others<'_>>, group: GroupId) -> S3Result<Purged> {
+    async fn purge(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        group: GroupId,
+        all: bool,
+    ) -> S3Result<Purged> {
         let Purge { bucket } = document(context, ("orphaned bucket", SMALL_DOCUMENT_LEN_MAX))?;
         if group != self.node.group_id() {
             let others =
                 others.ok_or_else(|| s3_error!(InvalidArgument, "The path and the header name different groups."))?;
-            return others.repeat(group, &format!("groups/{}/purge", group.0)).await;
+            let query = if all { "?all" } else { "" };
+            return others.repeat(group, &format!("groups/{}/purge{query}", group.0)).await;
         }
-        for _ in 0..PURGE_STEPS_MAX {
+        let steps = if all { usize::MAX } else { PURGE_STEPS_MAX };
+        for _ in 0..steps {
             if self.change_groups(context, GroupOp::Purge(bucket.clone())).await? == Outcome::Done {
                 return Ok(Purged { done: true });
             }

@@ -26,6 +26,7 @@ mod snapshots;
 mod storage;
 mod targets;
 mod transaction;
+mod upgrade;
 mod usage;
 mod watch;
 mod zones;
@@ -118,6 +119,7 @@ enum Route<'a> {
     Locations,
     Location(&'a str),
     Members,
+    Upgrade,
     Maintenance,
     Qkd,
     Tokens,
@@ -155,6 +157,7 @@ impl<'a> Route<'a> {
             "group-names" => Self::GroupNames,
             "locations" => Self::Locations,
             "members" => Self::Members,
+            "upgrade" => Self::Upgrade,
             "maintenance" => Self::Maintenance,
             "qkd" => Self::Qkd,
             "tokens" => Self::Tokens,
@@ -223,7 +226,7 @@ impl<'a> Route<'a> {
             Self::LeadingSlash(_) => "NativeLeadingSlash",
             Self::Groups | Self::Group(_) | Self::GroupNames | Self::BucketGroups(_) => "NativeGroups",
             Self::Locations | Self::Location(_) => "NativeLocations",
-            Self::Members | Self::Maintenance | Self::Qkd => "NativeMembers",
+            Self::Members | Self::Upgrade | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
             Self::Backup | Self::LastBackup => "NativeBackup",
             Self::Scrub => "NativeScrub",
@@ -268,14 +271,14 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
                 Right::Administer
             }
-            Self::LastBackup => Right::Administer,
+            Self::LastBackup | Self::Upgrade => Right::Administer,
         }
     }
 
     /// Whether a change on this route can take several commands, or requests to several groups (`docs/jobs.md`).
     fn has_several_steps(self) -> bool {
         matches!(self, Self::Members | Self::Maintenance | Self::Rotation | Self::Erasures | Self::Group(_))
-            || matches!(self, Self::Storage | Self::Disks | Self::Targets)
+            || matches!(self, Self::Storage | Self::Disks | Self::Targets | Self::Upgrade)
             || matches!(self, Self::Snapshots(path) if !path.ends_with("/diff"))
     }
 
@@ -368,6 +371,7 @@ impl NativeRoutes {
             (Method::DELETE, Route::Location(name)) => Box::pin(self.remove_location(&context, decode(name)?)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
+            (Method::POST, Route::Upgrade) => Box::pin(self.upgrade(others)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context, is_forced(&request.uri))).await,
             (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,

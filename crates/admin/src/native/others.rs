@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use access::RequestContext;
 use api::groups::GROUP_HEADER;
+use bytes::Bytes;
 use futures::future::join_all;
 use http::{HeaderMap, Method};
 use node::Node;
 use s3s::{S3Error, S3Result, s3_error};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::GroupId;
 use types::groups::{GroupInfo, GroupState, Map};
@@ -32,7 +34,7 @@ impl<'a> Others<'a> {
     /// Reads a route in every other group that has a node, all at once.
     pub(super) async fn read<T: DeserializeOwned>(&self, route: &str) -> Vec<(&GroupInfo, S3Result<T>)> {
         let reads = self.groups().map(|group| async move {
-            let read = tokio::time::timeout(GROUP_REPORT_TIMEOUT, self.call(group.id, Method::GET, route)).await;
+            let read = tokio::time::timeout(GROUP_REPORT_TIMEOUT, self.read_in(group.id, route)).await;
             let timed_out = |_| s3_error!(ServiceUnavailable, "The group {} did not respond in time.", group.name);
             (group, read.map_err(timed_out).and_then(|read| read))
         });
@@ -41,12 +43,23 @@ impl<'a> Others<'a> {
 
     /// Reads a route in one group, which may be this node's own.
     pub(super) async fn read_in<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
-        self.call(group, Method::GET, route).await
+        self.call(group, Method::GET, route, Bytes::new()).await
     }
 
     /// Sends the request's own body to a route of one group.
     pub(super) async fn repeat<T: DeserializeOwned>(&self, group: GroupId, route: &str) -> S3Result<T> {
-        self.call(group, Method::POST, route).await
+        self.call(group, Method::POST, route, self.context.document()).await
+    }
+
+    /// Sends a document to a route of one group.
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        group: GroupId,
+        route: &str,
+        document: &(impl Serialize + Sync),
+    ) -> S3Result<T> {
+        let body = serde_json::to_vec(document).map_err(S3Error::internal_error)?;
+        self.call(group, Method::POST, route, body.into()).await
     }
 
     /// The other groups that have a node.
@@ -54,8 +67,7 @@ impl<'a> Others<'a> {
         self.map.groups.iter().filter(|group| group.id != self.own && group.state != GroupState::Waiting)
     }
 
-    async fn call<T: DeserializeOwned>(&self, group: GroupId, method: Method, route: &str) -> S3Result<T> {
-        let body = if method == Method::GET { bytes::Bytes::new() } else { self.context.document() };
+    async fn call<T: DeserializeOwned>(&self, group: GroupId, method: Method, route: &str, body: Bytes) -> S3Result<T> {
         let response = self.context.fetch_from_group(group, method, &format!("{ROOT}/v1/{route}"), body).await?;
         serde_json::from_slice(&response).map_err(S3Error::internal_error)
     }

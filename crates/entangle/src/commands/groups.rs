@@ -1,5 +1,7 @@
 //! `entangle group`, and the lines about groups in `entangle status`.
 
+use std::time::Duration;
+
 use api::cluster::{Token, TokenRequest, TokenRole};
 use api::groups::{Group, GroupState, GroupStatus, Losses, NewGroup, Purge, RemoveLost};
 use client::Parsed;
@@ -14,6 +16,8 @@ use crate::settings::{Environment, Origin, Sourced, reached};
 
 /// A change that has waited longer for a group, or a longer silence of the root, is reported as a problem.
 const LAG_MS_MAX: u64 = 30_000;
+/// The node responds once the whole bucket is deleted.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) async fn run(command: &GroupCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     match command {
@@ -104,12 +108,11 @@ async fn token(args: &GroupTokenArgs, console: Console, environment: &Environmen
 }
 
 async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
+    let remote = Remote::open_for(&args.remote, environment, PURGE_TIMEOUT)?;
     let request = Purge { bucket: args.bucket.trim_start_matches("s3://").trim_end_matches('/').to_owned() };
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
-    while !remote.request(|api| api.purge_orphan(&args.name, &request)).await?.done {
-        progress.say(format!("deleting the objects of {bucket}"));
-    }
+    progress.say(format!("deleting the objects of {bucket}"));
+    while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
     let text = format!("The group {} no longer holds the orphaned bucket {bucket}.", escaped(&args.name));
     Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
 }

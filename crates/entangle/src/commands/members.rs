@@ -57,18 +57,23 @@ pub(super) async fn run_upgrade(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    // The root is raised last, because it sends the other groups rows that they must understand.
     let groups = Remote::open(&args.remote, environment)?.groups().await?;
     if groups.len() < 2 {
-        return upgrade(&args.remote, console, environment).await;
+        return upgrade(&args.remote, false, console, environment).await;
     }
+    // The node finishes the upgrade even if this command is stopped. The loop below checks each group, and gets the reason of a
+    // failure from the group itself.
+    let raised = Remote::open_for(&args.remote, environment, CHANGE_PATIENCE)?.client.api().upgrade().await;
+    let raised = raised.map(|response| response.into_inner().upgraded).unwrap_or_default();
     let (mut reports, mut has_failed) = (Vec::new(), false);
     for group in groups.into_iter().rev() {
         let remote = RemoteArgs { group: Some(group.id.to_string()), ..args.remote.clone() };
         let report = if has_failed && group.id == types::GroupId::ROOT.0 {
             Err(Failure::new(Exit::Unavailable, "the root is upgraded only after all other groups"))
         } else {
-            upgrade(&remote, console, environment).await.map_err(|error| Failure::of(&error))
+            upgrade(&remote, raised.contains(&group.id), console, environment)
+                .await
+                .map_err(|error| Failure::of(&error))
         };
         has_failed |= report.is_err();
         reports.insert(0, (group, report));
@@ -77,17 +82,24 @@ pub(super) async fn run_upgrade(
 }
 
 /// Upgrades one group. A group that an older build holds back is not current, so the node's refusal stays an error.
-async fn upgrade(args: &RemoteArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+async fn upgrade(
+    args: &RemoteArgs,
+    was_raised: bool,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     let members = Remote::open(args, environment)?.request(|api| api.members()).await?;
     let version = members.logic;
     let is_current = version >= members.logic_max.unwrap_or(0).max(catalog::LOGIC_VERSION);
-    let mut upgraded = if is_current {
+    let mut upgraded = if was_raised {
+        report(members, console.style)
+    } else if is_current {
         let text = format!("The cluster version is already {version}, the newest. There is nothing to upgrade.");
         Report::done(members.into_json(), text)
     } else {
         change(args, &MemberChange::Upgrade(true).into(), console, environment).await?
     };
-    upgraded.json["upgraded"] = (!is_current).into();
+    upgraded.json["upgraded"] = (was_raised || !is_current).into();
     Ok(upgraded)
 }
 

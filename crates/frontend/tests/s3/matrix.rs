@@ -209,6 +209,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
     ("NativeMembers", "GET $N/qkd", "", Monitor, ""),
     ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
+    ("NativeMembers", "POST $N/upgrade", "", Admin, ""),
     ("NativeRelease", "POST $N/release", "", Admin, ""),
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),

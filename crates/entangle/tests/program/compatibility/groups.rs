@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use client::Request;
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::stored::{BODY_LEN_MAX, client_with, lock, send, unpack};
@@ -27,13 +27,26 @@ async fn killed_groups_of_0_3_0_recover_and_upgrade_with_every_feature() {
     let event = eventually(async || webhook.accept().ok().and_then(|call| confirm(call.0)).ok_or("no event")).await;
     assert_eq!(event["Records"][0]["eventName"], "ObjectCreated:Put", "{event}");
     release.check_objects(&root).await;
+    // The release stored the website's configuration, but left its objects private.
+    let client = client_with(&root, &release.stored["access_key"]);
+    let public =
+        json!({ "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::site/*" });
+    let policy = json!({ "Version": "2012-10-17", "Statement": [public] }).to_string();
+    assert!(
+        send(&client, || Request::new(Method::PUT, "/site").query("policy", "").body(policy.clone()))
+            .await
+            .status
+            .is_success()
+    );
     let page = raw(eu.text("website"), "GET / HTTP/1.1\r\nhost: site.localhost\r\nconnection: close\r\n\r\n");
     assert!(page.starts_with("HTTP/1.1 200"), "{page}");
-    release.run(&["receipt", "verify", &release.path("object.receipt"), "--policy", &release.path("")]);
-    release.run(&["snapshot", "verify", &release.path("export"), "--policy", &release.path("")]);
+    release.run(&["receipt", "verify", &release.path("object.receipt"), "--policy", &release.path("eu.policy")]);
+    release.run(&["snapshot", "verify", &release.path("export"), "--policy", &release.path("trusted.policy")]);
 
+    // One request raises both groups, the root last.
+    let upgraded = client.api().upgrade().await.unwrap().into_json();
+    assert_eq!(upgraded, json!({ "upgraded": [2, 1], "done": true }));
     release.run_at(&root, &["cluster", "upgrade"]).await;
-    let client = client_with(&root, &release.stored["access_key"]);
     for bucket in ["coded", "resident", "sharded", "photos", "trial"] {
         eventually(async || client.put_object(bucket, "new", vec![7; 200_000]).await).await;
     }
