@@ -349,7 +349,7 @@ impl Pipeline {
             let host_bucket = address.host_bucket.as_deref();
             // Only such a path can have a key that starts with a slash.
             if head.uri.path().as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"%2")) {
-                Box::pin(self.s3.rewrite_key(head, host_bucket)).await?;
+                self.s3.rewrite_key(head, host_bucket)?;
             }
             if query.get("versionId").is_some()
                 && let Some(id) = Box::pin(self.s3.rewrite_version(head, host_bucket, context)).await?

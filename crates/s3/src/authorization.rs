@@ -34,7 +34,7 @@ impl S3Api {
         let action = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         let permission = call.context.permission()?.to(action, &source.bucket, &source.key).of_version(source.version);
         let permission = permission.at(point.clone());
-        self.authorizer.authorize(&permission).await?;
+        self.authorize(&permission).await?;
         call.others.push(permission);
         Ok(SourcePlace { point, is_foreign: false })
     }
@@ -74,7 +74,7 @@ impl S3Api {
         for permission in
             [permission].into_iter().chain(&call.others).filter(|permission| !permission.actions.is_empty())
         {
-            let version = self.authorizer.authorize(permission).await?;
+            let version = self.authorize(permission).await?;
             if permission.is_in_bucket() && !versions.contains(&version) {
                 versions.push(version);
             }
@@ -126,6 +126,7 @@ impl S3Api {
             reads::catch_up(&self.node, bucket, "").await?;
             (access, granted) = evaluate()?;
         }
+        items.iter().try_for_each(|item| self.expect_rewritten(bucket, Some(&item.key)))?;
         versions.push(AccessVersion { bucket: bucket.to_owned(), access });
         Ok((versions, granted))
     }

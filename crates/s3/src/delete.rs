@@ -90,11 +90,9 @@ impl S3Api {
         let mut errors = Vec::new();
         let mut items = Vec::with_capacity(named.len());
         let mut requested = Vec::with_capacity(named.len());
-        let ignores_slash = named.iter().any(|object| object.key.starts_with('/'))
-            && self.ignores_leading_slash(&input.bucket, false).await?;
         for mut object in named {
-            if ignores_slash && object.key.starts_with('/') {
-                object.key = leading_slash::strip(&object.key);
+            if let Some(stored) = leading_slash::stored_key(&row, &object.key) {
+                object.key = stored;
             }
             match item(&object) {
                 Ok(item) => {

@@ -57,7 +57,9 @@ impl S3Api {
             }
             "leading-slash" => {
                 context.set_operation("GroupLeadingSlash");
-                let is_ignored = self.ignores_leading_slash(&decode::<String>(&arguments)?, false).await?;
+                let bucket = decode::<String>(&arguments)?;
+                reads::catch_up(&self.node, &bucket, "").await?;
+                let is_ignored = self.ignores_leading_slash(&bucket)?;
                 Ok(Response::new(Body::from(encode(&is_ignored))))
             }
             "slashed-keys" => {

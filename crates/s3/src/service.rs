@@ -71,7 +71,7 @@ impl S3Api {
         expect_owner(request.headers, self.owner_id())?;
         self.describe(&mut permission, request, context).await?;
         if !permission.actions.is_empty() {
-            self.authorizer.authorize(&permission).await?;
+            self.authorize(&permission).await?;
         }
         // Checks the quota before the body is received. A form upload is skipped, because its length is that of the whole form.
         if is_upload
@@ -143,7 +143,7 @@ macro_rules! operations {
                 let context = RequestContext::of(&request)?;
                 context.set_operation($name);
                 let response = Self::$method(self, request).await;
-                self.authorizer.release(&context, response)
+                self.release(&context, response)
             })*
         }
 

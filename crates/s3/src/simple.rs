@@ -122,7 +122,7 @@ impl S3Api {
             };
             self.read_object(context, headers, &uri, read).await
         };
-        response(self.authorizer.release(context, result))
+        response(self.release(context, result))
     }
 }
 

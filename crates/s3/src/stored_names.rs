@@ -1,7 +1,10 @@
 //! Rewrites the names that applications bring from another store into the stored ones: keys with a leading slash, and old version
 //! IDs. This happens between authentication and authorization, so policies and operations see the same object.
+//!
+//! A key is rewritten by the local state, which may lack a new setting. The setting is therefore checked again wherever the rules of
+//! access are: after the barrier of a read, and before each proposal of a write.
 
-use access::RequestContext;
+use access::{Permission, RequestContext};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Uri};
@@ -13,23 +16,21 @@ use s3wire::outcome::version_selector;
 use s3wire::request::{PATH_ESCAPES, Query};
 use s3wire::{error, groups, leading_slash, old_versions, reads};
 use types::GroupId;
+use types::command::AccessVersion;
 
 use crate::convert::selector_text;
-use crate::freshness::READ_HEADER;
 use crate::state::S3Api;
 
 const COPY_SOURCE: &str = "x-amz-copy-source";
 
 impl S3Api {
     /// Removes the leading slash from the key in the path, if its bucket ignores it.
-    pub async fn rewrite_key(&self, head: &mut Parts, host_bucket: Option<&str>) -> S3Result<()> {
+    pub fn rewrite_key(&self, head: &mut Parts, host_bucket: Option<&str>) -> S3Result<()> {
         let Some((name, key)) = split(head.uri.path(), host_bucket).filter(|(_, key)| key.starts_with('/')) else {
             return Ok(());
         };
         let Some(bucket) = bucket_of(&name) else { return Ok(()) };
-        let may_be_stale =
-            head.method.is_safe() && head.headers.get(READ_HEADER).is_some_and(|read| read != "linearizable");
-        if !self.ignores_leading_slash(bucket, may_be_stale).await? {
+        if !self.ignores_leading_slash(bucket)? {
             return Ok(());
         }
         // The source has both `/a` and `a`, or may get them.
@@ -52,11 +53,8 @@ impl S3Api {
         let Some(bucket) = bucket_of(&name) else { return Ok(()) };
         let is_local =
             context.groups.is_none() || self.node.bucket(bucket).map_err(|error| error::read(&error))?.is_some();
-        let is_ignored = if is_local {
-            self.ignores_leading_slash(bucket, false).await?
-        } else {
-            ask_owner(self, context, bucket).await?
-        };
+        let is_ignored =
+            if is_local { self.ignores_leading_slash(bucket)? } else { ask_owner(self, context, bucket).await? };
         if is_ignored {
             let source = format!("{name}/{}{query}", stripped(&key)?);
             *header = HeaderValue::try_from(source).map_err(|_| s3_error!(InvalidArgument))?;
@@ -100,16 +98,37 @@ impl S3Api {
         Ok(HeaderValue::from_str(sent).ok())
     }
 
-    /// Says no only after catching up: a node that has missed the setting would store a key that no request can reach.
-    pub(crate) async fn ignores_leading_slash(&self, bucket: &str, may_be_stale: bool) -> S3Result<bool> {
-        let is_set = || -> S3Result<bool> {
-            let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
-            Ok(row.is_some_and(|row| row.ignores_leading_slash == Some(true)))
-        };
-        if !may_be_stale && !is_set()? {
-            reads::catch_up(&self.node, bucket, "").await?;
+    /// Authorizes a permission whose key has been rewritten.
+    pub(crate) async fn authorize(&self, permission: &Permission) -> S3Result<AccessVersion> {
+        let version = self.authorizer.authorize(permission).await;
+        self.expect_rewritten(&permission.bucket, permission.object.as_deref())?;
+        version
+    }
+
+    /// Returns the response of a read only if the current rules grant it, and its key is still the stored one.
+    pub(crate) fn release<T>(&self, context: &RequestContext, response: S3Result<T>) -> S3Result<T> {
+        let permission = context.permission()?;
+        if permission.reads || response.is_err() {
+            self.expect_rewritten(&permission.bucket, permission.object.as_deref())?;
         }
-        is_set()
+        self.authorizer.release(context, response)
+    }
+
+    /// Fails if the bucket has begun to ignore the key's slash during the request. A write would store a key that no request can reach.
+    pub(crate) fn expect_rewritten(&self, bucket: &str, key: Option<&str>) -> S3Result<()> {
+        if key.is_some_and(|key| key.starts_with('/')) && self.ignores_leading_slash(bucket)? {
+            return Err(s3_error!(
+                ServiceUnavailable,
+                "The bucket has just begun to ignore leading slashes. Please try again."
+            ));
+        }
+        Ok(())
+    }
+
+    /// The setting in the local state.
+    pub(crate) fn ignores_leading_slash(&self, bucket: &str) -> S3Result<bool> {
+        let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
+        Ok(row.is_some_and(|row| row.ignores_leading_slash == Some(true)))
     }
 }
 

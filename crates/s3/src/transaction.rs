@@ -70,7 +70,7 @@ impl S3Api {
         let slashed: BTreeSet<&str> =
             op.keys().filter(|(_, key)| key.starts_with('/')).map(|(bucket, _)| bucket).collect();
         for bucket in slashed {
-            if self.ignores_leading_slash(bucket, false).await? {
+            if self.ignores_leading_slash(bucket)? {
                 return Err(unreachable_key(bucket));
             }
         }

@@ -49,7 +49,10 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
         BucketChange::Inert(setting, true) => row.inert |= setting.bit(),
         BucketChange::Inert(setting, false) => row.inert &= !setting.bit(),
         BucketChange::InlineLimit(len) => row.inline_limit = *len,
-        BucketChange::IgnoreLeadingSlash(ignore) => row.ignores_leading_slash = Some(*ignore),
+        BucketChange::IgnoreLeadingSlash(ignore) => {
+            // A write whose key was rewritten by the earlier setting must be authorized again.
+            (row.ignores_leading_slash, row.access_changed) = (Some(*ignore), Some(run.order(0)));
+        }
         BucketChange::Acl(acl) => row.acl = *acl,
         BucketChange::Ownership(ownership) => row.ownership = *ownership,
     }

@@ -286,6 +286,8 @@ fn an_inline_limit_can_only_be_lower_than_the_default_and_waits_for_version_6() 
 fn ignoring_leading_slashes_waits_for_version_7() {
     let (mut world, ignore) = (World::new(), say(BUCKET, BucketChange::IgnoreLeadingSlash(true)));
     assert_eq!(catalog::logic_needed(&ignore), 7);
+    let access = bucket(&world).access();
     assert_eq!(world.run(ignore), Outcome::Done);
+    assert_ne!(bucket(&world).access(), access);
     assert_eq!(bucket(&world).ignores_leading_slash, Some(true));
 }

@@ -1,8 +1,9 @@
 //! A bucket can ignore the leading slash of a key, as MinIO does.
 
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::client::{Answer, Client};
+use crate::client::{Answer, Client, read_answer};
 use crate::principals::{native, parse};
 use crate::server::Server;
 
@@ -70,5 +71,20 @@ async fn policies_see_the_stored_key() {
         request.send().await.expect_error(403, "AccessDenied");
     }
     assert_eq!(client.post("/bkt?delete").body(deletion("/closed/k")).send().await.element("Code"), "AccessDenied");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upload_that_began_before_the_setting_is_retried() {
+    let (server, client) = Server::with_bucket().await;
+    let put = || client.put("/bkt//a").body("x");
+    let (mut stream, method) = put().header("expect", "100-continue").wire_body("").open().await;
+    stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()]).await.unwrap();
+    set(&client, true).await.expect_status(200);
+    stream.write_all(b"x").await.unwrap();
+    read_answer(&mut stream, &method).await.expect_error(503, "ServiceUnavailable");
+    put().send().await.expect_status(200);
+    assert_eq!(client.get("/bkt").send().await.elements("Key"), ["a"]);
+    client.get("/bkt").query("prefix", "/").send().await.expect_status(200);
     server.stop().await;
 }
