@@ -209,7 +209,8 @@ impl RequestContext {
         *self.shown.lock() = Some(Arc::clone(object));
     }
 
-    pub(crate) fn take_shown(&self) -> Option<Arc<CachedObject>> {
+    /// Takes the object that [`Self::set_shown`] has noted.
+    pub fn take_shown(&self) -> Option<Arc<CachedObject>> {
         self.shown.lock().take()
     }
 

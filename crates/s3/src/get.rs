@@ -136,10 +136,15 @@ impl S3Api {
     ) -> S3Result<(HeaderMap, Body)> {
         headers::refuse_unsupported(&headers)?;
         let Permission { bucket, point, .. } = context.permission()?;
-        self.refresh(context, &headers, bucket, read.key).await?;
-        let object = match point {
-            None => self.find_local(bucket, read.key, read.version).await?,
-            Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
+        // `rewrite_version` may have found the version already, after the same barrier.
+        let object = if let Some(object) = read.version.and_then(|_| context.take_shown()) {
+            object
+        } else {
+            self.refresh(context, &headers, bucket, read.key).await?;
+            match point {
+                None => self.find_local(bucket, read.key, read.version).await?,
+                Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
+            }
         };
         let opened = open(context, object, &headers, uri, &read)?;
         headers.clear();

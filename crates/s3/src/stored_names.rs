@@ -22,6 +22,8 @@ use crate::convert::selector_text;
 use crate::state::S3Api;
 
 const COPY_SOURCE: &str = "x-amz-copy-source";
+/// The parameters that select another read of a version than GetObject or HeadObject.
+const SUBRESOURCES: [&str; 5] = ["acl", "attributes", "legal-hold", "retention", "tagging"];
 
 impl S3Api {
     /// Removes the leading slash from the key in the path, if its bucket ignores it.
@@ -79,13 +81,24 @@ impl S3Api {
         else {
             return Ok(None);
         };
-        if old_versions::unknown(&self.node, bucket, &key, version)?.is_none() {
+        let reads_object =
+            head.method.is_safe() && alias.is_none() && SUBRESOURCES.iter().all(|name| query.get(name).is_none());
+        if !reads_object && old_versions::unknown(&self.node, bucket, &key, version)?.is_none() {
             return Ok(None);
         }
         if head.method.is_safe() {
             self.refresh(context, &head.headers, bucket, &key).await?;
         } else {
             reads::catch_up(&self.node, bucket, &key).await?;
+        }
+        // The read needs this barrier and this lookup anyway, and does not repeat them.
+        if reads_object
+            && let Some(object) = self.node.object(bucket, &key, version).map_err(|error| error::read(&error))?
+        {
+            if !object.row.marker {
+                context.set_shown(&object);
+            }
+            return Ok(None);
         }
         let point = alias.map(|alias| alias.point);
         let found = old_versions::resolve_local(&self.node, (bucket, &key), point.as_ref(), version).await?;
@@ -95,7 +108,7 @@ impl S3Api {
             let rewritten = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
             head.uri = with_target(&head.uri, head.uri.path(), Some(&rewritten))?;
         }
-        Ok(HeaderValue::from_str(sent).ok())
+        Ok(HeaderValue::from_str(sent).ok().filter(|_| sent != "null"))
     }
 
     /// Authorizes a permission whose key has been rewritten.

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::json;
 
-use crate::client::{Client, encode};
+use crate::client::{Client, encode, send_raw};
 use crate::principals::{add_key, allow, native, parse};
 use crate::server::Server;
 use crate::snapshots::snapshot;
@@ -143,5 +143,24 @@ async fn policies_and_locks_hold_for_both_ids() {
     for id in &IDS[1..3] {
         admin.get("/bkt/k").query("versionId", id).anonymous().send().await.expect_error(403, "AccessDenied");
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_by_a_new_id_looks_its_version_up_once() {
+    let (server, client) = locked_bucket().await;
+    let put = client.put("/bkt/k").body("first").send().await;
+    client.put("/bkt/k").body("second").send().await.expect_status(200);
+    let lookups = async || -> u64 {
+        let request = b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+        let metrics = send_raw(server.admin, request, "GET").await.text();
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("entangle_object_cache_misses_total ")?.parse().ok())
+            .unwrap_or(0)
+    };
+    let before = lookups().await;
+    let read = client.get("/bkt/k").query("versionId", put.header("x-amz-version-id")).send().await;
+    assert_eq!((read.text().as_str(), lookups().await), ("first", before + 1));
     server.stop().await;
 }
