@@ -109,10 +109,14 @@ pub(crate) async fn read_legal_hold(source: &Source, version: Request) -> Result
 
 /// Whether the version's ACL grants anything to someone other than its owner.
 pub(crate) async fn is_shared(source: &Source, version: Request) -> Result<bool, Fault> {
-    let acl = subresource(source, version, "acl", "AccessControlPolicy").await?;
+    Ok(grants_to_others(&subresource(source, version, "acl", "AccessControlPolicy").await?))
+}
+
+/// [`is_shared`] for an ACL of either store.
+pub(crate) fn grants_to_others(acl: &Element) -> bool {
     let owner = acl.child("Owner").and_then(|owner| owner.value("ID"));
     let mut grantees = acl.items("AccessControlList").iter().filter_map(|grant| grant.child("Grantee"));
-    Ok(grantees.any(|grantee| grantee.value("URI").is_some() || grantee.value("ID") != owner))
+    grantees.any(|grantee| grantee.value("URI").is_some() || grantee.value("ID") != owner)
 }
 
 /// A value that differs from `ours` counts only if the next read gives it too. `listed` saves the first read.

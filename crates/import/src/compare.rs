@@ -12,6 +12,7 @@ use crate::listing::{Listed, NULL};
 use crate::plan::{self, Plan};
 use crate::store::{Fault, retry};
 use crate::walk::Pair;
+use crate::xml::Element;
 use crate::{Comparison, Mapping, Severity, attributes, cluster, copy, details, provenance, sync};
 
 /// Compares a key. A dry run reports the differences that the run would leave.
@@ -46,6 +47,9 @@ pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
     }
     record_mapping(&job, &pair.state, &removed);
     for (listed, version) in plan.matched {
+        if version.changed && !version.marker {
+            Box::pin(report_acl(&job, key, listed, version)).await?;
+        }
         match compare_version(&job, key, listed, version).await {
             Ok(None) => {}
             Ok(Some(what)) => {
@@ -85,6 +89,17 @@ fn report_local(job: &Job, plan: &Plan<'_>, state: &KeyState) {
     } else if !plan.surplus().is_empty() {
         report("kept_local", "it was changed in Entangle, so it keeps versions that the source does not list");
     }
+}
+
+/// Copies are private, so only a version that a client has changed can have an ACL.
+async fn report_acl(job: &Job, key: &str, listed: &Listed, version: &Version) -> Result<(), Fault> {
+    let query = [("acl", ""), ("versionId", version.version_id.as_str())];
+    let acl = job.import.target.document(&job.path(key), &query).await.map_err(Fault::Target)?;
+    if attributes::grants_to_others(&Element::parse(&acl)?) {
+        let message = format!("version {}: it has an ACL from Entangle that grants access to others", listed.id);
+        job.report(Severity::Skipped, "kept_local", key, message);
+    }
+    Ok(())
 }
 
 /// Removes or reports the versions that the source does not list. Returns the order keys of those that are removed.

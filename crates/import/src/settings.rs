@@ -76,6 +76,7 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Resu
     let exists = create(bucket, location).await?;
     if exists {
         Box::pin(permissions::expect_private(bucket)).await?;
+        Box::pin(permissions::expect_consent(bucket)).await?;
         if lock.is_some() && bucket.of_target(LOCK).await?.is_none() && !bucket.may_affect_objects(LOCK.0).await? {
             return Err(conflict("LocalObjects", "its objects need object lock, which cannot be turned off again"));
         }

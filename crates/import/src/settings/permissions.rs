@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::bucket::is_denied;
 use super::document::find;
-use super::{Bucket, Setting, conflict};
-use crate::Severity;
+use super::{Bucket, Setting, conflict, local};
 use crate::minio_policy::{Translation, Untranslatable, is_translation};
 use crate::xml::Element;
+use crate::{Severity, cluster};
 
 const BLOCK: Setting = ("publicAccessBlock", "PublicAccessBlockConfiguration");
 const OWNERSHIP: Setting = ("ownershipControls", "OwnershipControls");
@@ -46,6 +46,34 @@ pub(super) async fn expect_private(bucket: &Bucket<'_>) -> Result<(), Error> {
     }
 }
 
+/// Before the copy: fails if an existing empty bucket would become public. It may belong to another application, or have snapshots.
+/// After the copy, no run could tell it from a bucket that an import has created.
+pub(super) async fn expect_consent(bucket: &Bucket<'_>) -> Result<(), Error> {
+    if bucket.import.options.settings.replace {
+        return Ok(());
+    }
+    let imported = cluster::first_imported(&bucket.import.target, bucket.name, 1).await;
+    // A bucket with rules or objects of its own gets the finding `setting_differs` or `local_objects`.
+    if !imported.map_err(|fault| Error::Unexpected(fault.to_string()))?.is_empty()
+        || bucket.read_target("policy").await?.is_some()
+        || bucket.of_target(ACL).await?.is_some_and(|acl| canned_acl(&acl).0 != "private")
+        || local::find(bucket).await?.is_some()
+    {
+        return Ok(());
+    }
+    let how = match is_public_in_source(bucket, bucket.is_minio().await?).await {
+        Ok(false) => return Ok(()),
+        // Rules that this key cannot read are not carried over.
+        Err(error) if is_denied(&error) => return Ok(()),
+        Err(error) if error.is_retryable() => return Err(error),
+        Ok(true) => "is public in the source".to_owned(),
+        Err(error) => format!("may be public in the source ({error})"),
+    };
+    let message =
+        format!("the bucket is private in Entangle and {how}; to allow publishing it, run with --replace-settings");
+    Err(conflict("PrivateBucket", &message))
+}
+
 /// Returns whether the bucket ends up with no other rules than the source's.
 pub(super) async fn carry(bucket: &Bucket<'_>, is_minio: bool) -> bool {
     for setting in [BLOCK, OWNERSHIP] {
@@ -71,9 +99,11 @@ async fn is_public_in_source(bucket: &Bucket<'_>, is_minio: bool) -> Result<bool
     let block = bucket.of_source(BLOCK).await?.unwrap_or_default();
     let text = wanted_policy(bucket, is_minio).await?;
     let by_policy = text.is_some_and(|text| Policy::read(&text, bucket.name).is_ok_and(|policy| policy.is_public()));
-    let by_acl = bucket.of_source(ACL).await?.is_some_and(|acl| canned_acl(&acl).0 != "private");
     let is_off = |name| block.value(name) != Some("true");
-    Ok((by_policy && is_off("RestrictPublicBuckets")) || (by_acl && is_off("IgnorePublicAcls")))
+    if by_policy && is_off("RestrictPublicBuckets") {
+        return Ok(true);
+    }
+    Ok(is_off("IgnorePublicAcls") && bucket.of_source(ACL).await?.is_some_and(|acl| canned_acl(&acl).0 != "private"))
 }
 
 /// Copies a setting that only restricts. If only the cluster has it, the source's policy and ACL can still follow.

@@ -91,3 +91,31 @@ async fn a_strict_policy_implies_neither_history_nor_attributes_nor_bucket_names
         assert_eq!(String::from_utf8_lossy(&buckets).contains("<Name>data<"), !is_strict);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_existing_empty_bucket_is_published_only_on_request() {
+    let setup = Setup::new();
+    let (source, target) = (&setup.source, &setup.target);
+    source.put("/data", &[], "").await;
+    source.put("/data/page", &[], "x").await;
+    source.put("/data?policy", &[], PUBLIC).await;
+    target.put("/data", &[], "").await;
+    for flag in ["--delete", "--switch-over"] {
+        assert_eq!(as_planned(&setup, 1, flag)["bucket_failed"], 1);
+    }
+    assert!(!is_public(&setup, "/data/page").await);
+    setup.import(0, &["--replace-settings"]);
+    assert!(is_public(&setup, "/data/page").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_client_has_published_is_a_finding() {
+    let setup = Setup::new();
+    setup.source.put("/data", &[], "").await;
+    setup.source.put("/data/payroll", &[], "x").await;
+    setup.import(0, &[]);
+    for (acl, code) in [("public-read", 1), ("private", 0)] {
+        setup.target.put("/data/payroll?acl", &[("x-amz-acl", acl)], "").await;
+        as_planned(&setup, code, "--delete");
+    }
+}
