@@ -12,6 +12,7 @@ use bytes::Bytes;
 use client::{Client, Endpoint, Error, Options, Request};
 use http::header::ACCEPT_ENCODING;
 use http::{HeaderMap, Method};
+use hyper_util::client::proxy::matcher::Matcher;
 
 use crate::store::{get, retry};
 pub use profile::{Profile, ProfileError};
@@ -55,7 +56,7 @@ impl Source {
             // Plain HTTP must work on a machine without a certificate store.
             builder.tls_certs_only([])
         };
-        if endpoint.is_loopback() && !endpoint.is_https() {
+        if is_always_direct(&endpoint) {
             builder = builder.no_proxy();
         }
         let http = builder.build().map_err(|error| response::transport_error(&endpoint, &error))?;
@@ -118,15 +119,12 @@ impl Source {
     }
 
     async fn exchange(&self, client: &Client, mut request: Request) -> Result<Response, Error> {
-        // reqwest resolves these segments, even if they are percent-encoded, and would read another key.
-        if request.path.split('/').any(|segment| matches!(segment, "." | "..")) {
-            return match client.send(request).await {
-                // This is no outage: the other keys may still be reachable through a proxy.
-                Err(error @ Error::Connect { .. }) => {
-                    Err(Error::Malformed(format!("a key with a segment . or .. needs a direct connection: {error}")))
-                }
-                response => response.map(Response::direct),
-            };
+        if has_dot_segment(&request.path) {
+            if has_proxy(client.endpoint()) {
+                let message = "a key with a segment . or .. cannot be read through a proxy; add the source to NO_PROXY";
+                return Err(Error::Malformed(message.to_owned()));
+            }
+            return client.send(request).await.map(Response::direct);
         }
         // Google's front end rewrites this header, which would break a signature that covers it.
         let encoding = request.headers.remove(ACCEPT_ENCODING);
@@ -135,4 +133,19 @@ impl Source {
         let request = self.0.http.request(head.method, format!("{endpoint}{}", head.uri)).headers(head.headers);
         request.send().await.map(Response::new).map_err(|error| response::transport_error(endpoint, &error))
     }
+}
+
+/// reqwest resolves these segments, even if they are percent-encoded, and would read another key.
+pub(crate) fn has_dot_segment(path: &str) -> bool {
+    path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
+fn is_always_direct(endpoint: &Endpoint) -> bool {
+    endpoint.is_loopback() && !endpoint.is_https()
+}
+
+/// Asks the matcher that reqwest uses.
+fn has_proxy(endpoint: &Endpoint) -> bool {
+    let uri = endpoint.to_string().parse::<http::Uri>().ok();
+    !is_always_direct(endpoint) && uri.is_none_or(|uri| Matcher::from_env().intercept(&uri).is_some())
 }

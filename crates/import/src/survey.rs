@@ -5,6 +5,7 @@ use http::Method;
 
 use crate::fact::Fact;
 use crate::listing::{Listed, Listing};
+use crate::source::has_dot_segment;
 use crate::store::{Fault, Transient as _, get, retry};
 use crate::xml::Element;
 use crate::{Import, ImportError, Severity, Source, attributes, details, provenance};
@@ -103,7 +104,9 @@ async fn check_objects(
     let request = |(key, listed): &(String, Listed)| {
         get(&format!("/{name}/{key}"), survey.versioned.then_some(("versionId", listed.id.as_str())).as_slice())
     };
-    let versions: Vec<Request> = sample.iter().map(request).collect();
+    let mut versions: Vec<Request> = sample.iter().map(request).collect();
+    // Such a key cannot be read through a proxy, which says nothing about the other objects.
+    versions.sort_by_key(|version| has_dot_segment(&version.path));
     let head = |version: Request| async move { retry(|| source.head(version.clone())).await.map_err(Fault::of_read) };
     require(if survey.versioned { "s3:GetObjectVersion" } else { "s3:GetObject" }, try_each(&versions, head).await)?;
     if survey.settings.1 && sample.iter().any(|(_, listed)| listed.locks.is_none()) {

@@ -7,10 +7,12 @@ use base64::Engine as _;
 use http::Method;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::stand_in::{Reply, StandIn};
 use super::{BASE64, Store, done, tagging};
-use crate::support::Ended;
+use crate::support::{Ended, Place};
 
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
 
@@ -238,4 +240,50 @@ async fn https_goes_through_the_proxy_of_the_environment() {
     let head = requests.recv_timeout(std::time::Duration::from_secs(120));
     child.kill().and_then(|()| child.wait()).unwrap();
     assert!(head.unwrap().starts_with(&format!("CONNECT {address} ")));
+}
+
+/// Starts a proxy that connects each CONNECT request to `address`, and returns its URL.
+async fn tunnel_to(address: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let mut server = TcpStream::connect(&address).await.unwrap();
+            tokio::spawn(async move {
+                let mut client = BufReader::new(client);
+                while client.read_line(&mut String::new()).await? > "\r\n".len() {}
+                client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+                tokio::io::copy_bidirectional(&mut client, &mut server).await
+            });
+        }
+    });
+    url
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_with_a_dot_segment_never_bypasses_the_proxy() {
+    let (place, target) = (Place::new(), Store::new());
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let ca = place.path("cert.pem");
+    std::fs::write(&ca, made.cert.pem()).unwrap();
+    std::fs::write(place.path("key.pem"), made.signing_key.serialize_pem()).unwrap();
+    std::fs::set_permissions(place.path("key.pem"), std::fs::Permissions::from_mode(0o600)).unwrap();
+    let node = place.serve(&["--s3-tls-cert", "cert.pem", "--s3-tls-key", "key.pem"]);
+    let mut options = client::Options::new(node.endpoint().parse().unwrap());
+    (options.credentials, options.ca) = (Some(node.credentials()), Some(ca.clone()));
+    let proxy = tunnel_to(options.endpoint.authority()).await;
+    let source = Store { client: client::Client::new(options).unwrap(), node, place };
+    for path in ["/data", "/data/./a", "/data/b"] {
+        source.put(path, &[], "").await;
+    }
+    let import = |no_proxy: &str| {
+        let mut command = command(source.node.endpoint(), &target, &["--source-ca", ca.to_str().unwrap()]);
+        command.arg("--source-credentials").arg(source.place.path("data-keys/credentials"));
+        command.env("HTTPS_PROXY", &proxy).env("NO_PROXY", no_proxy);
+        Ended::of(command)
+    };
+    let ended = import("");
+    assert!(ended.code == 3 && ended.out.contains("NO_PROXY") && !ended.out.contains("tags_unknown"), "{ended:?}");
+    assert_eq!(target.keys("/data").await, ["b"]);
+    assert_eq!(import("localhost").code, 0);
 }
