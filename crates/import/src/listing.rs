@@ -156,9 +156,12 @@ type Page = (Vec<SourceKey>, Option<SourceKey>, Option<Marker>);
 
 fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Page, Fault> {
     let root = Element::parse(body)?;
-    let is_generation = |entry: &Element| entry.child("Generation").is_some() && entry.child("VersionId").is_none();
+    // A store that ignores `?versions` returns `Contents`, which would pass for versions with the ID `null`.
+    let is_generation = |entry: &Element| {
+        (entry.name == "Contents" || entry.child("Generation").is_some()) && entry.child("VersionId").is_none()
+    };
     if versioned && root.children.iter().any(is_generation) {
-        let message = "the source lists generations in place of S3 versions, so only its live objects are imported";
+        let message = "the bucket has versioning but lists no S3 versions, so only its live objects are imported";
         return Err(Fault::Unsupported("generations", message.to_owned()));
     }
     let is_encoded = root.value("EncodingType") == Some("url");

@@ -157,7 +157,7 @@ async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), 
     copied.map(drop)
 }
 
-/// Copies and compares the objects. Returns whether no key failed or differs.
+/// Copies and compares the objects. Returns whether all versions were listed, and no key failed or differs.
 async fn objects(job: &Arc<Job>) -> Result<bool, Fault> {
     let import = &job.import;
     if !import.options.dry_run {
@@ -177,7 +177,7 @@ async fn objects(job: &Arc<Job>) -> Result<bool, Fault> {
         import.findings.add(Severity::Note, "not_compared", &job.bucket, message);
     }
     report_uploads(job).await;
-    Ok(failed + differences == 0)
+    Ok(failed + differences == 0 && job.survey.versioned == job.prepared.versioned)
 }
 
 /// S3 offers no way to read the parts of an unfinished upload.

@@ -16,7 +16,7 @@ use hyper_util::client::proxy::matcher::Matcher;
 
 use crate::store::{get, retry};
 pub use profile::{Profile, ProfileError};
-pub(crate) use response::Response;
+pub(crate) use response::{GOOGLE_HEADER, Response};
 use routes::Routes;
 use throttle::Throttle;
 
@@ -105,7 +105,12 @@ impl Source {
             if response.status.is_success() {
                 return Ok(response);
             }
-            let refusal = response.into_refusal(&request).await?;
+            let mut refusal = response.into_refusal(&request).await?;
+            if refusal.lacks_region() {
+                let head =
+                    Box::pin(self.exchange(&route.client, Request::new(Method::HEAD, format!("/{bucket}")))).await?;
+                refusal.region = response::region(&head.headers);
+            }
             let pause = refusal.pause.filter(|_| should_wait);
             let may_succeed = pause.is_some()
                 || refusal.region.is_some_and(|region| routes.redirect(bucket, &route, region))

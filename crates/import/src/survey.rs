@@ -5,7 +5,7 @@ use http::Method;
 
 use crate::fact::Fact;
 use crate::listing::{Listed, Listing};
-use crate::source::has_dot_segment;
+use crate::source::{GOOGLE_HEADER, has_dot_segment};
 use crate::store::{Fault, Transient as _, get, retry};
 use crate::xml::Element;
 use crate::{Import, ImportError, Severity, Source, attributes, details, provenance};
@@ -72,6 +72,11 @@ pub(crate) async fn bucket(import: &Import, Bucket { name, minio_created_ms }: &
     let locked = setting(source, &path, "object-lock").await?.value("ObjectLockEnabled") == Some("Enabled");
     let is_minio = minio_created_ms.is_some() || {
         let headers = retry(|| source.head(Request::new(Method::HEAD, &path))).await;
+        if headers.as_ref().is_ok_and(|headers| headers.contains_key(GOOGLE_HEADER)) {
+            let message =
+                "Google Cloud Storage's IAM policies, retention policies and holds are not read; check them yourself";
+            import.findings.add(Severity::Note, "settings_not_read", name, message);
+        }
         headers.is_ok_and(|headers| details::text(&headers, "server").is_some_and(|server| server.starts_with("MinIO")))
     };
     let source_name = provenance::name(&source.address(), *minio_created_ms);

@@ -16,7 +16,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The pause of a throttled request whose response names none.
 const SLOW_DOWN_PAUSE: Duration = Duration::from_millis(200);
 /// Every response of Google Cloud Storage has this header.
-const GOOGLE_HEADER: &str = "x-guploader-uploadid";
+pub(crate) const GOOGLE_HEADER: &str = "x-guploader-uploadid";
 /// Subresources of S3 that Google Cloud Storage may refuse as invalid, because it lacks the feature.
 const NOT_IN_GOOGLE: [&str; 13] = [
     "accelerate",
@@ -54,6 +54,14 @@ pub(super) struct Refusal {
     pub(super) region: Option<String>,
     /// How long to wait, if the source asks for that.
     pub(super) pause: Option<Duration>,
+}
+
+impl Refusal {
+    /// Whether the bucket is in another region that the response does not name. Amazon S3 always names it for HeadBucket.
+    pub(super) fn lacks_region(&self) -> bool {
+        const CODES: [&str; 3] = ["PermanentRedirect", "TemporaryRedirect", "IllegalLocationConstraintException"];
+        self.region.is_none() && CODES.contains(&self.refused.code.as_str())
+    }
 }
 
 impl Response {
@@ -107,8 +115,8 @@ impl Response {
         if headers.contains_key(GOOGLE_HEADER) && refused.code == "InvalidArgument" && is_s3_only {
             (refused.status, refused.code) = (501, "NotImplemented".to_owned());
         }
-        let region = text(&headers, "x-amz-bucket-region").map(str::to_owned).or_else(|| field("Region"));
-        let region = region.filter(|_| matches!(refused.status, 301 | 307 | 400));
+        let region = region(&headers).or_else(|| field("Region"));
+        let region = region.filter(|_| matches!(refused.status, 301 | 302 | 307 | 400));
         if let Some(region) = region.as_ref().filter(|_| status.is_redirection()) {
             refused.message = format!("the bucket is in the region {region}; name the endpoint of that region");
         }
@@ -116,6 +124,10 @@ impl Response {
         let pause = asked.or((refused.status == 429 || refused.code == "SlowDown").then_some(SLOW_DOWN_PAUSE));
         Ok(Refusal { refused, region, pause: pause.map(|pause| pause.min(RETRY_AFTER_MAX)) })
     }
+}
+
+pub(super) fn region(headers: &HeaderMap) -> Option<String> {
+    text(headers, "x-amz-bucket-region").map(str::to_owned)
 }
 
 /// A certificate that is not trusted is final, but a handshake that breaks off is retried like any failed connection.

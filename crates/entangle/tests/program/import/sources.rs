@@ -287,3 +287,34 @@ async fn a_key_with_a_dot_segment_never_bypasses_the_proxy() {
     assert_eq!(target.keys("/data").await, ["b"]);
     assert_eq!(import("localhost").code, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redirect_without_a_region_is_resolved_with_head_bucket() {
+    let (source, target) = (StandIn::new(&[("a", "null")]), Store::new());
+    for (status, code) in [(301, "PermanentRedirect"), (400, "IllegalLocationConstraintException")] {
+        source.hook(move |head, reply| match head {
+            _ if !head.contains(" /data") || head.contains("/af-south-1/s3/") => reply,
+            _ if head.starts_with("HEAD /data ") => Reply::new(status, "").with("x-amz-bucket-region: af-south-1"),
+            _ => Reply::error(status, code),
+        });
+        import(&source, &target, &[], 0, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_versioned_bucket_that_lists_no_versions_is_incomplete() {
+    let (source, target) = (StandIn::new(&[("a", "null")]), Store::new());
+    for id in ["<Generation>1</Generation>", ""] {
+        source.hook(move |head, reply| match head.contains("?versioning") {
+            true => Reply::new(200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
+            false => reply
+                .replace("<VersionId>null</VersionId>", id)
+                .replace("Version>", "Contents>")
+                .with("x-guploader-uploadid: 1"),
+        });
+        let report = import(&source, &target, &["--switch-over"], 1, "");
+        for code in ["generations", "not_switched_over", "settings_not_read"] {
+            assert_eq!(report["counts"][code], 1, "{report}");
+        }
+    }
+}
