@@ -71,4 +71,5 @@ test("adds a group and a location, creates a bucket there, and shows that group"
   await visit(page, "overview");
   const health = page.getByRole("region", { name: "Health" });
   await expect(health).toContainText("The group eu is unavailable", { timeout: 60_000 });
+  await inspect("dead-group");
 });

@@ -271,7 +271,7 @@ function groupProblems({ health, group }, shown) {
 
 /**
  * The figures of a verdict, such as "1 member, 0 regions".
- * @param {Verdict} [verdict]
+ * @param {HealthVerdict} [verdict]
  */
 export function toleranceOf(verdict) {
   if (!verdict?.tolerates) return "unknown";

@@ -65,12 +65,12 @@ interface Disk {
   errors: number;
 }
 
-interface Verdict {
+interface HealthVerdict {
   state: "healthy" | "unknown" | "degraded" | "unavailable";
   tolerates: { members: number; regions: number; disks: number | null; vaults: number | null } | null;
 }
 
-interface GroupVerdict extends Verdict {
+interface GroupVerdict extends HealthVerdict {
   id: number;
   name: string;
   problems: string[];
@@ -80,7 +80,7 @@ interface Health {
   reachable: number;
   unreachable: number[];
   failures_tolerated: number;
-  cluster?: Verdict & { groups: GroupVerdict[]; last_backup_ms: number | null };
+  cluster?: HealthVerdict & { groups: GroupVerdict[]; last_backup_ms: number | null };
   repair: RepairReport | null;
   scrubbed_ms: number | null;
   scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
@@ -114,6 +114,7 @@ interface Target {
   buckets: string[];
   delivered: number;
   lag_ms: number;
+  lag_known?: boolean;
   trouble: string | null;
 }
 
