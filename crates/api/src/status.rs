@@ -293,6 +293,8 @@ pub struct MemberActivity {
     pub disks: Option<u32>,
     /// How often one has gone out of service since its start. Since 0.4.0.
     pub disk_losses: Option<u32>,
+    /// Chunks that it found damaged or unreadable, and that are not repaired yet; at most 10,000. Since 0.4.0.
+    pub suspect_chunks: Option<u32>,
     /// When the newest complete backup that it knows of was taken. Since 0.4.0.
     pub last_backup_ms: Option<u64>,
 }

@@ -13,7 +13,7 @@ use types::{Op, ReplicaId};
 use crate::cluster::{Group, within};
 use crate::common::{self, bytes, create_bucket, put};
 use crate::shards::{self, is_shard, put_coded, set_code};
-use crate::storage::{LEN, TIMEOUT, change, chunks, eager, rule, spec, stored};
+use crate::storage::{LEN, TIMEOUT, change, chunks, eager, range, rot, rule, scrub, spec, stored};
 
 /// Members at the newest cluster version, further nodes that wait, and the bucket `photos`.
 pub(crate) async fn start_with_disks(members: u32, nodes: u32, disks: usize, storage: StorageConfig) -> Group {
@@ -140,5 +140,41 @@ async fn a_running_member_is_not_replaced_by_one_that_crowds_a_region() {
     change(&group, replace).await;
     is_healthy(group.node(4)).await;
     assert_eq!(group.node(4).health().cluster.last_backup_ms, Some(1000), "the record outlives its member");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_a_read_finds_shows_at_every_member_until_it_is_repaired() {
+    let group = shards::start(2, 2, StorageConfig { cache_len: 0, ..StorageConfig::default() }).await;
+    put(group.node(1), "photos", "o0", &bytes(0, LEN)).await;
+    scrub(group.node(1)).await;
+    let copies = [1, 2].map(|node| chunks(&group, node).remove(0));
+    let intact = fs::read(&copies[0]).unwrap();
+    copies.iter().for_each(|path| rot(path));
+    range(group.node(2), "photos", "o0", 0..LEN as u64).await.unwrap_err();
+    has_problem(group.node(1), "member 2 has found damaged").await;
+    let health = group.node(1).health().cluster;
+    assert!(health.tolerates.is_none() || health.state == HealthState::Unavailable, "{health:?}");
+
+    fs::write(&copies[0], intact).unwrap();
+    within(TIMEOUT, async || {
+        scrub(group.node(1)).await;
+        (group.node(1).health().cluster.state == HealthState::Healthy).then_some(())
+    })
+    .await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loss_that_the_scrub_of_one_bucket_finds_is_not_healthy() {
+    let group = shards::start(1, 1, StorageConfig::default()).await;
+    let node = group.node(1);
+    put(node, "photos", "o0", &bytes(0, LEN)).await;
+    is_healthy(node).await;
+    fs::remove_file(chunks(&group, 1).remove(0)).unwrap();
+    node.start_scrub(Some(("photos".to_owned(), String::new()))).await.unwrap();
+    let ended = within(TIMEOUT, async || node.scrub_status().filter(|status| status.done)).await;
+    assert_eq!(ended.findings.report.lost, 1);
+    within(TIMEOUT, async || (node.health().cluster.state >= HealthState::Degraded).then_some(())).await;
     group.stop().await;
 }

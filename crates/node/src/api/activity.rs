@@ -79,6 +79,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disk_states": pulse.disk_states,
         "disks": pulse.disks,
         "disk_losses": pulse.disk_losses,
+        "suspect_chunks": pulse.suspect_chunks,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),

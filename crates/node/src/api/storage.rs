@@ -239,6 +239,8 @@ impl Node {
                 }
                 repair::publish(&group, report).await;
             }
+            // The health in the result must not count the suspects that this scrub has cleared on other members.
+            Box::pin(repair::pulse::refresh(&group)).await;
             *scrub.ended.lock() = Some(ended.map_err(|error| error.to_string()));
         });
         Ok(())

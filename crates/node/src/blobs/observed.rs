@@ -67,10 +67,12 @@ pub(crate) struct Pulse {
     pub(crate) disk_reserve: u64,
     /// The state of each disk that is not online, by path.
     pub(crate) disk_states: BTreeMap<String, String>,
-    /// This and the next two are absent before release 0.4.0.
+    /// This and the following are absent before release 0.4.0.
     pub(crate) disks: Option<u32>,
     pub(crate) disk_losses: Option<u32>,
     pub(crate) last_backup_ms: Option<u64>,
+    /// Chunks that it found damaged or unreadable, and that no pass has cleared.
+    pub(crate) suspect_chunks: u32,
 }
 
 impl Pulse {

@@ -123,7 +123,9 @@ impl<'a> Mender<'a> {
             if !self.is_settled(&body.found[index as usize], &found, &wanted) {
                 self.unsettled.lock().insert(chunk.placement);
             }
-            if (damaged_before && condition != Condition::Healthy) || (is_suspect && !is_sure) {
+            // A scrub of one bucket publishes no report, so its findings reach the health only as suspects.
+            let is_unreported = condition >= Condition::Unavailable && matches!(self.purpose, Purpose::Scrub(Some(_)));
+            if is_unreported || (damaged_before && condition != Condition::Healthy) || (is_suspect && !is_sure) {
                 self.keep_suspect(chunk);
             }
             if condition == Condition::Healthy && matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_)) {

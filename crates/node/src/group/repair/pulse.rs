@@ -34,6 +34,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let (host, blobs) = (&group.host, &group.blobs);
     let disks = blobs.vault.disks();
     let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
+    let suspect_chunks = blobs.health.suspects.lock().len() as u32;
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),
@@ -43,6 +44,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disks: Some(disks.len() as u32),
         disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
         last_backup_ms: host.last_backup.unix_ms(),
+        suspect_chunks,
     }
 }
 

@@ -27,9 +27,7 @@ pub enum StopRefusal {
     #[error("{0} is unreachable or not ready; bring it back or replace it first")]
     Quorum(String),
     /// Objects depend on the member.
-    #[error(
-        "some objects cannot be read without {0}; correct what `entangle status` shows and wait for repair, or use --force"
-    )]
+    #[error("some objects cannot be read without {0}; run `entangle scrub` and correct what it shows, or use --force")]
     Indispensable(String),
     /// A placement survives no failure.
     #[error("a bucket has a forced erasure code that survives the loss of no member; change it, or use --force")]
@@ -63,6 +61,7 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
                 tokio::time::sleep(RETRY_AFTER).await;
                 None
             }
+            Err(_) if facts.has_suspects() => None,
             Err(_) => group.blobs.health.report.lock().clone(),
         };
     }

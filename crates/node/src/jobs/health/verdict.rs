@@ -89,6 +89,11 @@ impl Facts {
         self.report.unavailable > 0 && !self.pulses.contains_key(&member)
     }
 
+    /// Whether a member knows of damage. Its extent is unknown until a pass has read the other copies.
+    pub(super) fn has_suspects(&self) -> bool {
+        self.pulses.values().any(|pulse| pulse.suspect_chunks > 0)
+    }
+
     pub(super) fn node(&self, member: ReplicaId) -> Option<&PutNode> {
         self.nodes.iter().map(|row| &row.node).find(|node| node.member.replica == member)
     }
@@ -98,7 +103,7 @@ impl Facts {
     }
 
     fn tolerance(&self) -> Option<Tolerance> {
-        let (margins, down) = (self.margins()?, self.down());
+        let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
         let members = self.membership.f.saturating_sub(down.len() as u32).min(margins.holders.unwrap_or(u32::MAX));
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
@@ -171,6 +176,10 @@ impl Facts {
             problems.extend(pulse.reason.as_ref().map(|_| (Degraded, format!("{name} is not ready"))));
             if pulse.disk_free < pulse.disk_reserve {
                 problems.push((Degraded, format!("the data directory of {name} is full")));
+            }
+            if pulse.suspect_chunks > 0 {
+                problems
+                    .push((Degraded, format!("{name} has found damaged or unreadable data that is not repaired yet")));
             }
             for (path, state) in &pulse.disk_states {
                 problems.push((Degraded, format!("the disk {path} of {name} is {state}")));
