@@ -48,7 +48,7 @@ async fn is_healthy(node: &Node) {
 async fn may_stop(node: &Node, member: u32, force: bool) -> bool {
     let is_granted = within(TIMEOUT, async || match node.begin_maintenance("", ReplicaId(member), force).await {
         Ok(()) => Some(true),
-        Err(OperateError::Degraded(StopRefusal::Indispensable(_) | StopRefusal::WeakCode)) => Some(false),
+        Err(OperateError::Degraded(StopRefusal::Indispensable(_) | StopRefusal::WeakCode(_))) => Some(false),
         Err(_) => None,
     })
     .await;
@@ -176,5 +176,17 @@ async fn a_loss_that_the_scrub_of_one_bucket_finds_is_not_healthy() {
     let ended = within(TIMEOUT, async || node.scrub_status().filter(|status| status.done)).await;
     assert_eq!(ended.findings.report.lost, 1);
     within(TIMEOUT, async || (node.health().cluster.state >= HealthState::Degraded).then_some(())).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_left_with_one_copy_in_place_of_a_code_is_degraded() {
+    let mut group = shards::start(2, 2, StorageConfig::default()).await;
+    set_code(group.node(1), "photos", 2, 2).await;
+    change(&group, Change::Remove(ReplicaId(2))).await;
+    group.stop_node(2).await;
+    has_problem(group.node(1), "has no redundancy on one disk").await;
+    set_code(group.node(1), "photos", 1, 0).await;
+    is_healthy(group.node(1)).await;
     group.stop().await;
 }

@@ -30,8 +30,11 @@ pub enum StopRefusal {
     #[error("some objects cannot be read without {0}; run `entangle scrub` and correct what it shows, or use --force")]
     Indispensable(String),
     /// A placement survives no failure.
-    #[error("a bucket has a forced erasure code that survives the loss of no member; change it, or use --force")]
-    WeakCode,
+    #[error(
+        "s3://{0} has a forced erasure code, so its objects may need every member; give it a placement that does not \
+         have to be forced, or use --force"
+    )]
+    WeakCode(String),
     /// No listing is recent enough.
     #[error("it is not known yet whether all objects can be read without {0}; try again, or use --force")]
     Unknown(String),
@@ -78,8 +81,8 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     if force || facts.membership.f == 0 {
         return Ok(());
     }
-    if facts.promise.present.holders == Some(0) {
-        return Err(StopRefusal::WeakCode);
+    if let Some(bucket) = &facts.promise.unprotected_bucket {
+        return Err(StopRefusal::WeakCode(bucket.clone()));
     }
     // Such members may be unable to list their files. They store only full copies, on a quorum.
     if facts.membership.logic < catalog::LOGIC_WITH_VAULTS {

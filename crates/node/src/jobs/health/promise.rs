@@ -15,12 +15,21 @@ use crate::blobs::topology::{Stripe, copies};
 use crate::group::handle::Group;
 use crate::net::health::Margins;
 
-#[derive(Clone, Copy, Default)]
+const CODE_UNAPPLIED: &str =
+    "a bucket with an erasure code has no redundancy on one disk; add disks or members, or change its placement";
+const VAULTS_UNAPPLIED: &str =
+    "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released";
+
+#[derive(Default)]
 pub(super) struct Promise {
     /// While everything works.
     pub(super) intact: Margins,
     /// With the disks and vaults that take writes now.
     pub(super) present: Margins,
+    /// A bucket whose new objects may survive the loss of no member or disk.
+    pub(super) unprotected_bucket: Option<String>,
+    /// Why a placement with redundancy gives a single copy instead.
+    pub(super) unapplied: Option<&'static str>,
 }
 
 impl Promise {
@@ -43,11 +52,17 @@ impl Promise {
                 }
                 (None, layout) => {
                     let of_copies = copies(membership.f, membership.members.len()).saturating_sub(1);
+                    if of_copies == 0 && rule.parity > 0 {
+                        all.unapplied = Some(if rule.vaults.is_empty() { CODE_UNAPPLIED } else { VAULTS_UNAPPLIED });
+                    }
                     let margins = on_holders(layout.map_or(of_copies, |layout| layout.required));
                     (margins, margins)
                 }
             };
-            all = Self { intact: all.intact.least(intact), present: all.present.least(present) };
+            if present.holders == Some(0) {
+                all.unprotected_bucket = Some(bucket.clone());
+            }
+            (all.intact, all.present) = (all.intact.least(intact), all.present.least(present));
         }
         Ok(all)
     }

@@ -150,7 +150,8 @@ impl Facts {
             let objects = if count == 1 { "object is" } else { "objects are" };
             problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
         }
-        let Promise { intact, present } = self.promise;
+        let Promise { intact, present, unapplied, .. } = self.promise;
+        problems.extend(unapplied.map(|problem| (Degraded, problem.to_owned())));
         let (state, problem) = match (self.margins(), self.exact_census()) {
             (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
             (Some(_), _) if present.is_below(intact) => (Degraded, "too few disks take writes for the erasure code"),
