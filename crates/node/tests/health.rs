@@ -190,3 +190,26 @@ async fn a_node_that_is_left_with_one_copy_in_place_of_a_code_is_degraded() {
     is_healthy(group.node(1)).await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_name_the_forced_bucket_and_the_missing_quorum() {
+    let mut group = shards::start(3, 3, StorageConfig::default()).await;
+    let node = group.node(1);
+    put(node, "photos", "o0", &bytes(0, LEN)).await;
+    create_bucket(node, "scratch").await;
+    within(TIMEOUT, async || node.set_placement("", Some("scratch".to_owned()), rule(&[], 3, 1), true).await.ok())
+        .await;
+    within(TIMEOUT, async || {
+        let refused = node.begin_maintenance("", ReplicaId(2), false).await.unwrap_err();
+        refused.to_string().contains("s3://scratch").then_some(())
+    })
+    .await;
+
+    group.stop_node(3).await;
+    within(TIMEOUT, async || {
+        let refused = group.node(1).change(Change::Remove(ReplicaId(2))).await.unwrap_err();
+        refused.to_string().contains("must be connected").then_some(())
+    })
+    .await;
+    group.stop().await;
+}

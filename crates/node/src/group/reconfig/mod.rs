@@ -169,6 +169,11 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     if change == Change::Upgrade && next.logic == present.logic {
         return Err(ChangeError::Upgraded(present.logic));
     }
+    // The core counts connected members too, but the last frames of a dead one can clear its suspicion for a moment.
+    if silent > next.f as usize {
+        let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
+        return Err(ReconfigError::Connected { needed, connected }.into());
+    }
     let stay: Vec<ReplicaId> =
         group.members.current().members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < group.members.current().members.len() {
@@ -186,11 +191,6 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     }
     if present.entry.is_none() && present.members.len() == 1 && next.members.len() > 1 {
         Box::pin(start_autopilot(group)).await?;
-    }
-    // The core counts connected members too, but the last frames of a dead one can clear its suspicion for a moment.
-    if silent > next.f as usize {
-        let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
-        return Err(ReconfigError::Connected { needed, connected }.into());
     }
     let membership = Box::pin(drain_and_enter(group, &present, next)).await?;
     // Covers the objects that were written meanwhile, and a higher `f`.
@@ -265,6 +265,7 @@ async fn logic_of(
                 return Err(ChangeError::Absent(node));
             }
             newest = newest.min(present);
+            silent += usize::from(group.members.current().has(node));
             continue;
         };
         let ask = || tokio::time::timeout(CHANGE_TIMEOUT, link.request(Request::Logic.to_bytes(), 64));
