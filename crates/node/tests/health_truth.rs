@@ -66,11 +66,12 @@ async fn a_cluster_that_grows_survives_what_it_claims() {
     assert!(world.finish().await >= 10);
 }
 
-/// Each of two members has two shards of a chunk on its only disk. They stay there when one member is left with four disks.
+/// Each of two members has two shards of a chunk on its only disk. One member is then left with four disks.
 #[tokio::test(flavor = "multi_thread")]
-async fn shards_that_share_a_disk_after_a_shrink_count_once() {
+async fn shards_that_share_a_disk_after_a_shrink_count_once_and_are_spread() {
     let mut world = World::start(1, (2, 0), 1, (2, 2), false).await;
     world.run(&[Step::AddDisks, Step::Shrink]).await;
+    world.expect(Tolerance { members: 0, regions: 0, disks: Some(2), vaults: None }).await;
     assert!(world.finish().await >= 4);
 }
 

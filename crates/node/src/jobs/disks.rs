@@ -89,13 +89,13 @@ async fn move_files(background: Background) -> Option<()> {
         tokio::time::sleep(TICK).await;
         let group = background.begin()?;
         let (vault, began) = (&group.blobs.vault, Instant::now());
-        let situation = Some(DiskSituation::of(vault));
-        if vault.disks().is_empty() || (situation == known && began < due) {
-            continue;
-        }
         let has_codes = !group.blobs.vaults().is_ok_and(|vaults| vaults.row.codes().is_empty());
         let is_single_node = group.members.current().members.len() == 1;
         let domain = if is_single_node && has_codes { FailureDomain::Disk } else { FailureDomain::Member };
+        let situation = Some((DiskSituation::of(vault), domain));
+        if vault.disks().is_empty() || (situation == known && began < due) {
+            continue;
+        }
         let pass = Box::pin(vault.move_files(group.host.config.storage.rate, domain));
         let is_finished = match while_running(&group.host, pass).await.ok()? {
             Ok(moved) => {

@@ -1,6 +1,8 @@
 //! Moves files off draining disks and the data directory, copies them off failing disks, and removes the duplicates that a
-//! disk brings back after an outage. A file is removed only after a verified copy is durable on another volume.
+//! disk brings back after an outage. On a single node it also spreads the shards of a chunk that share a disk.
+//! A file is removed only after a verified copy is durable on another volume.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use super::pairs::PAIR;
 use super::status::DrainStatus;
 use super::volume::Volume;
 use super::{Vault, VaultError, write};
+use crate::external::PieceName;
 
 /// Damaged files that one pass names.
 const DAMAGED_MAX: usize = 1000;
@@ -60,10 +63,15 @@ impl Vault {
             let writable = self.volumes.writable();
             let is_writable = |volume: &Arc<Volume>| writable.iter().any(|known| Arc::ptr_eq(known, volume));
             let keeps_pairs = domain == FailureDomain::Disk && self.configured_disks() >= PAIR;
+            let mut stripes = BTreeMap::new();
             for (name, file) in listing.files {
                 let holders = (0..).zip(&listing.volumes).filter(|(index, _)| file.holders >> index & 1 == 1);
-                let (staying, leaving): (Vec<_>, Vec<_>) =
+                let (mut staying, mut leaving): (Vec<_>, Vec<_>) =
                     holders.map(|(_, volume)| volume.clone()).partition(is_writable);
+                if !may_share && let Name::Shard(shard) = name {
+                    let taken = stripes.entry((name.chunk(), shard.shape.code())).or_default();
+                    leaving.extend(Box::pin(self.take_crowded(shard, &mut staying, taken)).await);
+                }
                 let is_only_on_failing = leaving.iter().all(|volume| !volume.is_healthy() && !volume.is_draining());
                 // The copy that was taken from a failing disk does not make a pair with its original.
                 let on_disks = staying.iter().chain(&leaving).filter(|it| it.disk.is_some() && it.is_healthy()).count();
@@ -90,6 +98,24 @@ impl Vault {
         Ok(moved)
     }
 
+    /// Takes the volumes that keep an earlier shard of the stripe out of `staying`, if this shard can have a disk of its own.
+    /// `taken` collects the volumes of the stripe.
+    async fn take_crowded(
+        &self,
+        shard: PieceName,
+        staying: &mut Vec<Arc<Volume>>,
+        taken: &mut Vec<Arc<Volume>>,
+    ) -> Vec<Arc<Volume>> {
+        let mut crowded = staying.clone();
+        crowded.retain(|volume| write::contains(taken, volume));
+        if !crowded.is_empty() && write::check_stripe(&self.volumes, shard, false).await.is_err() {
+            crowded.clear();
+        }
+        staying.retain(|volume| !write::contains(&crowded, volume));
+        taken.extend_from_slice(staying);
+        crowded
+    }
+
     async fn move_file(
         &self,
         name: Name,
@@ -111,8 +137,11 @@ impl Vault {
                 let len = bytes.len() as u64;
                 self.write_moved(name, bytes, may_share).await?;
                 (moved.files, moved.len) = (moved.files + 1, moved.len + len);
-                // The write may have replaced a damaged copy on one of `staying`, which must then be kept.
-                let written = first_good(name, &self.volumes.writable()).await?;
+                // The write may have replaced a damaged copy on one of `staying`, which must then be kept. A crowded disk
+                // is writable too, and comes last so that the new copy is the one that stays.
+                let mut writable = self.volumes.writable();
+                writable.sort_by_key(|volume| write::contains(leaving, volume));
+                let written = first_good(name, &writable).await?;
                 written.ok_or_else(|| VaultError::Missing(format!("the new copy of {}", name.path())))?
             }
         };
