@@ -31,6 +31,10 @@ impl DiskSituation {
         let faulty = vault.disks().into_iter().filter(|disk| disk.problem.is_some());
         Self { changes: vault.disk_changes(), faults: faulty.map(|disk| (disk.path, disk.condition)).collect() }
     }
+
+    pub(super) fn has_more_faults_than(&self, earlier: &Self) -> bool {
+        self.faults.len() > earlier.faults.len()
+    }
 }
 
 pub(super) fn spawn(group: &Arc<Group>) {

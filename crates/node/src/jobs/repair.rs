@@ -24,6 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// In a cluster with vaults, a member waits this long, or `repair_after`, before it stands in for an earlier one. Its first
 /// pass lists every vault, which a brief suspicion must not cause.
 const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
+/// Passes for one change of disks, while they leave objects short of copies. A member may have been suspected during the first.
+const DISK_PASSES_MAX: u32 = 3;
 /// Objects that one pass names in the log.
 const LOGGED_MAX: usize = 10;
 
@@ -110,18 +112,34 @@ impl Situation {
 async fn run_passes(background: Background) -> Option<()> {
     let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
     let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
-    let mut known_uncounted = Vec::new();
+    let (mut known_uncounted, mut disk_passes_left) = (Vec::new(), 0_u32);
     loop {
         tokio::time::sleep(TICK).await;
         let group = background.begin()?;
         let situation = Situation::of(&group);
         let disks = DiskSituation::of(&group.blobs.vault);
-        if disks != known_disks && Instant::now() >= earliest && group.readiness.check().is_ok() {
+        if disks != known_disks {
+            // The rebuild of a lost disk does not wait for the pause after an earlier pass.
+            if disks.has_more_faults_than(&known_disks) {
+                earliest = Instant::now();
+            }
+            (known_disks, disk_passes_left) = (disks, DISK_PASSES_MAX);
+        }
+        if disk_passes_left > 0 && Instant::now() >= earliest && group.readiness.check().is_ok() {
             let began = Instant::now();
             let is_done = pass(&group).await;
             let pause = if is_done { began.elapsed() * 4 } else { RETRY_AFTER };
             earliest = Instant::now() + pause.min(group.host.config.storage.repair_every);
-            known_disks = if is_done { disks } else { known_disks };
+            if is_done {
+                let is_short = group
+                    .blobs
+                    .health
+                    .report
+                    .lock()
+                    .as_ref()
+                    .is_some_and(|report| report.under_replicated + report.unavailable > 0);
+                disk_passes_left = if is_short { disk_passes_left - 1 } else { 0 };
+            }
             continue;
         }
         if !group.duty.is_mine() {
