@@ -87,13 +87,8 @@ impl S3Api {
 
     /// Fails with advice unless every member knows what the cluster version `needed` added.
     pub(crate) fn expect_cluster_version(&self, needed: u32) -> S3Result<()> {
-        let membership = self.node.membership();
-        let has = membership.logic;
-        if has >= needed || membership.members.len() == 1 {
-            Ok(())
-        } else {
-            Err(error::write(&WriteError::Outdated { has, needed }))
-        }
+        let has = self.node.cluster_version();
+        if has >= needed { Ok(()) } else { Err(error::write(&WriteError::Outdated { has, needed })) }
     }
 }
 

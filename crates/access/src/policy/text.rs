@@ -43,9 +43,8 @@ impl Policy {
         let policy =
             read(text).and_then(Self::without_defect).map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
         // An older member would ignore a variable in a denial, and deny everything for an element that it cannot read.
-        let membership = node.membership();
-        let (has, needed) = (membership.logic, policy.cluster_version());
-        if has < needed && membership.members != [node.replica()] {
+        let (has, needed) = (node.cluster_version(), policy.cluster_version());
+        if has < needed {
             return Err(error::write(&WriteError::Outdated { has, needed }));
         }
         Ok(policy)

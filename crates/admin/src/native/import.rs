@@ -52,8 +52,7 @@ impl NativeRoutes {
                     return json(StatusCode::OK, &shards.list().await?);
                 }
                 let (prefix, after) = listing_parameters(&request.uri)?;
-                let membership = self.node.membership();
-                let records_sources = Some(membership.logic >= LOGIC_WITH_SOURCES || membership.members.len() == 1);
+                let records_sources = Some(self.node.cluster_version() >= LOGIC_WITH_SOURCES);
                 self.read_import(bucket, move |state, bucket| {
                     Ok(Page { records_sources, ..list(state, bucket, &prefix, after.as_deref())? })
                 })

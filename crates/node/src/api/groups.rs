@@ -140,7 +140,7 @@ impl Node {
         self.group().state.read(|rows| catalog::query::token(rows, token))
     }
 
-    /// The cluster version by which this group executes. A single member executes whatever its build knows.
+    /// The cluster version by which this group executes. With a single member, it can be above that of the epoch.
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
         self.group().cluster.logic()

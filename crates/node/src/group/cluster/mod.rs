@@ -6,6 +6,7 @@
 //! | `map.rs` | the map: built from the state in the root, and cached in a file elsewhere |
 //! | `confirm.rs` | in the root, waiting for other groups |
 //! | `shards.rs` | the usage of the other shards of buckets |
+//! | `version.rs` | the cluster version by which this group executes |
 //!
 //! `jobs::exchange` keeps all of this current, and serves the calls of other groups.
 
@@ -13,7 +14,9 @@ mod confirm;
 mod map;
 mod shards;
 mod standing;
+mod version;
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -52,6 +55,8 @@ pub(crate) struct Cluster {
     links: OnceLock<Weak<dyn GroupLinks>>,
     /// When the last [`Cluster::refresh_map`] began, and how it ended.
     refreshed: tokio::sync::Mutex<Option<(Instant, Result<(), WriteError>)>>,
+    /// In a root of one member, the highest cluster version that all groups have had since this node started.
+    common_version: AtomicU32,
     pub(crate) standing: Standing,
     pub(crate) maps: MapCache,
     pub(crate) shards: OtherShards,
@@ -71,6 +76,7 @@ impl Cluster {
             maps: if is_root { MapCache::default() } else { MapCache::load(&host.config.data) },
             shards: OtherShards::default(),
             links: OnceLock::new(),
+            common_version: AtomicU32::new(0),
             refreshed: tokio::sync::Mutex::default(),
             host,
             state,
@@ -93,12 +99,6 @@ impl Cluster {
         // In this order, because the file is removed after the row is written.
         self.host.config.data.join(QUARANTINE).exists()
             || !self.state.read(|rows| query::storage(rows)).is_ok_and(|row| row.quarantine.is_none())
-    }
-
-    /// The cluster version by which this group executes. A single member executes whatever its build knows.
-    pub(crate) fn logic(&self) -> u32 {
-        let membership = self.members.current();
-        if membership.members == [self.replica] { catalog::LOGIC_VERSION } else { membership.logic }
     }
 
     /// Whether this group serves a key of a bucket, or its part of the bucket, by the local state.

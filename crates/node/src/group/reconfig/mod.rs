@@ -39,6 +39,8 @@ pub enum Change {
 const SUSPECTED_WITHIN: Duration = Duration::from_secs(5);
 /// How long it is tried to have enough members hold all bodies.
 const HELD_WITHIN: Duration = Duration::from_secs(20);
+/// How long an upgrade of the root waits for the reports of groups that were upgraded a moment ago.
+const REPORTED_WITHIN: Duration = Duration::from_secs(10);
 /// How long a change is waited for.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node that cannot be reached is waited for: it may have joined a moment ago.
@@ -162,10 +164,10 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     // Others may have changed the members meanwhile.
     let present = group.members.current();
     let mut next = next(&present, change)?;
-    // A group of one may hold what older builds do not know: it executes whatever its build has.
-    let logic = if present.members == [group.identity.replica] { catalog::LOGIC_VERSION } else { present.logic };
+    // A group of one may hold rows of a higher version than that of its epoch.
+    let logic = group.cluster.logic();
     let (newest, silent) = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
-    next.logic = limit_by_groups(group, newest, logic, change == Change::Upgrade)?;
+    next.logic = limit_by_groups(group, newest, logic, change == Change::Upgrade).await?;
     if change == Change::Upgrade && next.logic == present.logic {
         return Err(ChangeError::Upgraded(present.logic));
     }
@@ -295,16 +297,24 @@ async fn logic_of(
 }
 
 /// The root keeps its `present` cluster version until every other group has the `newest`.
-fn limit_by_groups(group: &Group, newest: u32, present: u32, is_upgrade: bool) -> Result<u32, ChangeError> {
+async fn limit_by_groups(group: &Group, newest: u32, present: u32, is_upgrade: bool) -> Result<u32, ChangeError> {
     if newest == present || !group.cluster.is_root() {
         return Ok(newest);
     }
-    let below = group.state.read_shared(|rows| catalog::groups::groups_below(rows, newest))?;
-    let names: Vec<String> = below.into_iter().map(|row| row.profile.name).collect();
-    match names[..] {
-        [] => Ok(newest),
-        _ if is_upgrade => Err(ChangeError::GroupsOutdated { groups: names.join(", "), needed: newest }),
-        _ => Ok(present),
+    let began = tokio::time::Instant::now();
+    loop {
+        let below = group.state.read_shared(|rows| catalog::groups::groups_below(rows, newest))?;
+        if below.is_empty() {
+            return Ok(newest);
+        }
+        if !is_upgrade {
+            return Ok(present);
+        }
+        if began.elapsed() >= REPORTED_WITHIN {
+            let names: Vec<String> = below.into_iter().map(|row| row.profile.name).collect();
+            return Err(ChangeError::GroupsOutdated { groups: names.join(", "), needed: newest });
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 

@@ -99,13 +99,12 @@ impl Writes {
         let counted = self.count(&request.op)?;
         let WriteRequest { principal, request, op, judged, wait: _ } = request;
         self.is_understood(catalog::logic_needed(&op))?;
-        let knows = |version: u32| self.is_understood(version).is_ok();
+        let has = self.cluster.logic();
         // Where nobody can change who may do what, what was judged holds.
-        let mut judged = if knows(catalog::LOGIC_WITH_ACCESS) { judged } else { Vec::new() };
-        if !knows(catalog::LOGIC_WITH_IDENTITIES) {
+        let mut judged = if has >= catalog::LOGIC_WITH_ACCESS { judged } else { Vec::new() };
+        if has < catalog::LOGIC_WITH_IDENTITIES {
             judged.retain(|judged| !judged.is_identity());
         }
-        let has = if knows(catalog::LOGIC_VERSION) { catalog::LOGIC_VERSION } else { self.members.current().logic };
         // One draw for both salts, because a call costs more than its bytes.
         let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
         salt.copy_from_slice(&drawn[..32]);
@@ -161,10 +160,8 @@ impl Writes {
     /// Whether every member can execute what needs this version of the logic. What is proposed now is of this epoch or a later one, and
     /// those know no less.
     pub(super) fn is_understood(&self, needed: u32) -> Result<(), WriteError> {
-        let membership = self.members.current();
-        let has = membership.logic;
-        // While a group has one member, nobody has an older build.
-        if has >= needed || membership.members == [self.identity.replica] {
+        let has = self.cluster.logic();
+        if has >= needed {
             return Ok(());
         }
         Err(WriteError::Outdated { has, needed })

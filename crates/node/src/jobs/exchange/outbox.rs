@@ -74,5 +74,6 @@ fn respond(group: &Group, poll: &Poll, held: Duration) -> Result<Polled, ReadErr
 }
 
 fn reply(group: &Group, report: &Report) -> Result<Reply, ReadError> {
-    group.state.read_shared(|rows| exchange::reply(rows, report, group.cluster.logic()))
+    let logic = group.cluster.logic();
+    group.state.read_shared(|rows| exchange::reply(rows, report, logic))
 }
