@@ -205,6 +205,10 @@ impl Asker {
 
     /// Has a head cosigned.
     async fn submit(&mut self, round: &WitnessRound) -> Result<(), Unsigned> {
+        // A copy's ledger forks from that of its source. A witness that cosigned it would refuse the source from then on.
+        if self.node.is_quarantined() {
+            return Err(Unsigned::Trouble("it is not asked while this restored copy is in quarantine".to_owned()));
+        }
         let size = round.checkpoint().checkpoint().size;
         for _ in 0..ATTEMPTS_MAX {
             if self.old > size {

@@ -239,7 +239,7 @@ async fn the_members_of_a_cluster_have_one_ledger_witnessed() {
 }
 
 #[tokio::test]
-async fn a_ledger_that_was_set_back_is_noticed() {
+async fn a_restored_ledger_reaches_its_witness_only_after_the_release_and_is_refused() {
     let place = Place::new();
     let witness = place.witness("witness", "127.0.0.1:0");
     let serving = place.serve(&["--witness", &named(&witness)]);
@@ -263,6 +263,11 @@ async fn a_ledger_that_was_set_back_is_noticed() {
     for key in 0..3 {
         serving.client().put_object("box", &format!("{key}"), "another history").await.unwrap();
     }
+    until(&serving, "withheld", |witness| witness["trouble"].as_str().is_some_and(|why| why.contains("quarantine")))
+        .await;
+    assert_eq!(status(&serving).await["witnesses"][0]["contradicted"], false);
+    let released = place.run(&["cluster", "release", "--endpoint", serving.endpoint(), "--keys", "data-keys"]);
+    assert_eq!(released.code, 0, "{released:?}");
     until(&serving, "contradicted", |witness| witness["contradicted"] == true).await;
     assert!(serving.log().contains("A WITNESS REFUSES THIS LEDGER"), "{}", serving.log());
     witness.stop();
