@@ -113,6 +113,9 @@ impl Destination {
         let origin = format!("{id} {bucket}");
         // In the default location, the objects could leave the regions that they are held to.
         let location = args.location.clone().or_else(|| row.route().map(|route| route.location.clone()));
+        if let Some(location) = location.as_deref().filter(|_| !found.exists) {
+            refuse_ignored_location(target, location).await?;
+        }
         Ok(Self { is_new: !found.exists, is_own, is_versioned, keeps_locks, drops_tags, location, tags, origin })
     }
 
@@ -205,4 +208,16 @@ async fn is_versioning_enabled(target: &Target<'_>) -> Result<bool, Failure> {
     }
     let document = target.call(target.request(Method::GET, "").query("versioning", "")).await?;
     Ok(parse::<Configuration>(&document)?.status.as_deref() == Some("Enabled"))
+}
+
+/// A cluster without locations ignores every `LocationConstraint`. That includes a restored root that has adopted its groups.
+async fn refuse_ignored_location(target: &Target<'_>, location: &str) -> Result<(), Failure> {
+    let remote = &target.remote;
+    if remote.groups().await?.len() > 1 && remote.request(|api| api.group_names()).await?.locations.is_empty() {
+        return Err(Failure::usage(format!(
+            "the cluster has no location {location:?}, so the objects would go to the root group; add it with `entangle \
+             location add`"
+        )));
+    }
+    Ok(())
 }

@@ -48,6 +48,13 @@ async fn a_root_adopts_a_group_that_its_backup_predates_and_the_old_root_is_refu
     let verified = done(&run_at(&cluster, &root, "ledger verify --policy new-root-keys/policy"));
     assert_eq!(verified["groups"][1]["policy_trusted"], true, "{verified}");
 
+    // The restored root has no locations, and must not take the objects itself.
+    done(&run_at(&cluster, &root, "backup --group eu --to saved --key-file backup.key"));
+    let read_out = "bucket restore s3://placed/key-0 --from saved --key-file backup.key";
+    assert_eq!(run_at(&cluster, &root, read_out).code, 2);
+    done(&run_at(&cluster, &root, "location add europe --groups eu"));
+    done(&run_at(&cluster, &root, read_out));
+
     cluster.json("root-1", &["group", "resync", "eu"]);
     eventually("the old root is refused", async || {
         let listed = cluster.client("root-1").api().groups().await.unwrap().into_json();
