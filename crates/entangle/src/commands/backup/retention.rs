@@ -24,13 +24,16 @@ pub(super) struct Retention<'a> {
     parts: Parts<'a>,
     kept: Vec<(Summary, Vec<Gap>)>,
     expired: BTreeMap<String, Summary>,
+    /// In a run for one group, the backups of release 0.3.0 that stay because they may be parts.
+    undecided: BTreeSet<String>,
 }
 
 impl<'a> Retention<'a> {
     /// Only complete backups count towards `--keep`. An incomplete one stays until it is older than all of those.
     pub(super) async fn plan(args: &'a BackupArgs, main: &Outcome, console: Console) -> Result<Self, RepositoryError> {
         let parts = Parts::new(&args.to, &args.repository, &args.groups, console);
-        let mut plan = Self { args, console, parts, kept: Vec::new(), expired: BTreeMap::new() };
+        let mut plan =
+            Self { args, console, parts, kept: Vec::new(), expired: BTreeMap::new(), undecided: BTreeSet::new() };
         let is_one_group = main.taken.backup.scope == Some(Scope::Group);
         let mut backups = main.repository.list().await?.0;
         if is_one_group {
@@ -87,7 +90,7 @@ impl<'a> Retention<'a> {
         // Collected under the lock, because another run may have finished since the plan.
         let mut oldest_needed: BTreeMap<u32, String> = BTreeMap::new();
         let mut is_expired = |backup: &Summary| {
-            let is_expired = self.expired.contains_key(&backup.id);
+            let is_expired = self.expired.contains_key(&backup.id) && !self.undecided.contains(&backup.id);
             for record in backup.other_groups.iter().filter(|_| !is_expired) {
                 if let Some(id) = &record.backup
                     && oldest_needed.get(&record.id).is_none_or(|oldest| id < oldest)
@@ -104,6 +107,11 @@ impl<'a> Retention<'a> {
             }
             return;
         }
+        main.left.extend(self.undecided.iter().filter(|id| self.expired.contains_key(*id)).map(|id| {
+            format!(
+                "{id} is from release 0.3.0, and a backup of all groups may need it; if none does, delete backups/{id}"
+            )
+        }));
         // This includes what interrupted runs have left. A run that begins now writes only newer parts.
         let mut is_unneeded = |part: &Summary| match oldest_needed.get(&part.group) {
             Some(oldest) => part.id < *oldest,
@@ -169,23 +177,30 @@ impl<'a> Retention<'a> {
     }
 
     /// A run for one group neither counts nor deletes what belongs to a backup of the whole cluster.
-    async fn exclude_parts(&self, backups: &mut Vec<Summary>, group: u32) {
+    async fn exclude_parts(&mut self, backups: &mut Vec<Summary>, group: u32) {
         if group == GroupId::ROOT.0 {
             backups.retain(|backup| backup.other_groups.is_empty());
             return;
         }
         backups.retain(|backup| backup.scope != Some(Scope::Cluster));
-        // Release 0.3.0 did not record the scope, but its parts are usually below the root's repository.
-        let root = self.args.to.ancestors().nth(2).filter(|_| self.args.to.ends_with(format!("groups/{group}")));
-        let Some(root) = root.filter(|_| backups.iter().any(|backup| backup.scope.is_none())) else { return };
-        let listed = async { open(root, &self.args.repository, false, self.console).ok()?.list().await.ok() }.await;
-        let may_be_part = |id: &String| match &listed {
-            Some((roots, unreadable)) if unreadable.is_empty() => {
-                roots.iter().flat_map(|root| &root.other_groups).any(|record| record.backup.as_ref() == Some(id))
-            }
-            _ => true,
-        };
-        backups.retain(|backup| backup.scope.is_some() || !may_be_part(&backup.id));
+        // Release 0.3.0 did not record the scope, so only the root's manifests tell which of its backups are parts.
+        if backups.iter().all(|backup| backup.scope.is_some()) {
+            return;
+        }
+        if let Some(parts) = self.parts_of_enclosing_root(group).await {
+            backups.retain(|backup| !parts.contains(&backup.id));
+        } else {
+            self.undecided =
+                backups.iter().filter(|backup| backup.scope.is_none()).map(|backup| backup.id.clone()).collect();
+        }
+    }
+
+    /// `None` unless `--to` is below a repository of the root whose manifests all open.
+    async fn parts_of_enclosing_root(&self, group: u32) -> Option<BTreeSet<String>> {
+        let root = self.args.to.ancestors().nth(2).filter(|_| self.args.to.ends_with(format!("groups/{group}")))?;
+        let (roots, unreadable) = open(root, &self.args.repository, false, self.console).ok()?.list().await.ok()?;
+        let parts = roots.into_iter().flat_map(|root| root.other_groups).filter_map(|record| record.backup);
+        unreadable.is_empty().then(|| parts.collect())
     }
 }
 
