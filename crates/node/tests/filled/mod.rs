@@ -29,7 +29,8 @@ use types::{Op, OrderKey, Outcome};
 use super::common::{bytes, create_bucket, delete, put, put_encrypted, write};
 
 pub fn config(data: &Path) -> NodeConfig {
-    NodeConfig { reserve_len: 0, ..NodeConfig::new(data) }
+    // Tests rebuild the state from the journal, which a checkpoint would trim.
+    NodeConfig { reserve_len: 0, first_checkpoint_after: Duration::from_secs(3600), ..NodeConfig::new(data) }
 }
 
 pub fn keys(data: &Path) -> PathBuf {
