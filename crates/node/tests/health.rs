@@ -67,6 +67,8 @@ async fn only_the_member_with_the_lost_disk_may_be_stopped_until_it_is_rebuilt()
     assert!(may_stop(node, 2, false).await);
 
     lose(&lost);
+    // Until the member notices the loss, a slow listing for the request above may still decide.
+    has_problem(group.node(3), "of member 3 is").await;
     assert!(!may_stop(node, 2, false).await);
     has_problem(group.node(2), "of member 3 is").await;
     assert_eq!(group.node(2).health().failures_tolerated, 0);
