@@ -28,3 +28,13 @@ async fn a_dead_group_and_the_last_backup_show_in_the_other_group() {
         "{status:?}"
     );
 }
+
+#[tokio::test]
+async fn a_group_is_degraded_while_it_is_forming() {
+    let mut cluster = Groups::start(&[("root", 1)]).await;
+    let tokens = cluster.declare_group("eu", 2);
+    cluster.join("eu", &tokens[0]);
+    has_metric(&cluster, "root-1", "entangle_group_health{group=\"eu\",state=\"degraded\"} 1").await;
+    let status = cluster.run("root-1", &["status"]);
+    assert!(status.out.contains("the group is forming"), "{status:?}");
+}

@@ -1,7 +1,7 @@
 //! The health of all groups. The root's nodes ask every group, and the other nodes ask the root, so that the number of
 //! connections does not grow with the square of the groups.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use types::GroupId;
@@ -16,6 +16,8 @@ use crate::net::health::{ClusterHealth, GroupVerdict, HealthState, Tolerance};
 
 /// The first cluster version whose members know [`Call::Health`].
 const LOGIC_WITH_HEALTH: u32 = 7;
+/// A group that takes longer to confirm a change of the root is degraded.
+const LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Sends no message.
 pub(crate) fn of_cluster(group: &Group) -> ClusterHealth {
@@ -61,17 +63,37 @@ pub(super) async fn watch(group: &Group) {
 async fn refresh(group: &Group, other: &GroupInfo) {
     // A group whose members all hang must not delay the next round until the reports of the others have expired.
     let asked = tokio::time::timeout(AGE_MAX / 2, ask(group, other)).await;
-    let verdicts =
+    let mut verdicts =
         asked.unwrap_or_else(|_| Err(Failure::declined("the request timed out"))).unwrap_or_else(|failure| {
             let problem = format!("no member of the group responds with a quorum: {failure}");
             vec![unmeasured(other.id, &other.name, HealthState::Unavailable, problem)]
         });
+    if group.cluster.is_root()
+        && let Some((state, problem)) = exchange_problem(group, other)
+    {
+        for verdict in &mut verdicts {
+            verdict.state = verdict.state.max(state);
+            verdict.problems.truncate(verdict::PROBLEMS_MAX - 1);
+            verdict.problems.push(problem.to_owned());
+        }
+    }
     let mut heard = group.blobs.health.observed.groups.lock();
     if other.id == GroupId::ROOT {
         heard.clear();
     }
     let credible = verdicts.into_iter().filter(|verdict| other.id == GroupId::ROOT || verdict.id == other.id.0);
     heard.extend(credible.map(|verdict| (verdict.id, (Instant::now(), verdict))));
+}
+
+/// What only the root knows of a group: its members may all work while it does not follow the root.
+fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<(HealthState, &'static str)> {
+    if other.state == GroupState::Forming {
+        return Some((HealthState::Degraded, "the group is forming: it lacks members or a copy of the root's keys"));
+    }
+    let Ok(lag) = root.cluster.lag(other.id) else {
+        return Some((HealthState::Unknown, "the root cannot read which changes the group has confirmed"));
+    };
+    (lag? > LAG_MAX).then_some((HealthState::Degraded, "the group is behind the root, and may accept revoked keys"))
 }
 
 async fn ask(group: &Group, other: &GroupInfo) -> Result<Vec<GroupVerdict>, Failure> {

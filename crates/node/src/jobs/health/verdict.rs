@@ -18,7 +18,7 @@ use crate::net::health::{Census, GroupVerdict, HealthState, Margins, Tolerance};
 use crate::net::repair::Report;
 
 /// Problems that a verdict names.
-const PROBLEMS_MAX: usize = 20;
+pub(super) const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
