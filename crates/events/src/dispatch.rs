@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use catalog::notify;
 use node::{BucketCache, Kept, Node};
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ const PRUNED_MAX: usize = 8;
 const RULES_CACHE_LEN_MAX: usize = 8 * 1024 * 1024;
 
 /// Delivers the cluster's events whenever that is this member's turn. It never returns; drop it to stop.
+#[boxed]
 pub async fn dispatch(node: Node) {
     let (replaced, last_replacement) = watch::channel(Timestamp::ZERO);
     let rules = BucketCache::new(RULES_CACHE_LEN_MAX.min(node.memory().plan().rules_len));

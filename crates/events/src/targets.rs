@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use api::targets::{EventFormat, NewTarget, Target as TargetStatus, TargetSettings};
+use async_recursion::async_recursion as boxed;
 use catalog::notify::{self, TargetRow};
 use node::watch::{WatchError, WatchFrom};
 use node::{Node, Secret, WriteError};
@@ -66,6 +67,7 @@ pub fn list(node: &Node) -> Result<Vec<TargetStatus>, ReadError> {
 }
 
 /// Defines a target. It does not have to be reachable.
+#[boxed]
 pub async fn add(node: &Node, principal: &str, new: NewTarget) -> Result<(), TargetError> {
     let address = Sink::new(&new.settings)?.address();
     let settings = Secret::new(json!(new.settings).to_string());
@@ -75,6 +77,7 @@ pub async fn add(node: &Node, principal: &str, new: NewTarget) -> Result<(), Tar
 }
 
 /// Sends S3's test event from this node, and waits for the target to confirm it.
+#[boxed]
 pub async fn test(node: &Node, name: &str) -> Result<(), TargetError> {
     let (mut sink, _) = open(node, &find(node, name)?.0)?;
     let now = node.now();
@@ -91,6 +94,7 @@ pub async fn test(node: &Node, name: &str) -> Result<(), TargetError> {
 }
 
 /// Drops the events that wait for a target.
+#[boxed]
 pub async fn skip(node: &Node, principal: &str, name: &str) -> Result<(), TargetError> {
     find(node, name)?;
     node.read_caught_up(None).await?;
@@ -99,6 +103,7 @@ pub async fn skip(node: &Node, principal: &str, name: &str) -> Result<(), Target
 }
 
 /// Removes a target. Without `force`, no rule may name it and no event may wait for it.
+#[boxed]
 pub async fn remove(node: &Node, principal: &str, name: &str, force: bool) -> Result<(), TargetError> {
     node.read_caught_up(None).await?;
     if let Err(error) = find(node, name) {

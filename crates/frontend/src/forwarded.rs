@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
@@ -115,7 +116,8 @@ impl ForwardedRequests {
     }
 
     /// Serves one stream. Its first byte tells what it carries.
-    pub async fn serve(&self, stream: impl Duplex) {
+    #[boxed]
+    pub async fn serve(&self, stream: Box<dyn Duplex>) {
         let _in_flight = self.in_flight.subscribe();
         // Reads after the first byte bypass this buffer.
         let mut stream = BufReader::with_capacity(1, stream);

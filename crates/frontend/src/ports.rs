@@ -9,7 +9,8 @@ use access::Authorizer;
 use access::auth::Authenticator;
 use access::sts::Sts;
 use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
-use futures::future::OptionFuture;
+use async_recursion::async_recursion as boxed;
+use futures::future::{BoxFuture, OptionFuture};
 use node::Node;
 use s3::{S3Api, S3Config};
 use s3s::Body;
@@ -95,6 +96,7 @@ impl std::fmt::Debug for Ports {
 
 impl Ports {
     /// Binds the ports and reads the TLS files.
+    #[boxed]
     pub async fn bind(config: PortsConfig, node: Node) -> Result<Self, BindError> {
         let domains = Domains::new(&config.domains).map_err(|error| BindError::Domain(error.into()))?;
         let tls = config.tls.as_ref().map(Tls::load).transpose()?;
@@ -144,7 +146,8 @@ impl Ports {
     }
 
     /// Serves until `shutdown` resolves. Then stops accepting connections, and gives requests in flight the drain timeout to finish.
-    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
+    #[boxed]
+    pub async fn run(self, shutdown: BoxFuture<'static, ()>) {
         let dropped = self.access_log.as_ref().map(|(log, _)| log.dropped.clone()).unwrap_or_default();
         let mesh = self.config.links.clone().map(|links| Box::new(move || links.certificate_expires_s()) as _);
         let website = self.website.as_ref().and_then(|website| website.tls.clone());

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header};
 use http_body::{Body as _, Frame, SizeHint};
@@ -51,6 +52,7 @@ impl Forwarder {
 
     /// Sends a request to the nearest ready member of a group, or only to `member`. A write goes to a second member only if the first
     /// has provably not started it. The request must have its `entangle-forwarded` header.
+    #[boxed]
     pub async fn forward(&self, group: GroupId, member: Option<u32>, request: Request<RequestBody>) -> Delivery {
         let (mut head, body) = request.into_parts();
         let (is_small, has_expect) =

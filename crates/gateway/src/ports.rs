@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
+use futures::future::BoxFuture;
 use node::grant::DirectVaults;
 use s3wire::request::RequestIds;
 use serving::limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT, admin_connections, client_connections};
@@ -57,7 +59,8 @@ impl Gateway {
     }
 
     /// Serves until `shutdown` resolves, then finishes the requests in flight.
-    pub async fn run(self, members: Arc<dyn Members>, shutdown: impl Future<Output = ()> + Send) {
+    #[boxed]
+    pub async fn run(self, members: Arc<dyn Members>, shutdown: BoxFuture<'static, ()>) {
         let (stop, stopped) = watch::channel(false);
         let load = Arc::new(Load::new(self.config.requests_max));
         let vaults =

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use client::Error;
 use serde::Serialize;
 
@@ -54,6 +55,7 @@ pub enum ImportError {
 }
 
 /// Runs an import to its end.
+#[boxed]
 pub async fn run(import: &Arc<Import>, users: Option<&Export>) -> Result<Report, ImportError> {
     let dry_run = import.options.dry_run;
     cluster::probe(&import.target).await.map_err(ImportError::Target)?;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use access::RequestContext;
+use async_recursion::async_recursion as boxed;
 use catalog::query::{self, ListObjects, ListUploads, ListVersions, VersionsPage};
 use catalog::rows::{BodyAt, ObjectRow};
 use http::{HeaderMap, Response};
@@ -22,6 +23,7 @@ use crate::state::S3Api;
 
 impl S3Api {
     /// Runs the call `name`. The context has the verified caller, its values for conditions, and the CBOR arguments as its document.
+    #[boxed]
     pub async fn serve_group_call(
         &self,
         name: &str,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use access::{
     Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, WatcherPermit, denied, reads_object_tags,
 };
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use events::{Dialect, Event, Kind, Source, Support};
 use futures::future::try_join_all;
@@ -29,6 +30,7 @@ use crate::state::S3Api;
 impl S3Api {
     /// Streams the events of a bucket, or of all buckets, until `stopped` becomes true. The caller gets only the events of objects that
     /// it may list and read. `is_part`: the request has named this group, and gets no events of other groups.
+    #[boxed]
     pub async fn listen(
         &self,
         context: &RequestContext,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_recursion::async_recursion as boxed;
 use frontend::{LinksReport, Ports};
 use node::{Node, NodeConfig, StopReason};
 use tokio::sync::oneshot;
@@ -30,6 +31,7 @@ pub struct Server {
 impl Server {
     /// Starts the node, provides the root access key, and opens the ports. A cluster node returns before it has
     /// reached its peers; [`Node::ready`] tells when it serves requests.
+    #[boxed]
     pub async fn start(config: ServerConfig) -> Result<(Self, RootKey), ServerError> {
         if config.node.keys.starts_with(&config.node.data) {
             tracing::warn!(
@@ -109,10 +111,10 @@ impl Server {
     pub fn run(node: Node, ports: Ports) -> Self {
         let (s3, admin, website) = (ports.s3_address(), ports.admin_address(), ports.website_address());
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(ports.run(async move {
+        let serving = tokio::spawn(ports.run(Box::pin(async move {
             // A dropped sender also means stop.
             let _ = stopped.await;
-        }));
+        })));
         Self { node, s3, admin, website, stop, serving, links: None, tasks: JoinSet::new() }
     }
 
@@ -175,6 +177,7 @@ impl Server {
     }
 
     /// Stops accepting requests, finishes those in flight, and makes everything durable.
+    #[boxed]
     pub async fn stop(self) -> Result<(), ServerError> {
         let Self { node, stop, serving, links, mut tasks, .. } = self;
         // Nobody listens if the HTTP server has exited by itself.

@@ -5,6 +5,7 @@ mod issuers;
 mod request;
 mod web_identity;
 
+use async_recursion::async_recursion as boxed;
 use catalog::rows::RoleRow;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, header};
@@ -54,6 +55,7 @@ impl Sts {
     }
 
     /// Responds to a request whose body is the document of `context`.
+    #[boxed]
     pub async fn respond(
         &self,
         (head, query): (&Parts, &Query),

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use async_recursion::async_recursion as boxed;
 use client::Client;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -182,6 +183,7 @@ impl Shared {
 ///
 /// When the bucket cannot be made, when nothing answers for a minute, or answers what S3 does not. What an order of the
 /// requests cannot explain is no error, but stands in the report.
+#[boxed]
 pub async fn run(options: Options, clients: Vec<Client>) -> anyhow::Result<Report> {
     anyhow::ensure!(!clients.is_empty(), "there is no node to ask");
     anyhow::ensure!(options.contenders >= 2, "a race has two contenders or more");

@@ -55,7 +55,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
         tracing::info!("{signal}: draining; a second signal exits at once");
         shutdown.exit_on_next();
     };
-    let (mut serving, mut connecting) = (Box::pin(gateway.run(pool.clone(), drain)), pin!(pool.run()));
+    let (mut serving, mut connecting) = (gateway.run(pool.clone(), Box::pin(drain)), pin!(pool.run()));
     let mut is_announced = false;
     loop {
         tokio::select! {

@@ -40,7 +40,7 @@ impl MemberLink for Link {
     async fn open(&self) -> Option<Box<dyn Duplex>> {
         self.streams.fetch_add(1, Ordering::Relaxed);
         let ((near, far), member) = (tokio::io::duplex(1 << 18), self.member.clone());
-        tokio::spawn(async move { member.serve(far).await });
+        tokio::spawn(async move { member.serve(Box::new(far)).await });
         Some(Box::new(near))
     }
 
@@ -91,6 +91,6 @@ pub(crate) fn config() -> GatewayConfig {
 pub(crate) async fn start(config: GatewayConfig, links: &[Arc<Link>]) -> (SocketAddr, SocketAddr) {
     let gateway = Gateway::bind(config).await.unwrap();
     let (s3, admin) = gateway.addresses();
-    tokio::spawn(gateway.run(Arc::new(InOrder(links.to_vec())), std::future::pending()));
+    tokio::spawn(gateway.run(Arc::new(InOrder(links.to_vec())), Box::pin(std::future::pending())));
     (s3, admin.unwrap())
 }

@@ -91,9 +91,9 @@ impl Server {
         let (mut address, admin) = (ports.s3_address(), ports.admin_address().unwrap());
         let (forwarded, website) = (ports.forwarded(), ports.website_address());
         let (stop, stopped) = oneshot::channel::<()>();
-        let served = tokio::spawn(ports.run(async {
+        let served = tokio::spawn(ports.run(Box::pin(async {
             let _ = stopped.await;
-        }));
+        })));
         if std::env::var_os("ENTANGLE_TEST_GATEWAY").is_some() {
             let config =
                 ::gateway::GatewayConfig { tls, trusted_proxies, allows_administration: true, ..gateway::config() };

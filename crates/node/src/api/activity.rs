@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -37,11 +38,13 @@ pub struct MemberHealth {
 
 impl Node {
     /// One document for each member that responds in time (`docs/native.md`). Needs no quorum.
+    #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
         self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.
+    #[boxed]
     pub async fn member_health(&self) -> Vec<MemberHealth> {
         let (group, can_ask) = (self.group(), self.membership().logic >= LOGIC_WITH_ACTIVITY);
         let describe = |(member, report): (ReplicaId, Option<Value>)| {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use serde::Serialize;
 use serde_json::{Value, json};
 use types::command::{Autopilot, AutopilotMode, Decision};
@@ -76,6 +77,7 @@ impl Node {
     }
 
     /// Sets the mode of the whole cluster; durable when it returns.
+    #[boxed]
     pub async fn set_autopilot_mode(&self, principal: &str, mode: AutopilotMode) -> Result<(), AutopilotError> {
         let (group, is_off) = (self.group(), mode == AutopilotMode::Off);
         if group.host.config.engine != Engine::Dace {
@@ -89,21 +91,25 @@ impl Node {
     }
 
     /// The pilot's own status and its key ranges: `{"status", "ranges"}`.
+    #[boxed]
     pub async fn autopilot_overview(&self) -> Result<Value, AutopilotError> {
         self.ask_pilot(PilotQuestion::Overview).await
     }
 
     /// Explains the key range that contains a prefix of `bucket/key`; null if the pilot has seen no requests there.
+    #[boxed]
     pub async fn autopilot_explanation(&self, prefix: &str) -> Result<Value, AutopilotError> {
         self.ask_pilot(PilotQuestion::Explain(prefix[..prefix.floor_char_boundary(ZONE_LEN_MAX)].to_owned())).await
     }
 
     /// The pilot's observations of the last half minute that are newer than a time, in Unix milliseconds.
+    #[boxed]
     pub async fn autopilot_trace(&self, after_ms: u64) -> Result<Value, AutopilotError> {
         self.ask_pilot(PilotQuestion::Trace(after_ms)).await
     }
 
     /// The newest decisions, oldest first.
+    #[boxed]
     pub async fn autopilot_history(&self) -> Result<Vec<RecordedDecision>, AutopilotError> {
         let overview = self.autopilot_overview().await.unwrap_or_default();
         let ranges = overview["ranges"].as_array().map(Vec::as_slice).unwrap_or_default();

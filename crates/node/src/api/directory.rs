@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::command::PutNode;
@@ -36,6 +37,7 @@ pub(crate) fn answer(members: &Members) -> Result<Bytes, ReadError> {
 
 impl Node {
     /// The nodes that another one knows of, as far as one can be asked: for a node that is no member.
+    #[boxed]
     pub async fn ask_for_nodes(&self) -> Vec<PutNode> {
         for link in self.group().links.nearest_first() {
             let asked = tokio::time::timeout(REQUEST_TIMEOUT, link.request(Request::Nodes.to_bytes(), ANSWER_LEN_MAX));

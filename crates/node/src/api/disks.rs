@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use async_recursion::async_recursion as boxed;
 use serde::Serialize;
 use store::vault::{DiskError, Vault};
 
@@ -102,6 +103,7 @@ impl Node {
     }
 
     /// Changes a disk of this node, durably. Needs no quorum.
+    #[boxed]
     pub async fn change_disk(&self, principal: &str, path: PathBuf, action: DiskAction) -> Result<(), DiskChangeError> {
         let group = Background::of(self.group()).begin().ok_or(WriteError::Stopping)?;
         let (membership, principal) = (self.membership(), principal.to_owned());

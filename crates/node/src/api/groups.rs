@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use catalog::groups;
 use catalog::rows::{GroupRow, StandingRow, TokenRow};
@@ -40,6 +41,7 @@ impl Node {
     }
 
     /// A map that has every change that was acknowledged before the call. Needs the root's quorum.
+    #[boxed]
     pub async fn refresh_map(&self) -> Result<Arc<Map>, WriteError> {
         Box::pin(self.group().cluster.refresh_map()).await
     }
@@ -83,6 +85,7 @@ impl Node {
     }
 
     /// In the root, waits for the confirmations that `op` would wait for, without executing it.
+    #[boxed]
     pub async fn await_confirmations(&self, op: &Op) -> Result<(), WriteError> {
         self.group().cluster.await_groups(op).await
     }
@@ -93,6 +96,7 @@ impl Node {
     }
 
     /// Changes groups or locations, from any group; durable when it returns.
+    #[boxed]
     pub async fn change_groups(
         &self,
         principal: &str,
@@ -104,6 +108,7 @@ impl Node {
     }
 
     /// The groups that hold or have held a bucket of this name; linearizable. Needs the root's quorum.
+    #[boxed]
     pub async fn erasure_groups(&self, bucket: &str) -> Result<Vec<GroupId>, WriteError> {
         let group = self.group();
         if !group.cluster.is_root() {
@@ -117,6 +122,7 @@ impl Node {
 
     /// In the root, waits for the groups as a write of `op` would. For a request that finds nothing to write: an earlier
     /// attempt may have been committed, and not have reached every group.
+    #[boxed]
     pub async fn await_groups(&self, op: &Op) -> Result<(), WriteError> {
         if !self.group().cluster.is_root() {
             return Err(WriteError::WrongGroup);
@@ -159,6 +165,7 @@ impl Node {
     }
 
     /// Serves a call from `peer`, a node of another group whose certificate the transport has verified.
+    #[boxed]
     pub async fn serve_group(&self, peer: ReplicaId, request: &[u8]) -> Bytes {
         exchange::serve(self.group(), peer, request).await
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use catalog::history::{self, DiffPage};
 use catalog::query;
 use tokio::time::{Instant, sleep};
@@ -117,6 +118,7 @@ impl Node {
 
     /// Waits until the local state has every write up to a time, and no further one can be ordered there. A snapshot needs no wait
     /// beyond [`Node::catch_up`].
+    #[boxed]
     pub async fn reach_point(&self, point: &Point) -> Result<(), HistoryError> {
         let Point::Time(time) = *point else { return Ok(()) };
         while self.group().ledger.head().cut < time {
@@ -144,6 +146,7 @@ impl Node {
     }
 
     /// A linearizable view in which the bucket can be read at a point, and the position of that point.
+    #[boxed]
     pub async fn view_at(&self, bucket: &str, point: &Point) -> Result<(ReadView, OrderKey), HistoryError> {
         self.catch_up(bucket, "").await?;
         self.reach_point(point).await?;
@@ -153,6 +156,7 @@ impl Node {
     }
 
     /// The keys that differ between two points, or between a point and the live bucket.
+    #[boxed]
     pub async fn diff(&self, bucket: &str, comparing: &Comparing) -> Result<DiffPage, HistoryError> {
         for point in comparing.from.iter().chain(&comparing.to) {
             self.reach_point(point).await?;
@@ -170,6 +174,7 @@ impl Node {
     }
 
     /// Commits a change, and returns when the local state has it. It waits a few seconds for a rollback that is in its way.
+    #[boxed]
     pub async fn change_history(&self, author: &Author, bucket: &str, change: Change) -> Result<Written, HistoryError> {
         if let Change::Rollback(Point::Time(time))
         | Change::Recover { at: Point::Time(time), .. }
@@ -192,6 +197,7 @@ impl Node {
     }
 
     /// Makes a bucket what it was at a point.
+    #[boxed]
     pub async fn roll_back(
         &self,
         author: &Author,
@@ -228,6 +234,7 @@ impl Node {
     }
 
     /// Restores one page of keys. Unlike a rollback, a restore is not atomic.
+    #[boxed]
     pub async fn restore(
         &self,
         author: &Author,

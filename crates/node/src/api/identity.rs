@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use catalog::query;
 use catalog::rows::{AccessKeyRow, RoleRow};
@@ -47,6 +48,7 @@ impl Node {
     }
 
     /// Asks all members when the keys, or only one, were last used. Needs no quorum.
+    #[boxed]
     pub async fn key_uses(&self, only: Option<&AccessKeyRow>) -> KeyUses {
         let only = only.map(AccessKeyRow::created);
         let missing_members = key_usage::collect(self.group(), only).await;
@@ -78,6 +80,7 @@ impl Node {
     }
 
     /// Changes an access key or a role; durable when it returns. `judged` has the versions of the principal's identity.
+    #[boxed]
     pub async fn change_identity(
         &self,
         principal: &str,
@@ -113,6 +116,7 @@ impl Node {
     }
 
     /// Replaces the cluster key and the CA key at all members, and returns those members.
+    #[boxed]
     pub async fn rotate_keys(&self, principal: &str) -> Result<Vec<ReplicaId>, RotationError> {
         rotation::rotate(self.group(), principal).await
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use ledger::PlaceFile;
 use ledger::note::NoteSignature;
@@ -35,6 +36,7 @@ impl Node {
     }
 
     /// Waits until everything up to `order` is in the log under a head that a quorum has signed.
+    #[boxed]
     pub async fn included(&self, order: OrderKey) {
         self.group().ledger.wait_included(order).await;
     }
@@ -74,6 +76,7 @@ impl Node {
     }
 
     /// Waits until everything up to `order` is in the log under a head that enough of the witnesses have cosigned.
+    #[boxed]
     pub async fn included_witnessed(&self, order: OrderKey) {
         self.group().ledger.witnesses.wait_witnessed(order).await;
     }

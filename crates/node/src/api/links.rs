@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use mesh::links::{Event, Events, Refusal, RefusalKind};
@@ -26,6 +27,7 @@ pub fn carry(events: Events, peers: Peers) -> impl Future<Output = ()> {
     deliver(events, peers, Handle::current())
 }
 
+#[boxed]
 async fn deliver(mut events: Events, peers: Peers, serving: Handle) {
     // Bounded by what the mesh lets a peer have unread: a frame counts until it is handed over.
     let mut lanes: BTreeMap<ReplicaId, UnboundedSender<Event>> = BTreeMap::new();

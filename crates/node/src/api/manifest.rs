@@ -1,5 +1,6 @@
 //! The manifest of a sealed bucket snapshot, for its export.
 
+use async_recursion::async_recursion as boxed;
 use catalog::history;
 use types::history::HistoryRefusal;
 
@@ -11,6 +12,7 @@ use crate::jobs::seal::Scan;
 impl Node {
     /// The next lines of a sealed snapshot's manifest, about 1 MiB, for the keys above `after`. Empty at the end. The caller has
     /// caught up with the shared state.
+    #[boxed]
     pub async fn manifest_page(&self, bucket: &str, name: &str, after: String) -> Result<String, HistoryError> {
         let (group, bucket, name) = (self.group().clone(), bucket.to_owned(), name.to_owned());
         let work = move || -> Result<String, HistoryError> {

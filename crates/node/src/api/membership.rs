@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use catalog::query;
 use catalog::rows::NodeRow;
 use dace::Membership;
@@ -77,6 +78,7 @@ impl Node {
     }
 
     /// Whether a node responds to a request now.
+    #[boxed]
     pub async fn is_responding(&self, node: ReplicaId) -> bool {
         succession::responds(self.group(), node).await
     }
@@ -104,6 +106,7 @@ impl Node {
     }
 
     /// Adds a node to the directory, or replaces what stands there of it; durable when it returns.
+    #[boxed]
     pub async fn put_node(&self, principal: &str, node: PutNode) -> Result<Outcome, WriteError> {
         self.group().writes.execute(principal, Op::PutNode(node)).await
     }
@@ -120,6 +123,7 @@ impl Node {
 
     /// Says who is to hold the lease of a zone, and where its writes are at home; durable when it returns. Each holder asks
     /// for its lease once it has executed that.
+    #[boxed]
     pub async fn put_zone(&self, principal: &str, zone: PutZone) -> Result<Outcome, ChangeError> {
         if self.group().host.config.engine != Engine::Dace {
             return Err(ChangeError::Consensus(
@@ -135,6 +139,7 @@ impl Node {
     }
 
     /// Takes a node in that shows a join token: [`Outcome::Admitted`] with its number, whichever members are asked how often.
+    #[boxed]
     pub async fn admit_node(&self, admit: AdmitNode) -> Result<Outcome, ChangeError> {
         let membership = self.membership();
         let admit = Op::AdmitNode(admit);
@@ -148,11 +153,13 @@ impl Node {
 
     /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
     /// large objects. Whoever leaves has to run until then, unless it is lost.
+    #[boxed]
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
         Box::pin(self.change_with_permit(change, false)).await
     }
 
     /// The same, even if some large objects cannot be given enough copies.
+    #[boxed]
     pub async fn force_change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
         Box::pin(self.change_with_permit(change, true)).await
     }

@@ -23,6 +23,7 @@ pub(crate) mod upkeep;
 
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use catalog::query::{self, Recollection};
 use catalog::rows::{BucketRow, DocumentRow, UploadRow};
@@ -112,6 +113,7 @@ impl Node {
     }
 
     /// Rejects new writes, completes those in flight, makes everything durable and unlocks the data directory.
+    #[boxed]
     pub async fn shutdown(&self) {
         let (group, runtime) = (self.group().clone(), tokio::runtime::Handle::current());
         group.host.lifetime.begin_shutdown();
@@ -131,6 +133,7 @@ impl Node {
     }
 
     /// Serves one request of `entangle backup`. The caller must have the right to administer.
+    #[boxed]
     pub async fn export(&self, principal: &str, request: &[u8]) -> Result<Bytes, ExportError> {
         Box::pin(self.0.peers.exports.serve(self.group(), principal, request)).await
     }
@@ -200,6 +203,7 @@ impl Node {
     }
 
     /// Returns when the state here has everything at or below a position that concerns the key. An empty key: everything.
+    #[boxed]
     pub async fn reach(&self, position: Position, bucket: &str, key: &str) -> Result<(), WriteError> {
         self.group().reads.reach(position, bucket, key).await
     }
@@ -278,6 +282,7 @@ impl Node {
 
     /// The receipt of inclusion of the entry at an order key, in binary form; none where receipts are turned off, or the log is far
     /// behind.
+    #[boxed]
     pub async fn receipt(&self, order: OrderKey) -> Option<Vec<u8>> {
         let has_receipts = self.group().host.config.receipts && self.group().host.config.ledger;
         if has_receipts { inclusion_receipt(&self.group().ledger, order).await } else { None }
@@ -296,17 +301,20 @@ impl Node {
     }
 
     /// Whether a vault holds the test object that a gateway has written. The object is deleted.
+    #[boxed]
     pub async fn has_probe(&self, vault: &str, token: [u8; 16]) -> bool {
         self.group().blobs.has_probe(vault, token).await
     }
 
     /// Watches the objects of a bucket whose keys begin with a prefix. An empty name stands for all buckets. The caller checks
     /// that the bucket exists.
+    #[boxed]
     pub async fn watch(&self, bucket: &str, prefix: &str, from: WatchFrom) -> Result<Watch, WatchError> {
         self.group().watchers.watch(bucket, prefix, from).await
     }
 
     /// How far the members are with an erasure, by the order key of the command that began it. `None`: that began none.
+    #[boxed]
     pub async fn erasure(&self, order: OrderKey) -> Result<Option<Erasure>, ReadError> {
         erase::status(self.group(), &self.0.erasure, order).await
     }
@@ -325,6 +333,7 @@ impl Node {
     }
 
     /// Adds or replaces an access key, as an administrator; durable when it returns.
+    #[boxed]
     pub async fn put_access_key(
         &self,
         principal: &str,
@@ -338,6 +347,7 @@ impl Node {
     }
 
     /// Removes an access key; durable when it returns.
+    #[boxed]
     pub async fn delete_access_key(&self, principal: &str, access_key: &str) -> Result<Outcome, WriteError> {
         self.group()
             .writes

@@ -1,5 +1,6 @@
 //! The replicated state of bucket notifications. The crate `events` delivers them.
 
+use async_recursion::async_recursion as boxed;
 use catalog::notify::{self, TargetRow};
 use types::notify::{Notify, Progress};
 use types::state::ReadError;
@@ -28,11 +29,13 @@ impl Node {
     }
 
     /// Changes a target or its progress; durable when it returns.
+    #[boxed]
     pub async fn notify(&self, principal: &str, change: Notify) -> Result<Outcome, WriteError> {
         self.group().writes.execute(principal, Op::Notify(Box::new(change))).await
     }
 
     /// Watches all objects for a target. It does not count towards the limit of clients' watches.
+    #[boxed]
     pub async fn watch_for_target(&self, from: WatchFrom) -> Result<Watch, WatchError> {
         self.group().watchers.watch_for_target(from).await
     }

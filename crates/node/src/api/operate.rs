@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use catalog::query;
 use catalog::rows::QkdRow;
 use dace::Membership;
@@ -55,6 +56,7 @@ impl Node {
 
     /// Grants the permit to take `member` down. One member holds it at a time, whichever nodes are asked.
     /// With `force`, it is granted even if objects cannot be read without the member.
+    #[boxed]
     pub async fn begin_maintenance(&self, principal: &str, member: ReplicaId, force: bool) -> Result<(), OperateError> {
         self.catch_up_shared().await?;
         let membership = self.membership();
@@ -68,11 +70,13 @@ impl Node {
     }
 
     /// Returns the permit of `member`. Does nothing if another member holds it.
+    #[boxed]
     pub async fn end_maintenance(&self, principal: &str, member: ReplicaId) -> Result<(), OperateError> {
         self.operate(principal, Operate::EndMaintenance(member)).await
     }
 
     /// Revokes a gateway token at every member.
+    #[boxed]
     pub async fn revoke_gateway_token(&self, principal: &str, id: u64) -> Result<(), OperateError> {
         self.operate(principal, Operate::RevokeGatewayToken(id)).await
     }
@@ -83,6 +87,7 @@ impl Node {
     }
 
     /// Sets a QKD policy for the whole cluster, or removes it.
+    #[boxed]
     pub async fn set_qkd_policy(
         &self,
         principal: &str,
@@ -98,6 +103,7 @@ impl Node {
     }
 
     /// Asks the nearest member to make this node a member.
+    #[boxed]
     pub async fn request_membership(&self) -> Result<(), OperateError> {
         let mut reason = "no member is reachable".to_owned();
         for link in self.group().links.nearest_first() {

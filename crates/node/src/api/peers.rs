@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -129,6 +130,7 @@ impl Peers {
     }
 
     /// Serves a peer's request. The error is the text to send back to the peer.
+    #[boxed]
     pub async fn request(&self, peer: ReplicaId, bytes: &[u8]) -> Result<Bytes, String> {
         let group = self.group.upgrade().ok_or_else(|| Stopping.to_string())?;
         requests::serve(&group, &self.erasure, &self.exports, peer, bytes).await.map_err(|error| error.to_string())

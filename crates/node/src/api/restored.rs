@@ -1,5 +1,6 @@
 //! The methods of [`Node`] for restores: the quarantine of a copy, and what a running group knows about a restored root.
 
+use async_recursion::async_recursion as boxed;
 use types::groups::{GroupInfo, GroupState};
 use types::limits::{MEMBERS_MAX, MESH_WELCOME_LEN_MAX};
 use types::state::ReadError;
@@ -21,6 +22,7 @@ impl Node {
     }
 
     /// Ends this group's quarantine, and returns whether there was one.
+    #[boxed]
     pub async fn release(&self, principal: &str) -> Result<bool, WriteError> {
         Box::pin(restored::release(self.group(), principal)).await
     }

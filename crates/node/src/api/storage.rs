@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use catalog::query;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -208,6 +209,7 @@ impl Node {
     }
 
     /// Records a backup that is complete for all groups, durably on this node. The other nodes learn of it within seconds.
+    #[boxed]
     pub async fn record_backup(&self, created_ms: u64) -> std::io::Result<()> {
         let host = self.group().host.clone();
         host.last_backup.merge(Some(created_ms.min(clock::now().wall_ns / 1_000_000)));
@@ -216,6 +218,7 @@ impl Node {
 
     /// Begins to read and repair every copy under a bucket and key prefix, or everywhere. If this node already runs
     /// the same scrub, that one continues.
+    #[boxed]
     pub async fn start_scrub(&self, scope: Option<(String, String)>) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
         if let Some((bucket, _)) = &scope {
@@ -257,6 +260,7 @@ impl Node {
     }
 
     /// Adds an external vault, once every reachable member has written, read, listed and deleted in it.
+    #[boxed]
     pub async fn add_vault(&self, principal: &str, spec: VaultSpec) -> Result<(), StorageError> {
         if !is_vault_name(&spec.name) {
             return Err(StorageError::Invalid(
@@ -301,6 +305,7 @@ impl Node {
 
     /// Takes the storage at a vault's location into use although it lacks the vault's marker, because it was emptied or
     /// replaced. Every reachable member must see the same storage. Repair then writes what is missing.
+    #[boxed]
     pub async fn adopt_vault(&self, name: &str) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
         let vault = self.group().blobs.vaults()?.named(name).cloned();
@@ -346,6 +351,7 @@ impl Node {
     }
 
     /// Takes a vault out of all placement rules. Its contents then move in the background.
+    #[boxed]
     pub async fn drain_vault(&self, principal: &str, name: &str, force: bool) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
         match self.group().blobs.vaults()?.named(name).map(|vault| vault.row.state) {
@@ -361,6 +367,7 @@ impl Node {
     }
 
     /// Drains a vault, moves what depends on it, and forgets it. Nothing in the vault is deleted.
+    #[boxed]
     pub async fn remove_vault(&self, principal: &str, name: &str, force: bool) -> Result<(), StorageError> {
         self.drain_vault(principal, name, force).await?;
         self.catch_up_shared().await?;
@@ -385,6 +392,7 @@ impl Node {
     }
 
     /// Sets the placement rule of a bucket, or the default. `None` resets it.
+    #[boxed]
     pub async fn set_placement(
         &self,
         principal: &str,
@@ -423,6 +431,7 @@ impl Node {
     }
 
     /// The default placement rule, and the buckets that have their own.
+    #[boxed]
     pub async fn placements(&self) -> Result<(Rule, Vec<(String, Rule)>), StorageError> {
         self.catch_up_shared().await?;
         let view = self.read();

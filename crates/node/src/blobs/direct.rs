@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::future::{FutureExt as _, try_join_all};
 use parking_lot::Mutex;
@@ -81,6 +82,7 @@ impl DirectVaults {
     }
 
     /// Writes a test object, and returns the token under which a member should find it.
+    #[boxed]
     pub async fn put_probe(&self, vault: &VaultAddress) -> Option<[u8; 16]> {
         let token = random();
         let connection = &self.connection(vault)?;
@@ -101,6 +103,7 @@ impl DirectVaults {
     }
 
     /// Codes, encrypts and stores a chunk. Returns whether every piece is durable.
+    #[boxed]
     pub async fn write(&self, grant: &ChunkGrant, bytes: Bytes) -> bool {
         if !self.unprobed(grant).is_empty() {
             return false;
@@ -119,6 +122,7 @@ impl DirectVaults {
     }
 
     /// Reads and verifies a range of a chunk.
+    #[boxed]
     pub async fn read(&self, grant: &ChunkGrant, wanted: Range<usize>) -> Option<Bytes> {
         let (Chunk { len, digest }, code) = (grant.chunk.chunk, grant.pieces.first()?.shape().code());
         let len = len as usize;

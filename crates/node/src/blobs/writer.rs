@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -140,6 +141,7 @@ impl BodyWriter {
     }
 
     /// All bytes were given: returns once all chunks are durable.
+    #[boxed]
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
         let is_short = self.launched == 0 && self.filling.len() <= INLINE_BODY_LEN_MAX;
         if is_short && self.filling.len() <= self.blobs.inline_len_max(&self.bucket)? {
@@ -179,6 +181,7 @@ impl BodyWriter {
 
     /// Tells where a gateway may store the chunk that follows `pending` announced ones. Each announced chunk is then
     /// passed, in order, to [`BodyWriter::adopt`] or [`BodyWriter::store_for_gateway`].
+    #[boxed]
     pub async fn announce(&mut self, chunk: Chunk, pending: usize) -> Result<Option<ChunkGrant>, WriteError> {
         let index = u32::try_from(self.launched as usize + pending).map_err(|_| too_many_chunks())?;
         if index == 0 {
@@ -200,6 +203,7 @@ impl BodyWriter {
     }
 
     /// Adds a chunk that a gateway has stored as granted.
+    #[boxed]
     pub async fn adopt(&mut self, chunk: Chunk) -> Result<(), WriteError> {
         self.watches.pop_front().flatten().inspect(JoinHandle::abort);
         while !self.flying.is_empty() {
@@ -211,6 +215,7 @@ impl BodyWriter {
     }
 
     /// Stores a chunk that a gateway has encrypted already.
+    #[boxed]
     pub async fn store_for_gateway(&mut self, bytes: Bytes) -> Result<(), WriteError> {
         // What the watch has found out stays with the vaults' connections.
         self.watches.pop_front().flatten().inspect(JoinHandle::abort);
@@ -241,6 +246,7 @@ impl BodyWriter {
     }
 
     /// Keeps the successor copying, and switches to it once it has nearly caught up.
+    #[boxed]
     async fn renew(&mut self) -> Result<(), WriteError> {
         if self.successor.as_ref().is_some_and(|successor| successor.is_copying()) {
             return Ok(());
@@ -274,6 +280,7 @@ impl BodyWriter {
     }
 
     /// Sends the full chunk on its way, once there is room for it.
+    #[boxed]
     async fn launch(&mut self) -> Result<(), WriteError> {
         let ahead = self.room().await?;
         let admitted = Box::pin(self.admit()).await?;

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
@@ -79,6 +80,7 @@ impl Simulator {
     ///
     /// # Errors
     /// When the configuration is invalid, or the directory or the port cannot be used.
+    #[boxed]
     pub async fn bind(config: &Config) -> Result<Self, StartError> {
         let saes: BTreeSet<&str> = config.saes.iter().map(String::as_str).collect();
         if let Some(bad) = saes.iter().find(|sae| !is_label(sae)) {
@@ -102,6 +104,7 @@ impl Simulator {
     }
 
     /// Generates keys and serves them until the future is dropped.
+    #[boxed]
     pub async fn run(self) -> Infallible {
         let mut tasks = JoinSet::new();
         tasks.spawn(self.network.clone().generate());

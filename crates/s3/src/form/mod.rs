@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 use access::auth::{Authenticator, Caller};
 use access::documents;
+use async_recursion::async_recursion as boxed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use http::header::{
@@ -82,6 +83,7 @@ pub fn parser(head: &Parts, address: &Address, query: &Query) -> S3Result<Option
 }
 
 /// Reads and checks the fields, and rewrites `head` into the equivalent PutObject.
+#[boxed]
 pub async fn accept(
     head: &mut Parts,
     address: &Address,

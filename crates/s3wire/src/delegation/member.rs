@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http_body::Frame;
@@ -37,6 +38,7 @@ pub struct Rendezvous(Arc<Mutex<HashMap<[u8; 16], oneshot::Sender<Channel>>>>);
 
 impl Rendezvous {
     /// Hands a new channel to its request. If none waits, the channel is closed, and the gateway sends the body itself.
+    #[boxed]
     pub async fn connect(&self, stream: Box<dyn Duplex>) {
         if let Ok(Ok((channel, id))) = timeout(CHANNEL_TIMEOUT, Channel::accept(stream)).await
             && let Some(request) = self.0.lock().remove(&id)
@@ -83,6 +85,7 @@ impl Delegate {
     }
 
     /// Has the gateway receive the request's body, and checks what it reports against `expected`.
+    #[boxed]
     pub async fn upload(
         &self,
         (node, inbound): (&Node, &Inbound),

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use mesh::links::Clock;
 use mesh::links::identity::{self, Authority, Identity, Role, Token};
@@ -16,6 +17,7 @@ use crate::config::ServerConfig;
 
 /// Joins the token's cluster with the node that `config` describes, unless the node has joined it before. The default
 /// `name` is derived from the region. The node becomes a member once it runs and a member adds it.
+#[boxed]
 pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> Result<(), ClusterError> {
     let (data, keys, region) = (&config.node.data, &config.node.keys, &config.node.region);
     if Record::read(keys)?.is_some() {

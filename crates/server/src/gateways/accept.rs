@@ -201,7 +201,7 @@ async fn serve_stream(stream: Stream, forwarded: ForwardedRequests, node: Node, 
     let mut stream = BufReader::with_capacity(1, stream);
     let Ok(Ok(&[mark])) = tokio::time::timeout(MARK_TIMEOUT, stream.fill_buf()).await else { return };
     if mark != call::MARK {
-        return forwarded.serve(stream).await;
+        return forwarded.serve(Box::new(stream)).await;
     }
     let respond = move |request: bytes::Bytes| async move {
         match peer {

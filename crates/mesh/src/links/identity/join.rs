@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use rustls_pki_types::CertificateDer;
 use types::limits::{MESH_ADDRESSES_MAX, MESH_CERTIFICATE_LEN_MAX, MESH_WELCOME_LEN_MAX};
@@ -120,6 +121,7 @@ fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
 ///
 /// # Errors
 /// When the cluster refuses (an unknown, used or expired token), or is not to be reached.
+#[boxed]
 pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock) -> Result<Welcome, JoinError> {
     if !names::is_name(name) {
         return Err(JoinError::Unusable(format!(

@@ -2,6 +2,7 @@
 //! the loop asks a majority for the commands in flight in the read's slots, and the read waits until they are
 //! executed here.
 
+use async_recursion::async_recursion as boxed;
 use autopilot::Access;
 use dace::{Mutant, Zone};
 use driver::leases::Check;
@@ -109,6 +110,7 @@ impl Reads {
 
     /// With one leader it says what must be executed here, whatever is read.
     #[cfg(feature = "raft")]
+    #[boxed]
     async fn ask_leader(&self, leader: &std::sync::Arc<dyn ReadIndex>) -> Result<(), WriteError> {
         self.readiness.check_soon().await?;
         leader.clone().wait_for_read_index(self.host.config.write_timeout).await?;
@@ -116,6 +118,7 @@ impl Reads {
         Ok(())
     }
 
+    #[boxed]
     async fn ask(
         &self,
         slots: SlotSet,

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, Stream, StreamExt as _};
 use types::limits::CHUNK_LEN;
@@ -143,6 +144,7 @@ impl Segments {
     }
 
     /// The verified bytes of a segment from wherever they are, still encrypted with the key of [`Segments::describe`].
+    #[boxed]
     pub async fn read(&self, number: usize) -> Result<Bytes, BodyError> {
         match &self.get(number)?.1 {
             Fetch::Inline(bytes) => Ok(bytes.clone()),

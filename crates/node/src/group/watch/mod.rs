@@ -18,6 +18,7 @@ mod tail;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use ledger::Position;
 use ledger::position::{PositionError, Tokens};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -213,6 +214,7 @@ impl Watchers {
 
 impl Watch {
     /// The changes that come next, in order; none if there was none for so long. It may be dropped at any time and called again.
+    #[boxed]
     pub async fn next(&mut self, patience: Duration) -> Result<Vec<Arc<Change>>, WatchError> {
         let due = Instant::now() + patience;
         loop {

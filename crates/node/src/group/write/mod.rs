@@ -23,6 +23,7 @@ mod settle;
 use std::sync::Arc;
 use std::time::Instant;
 
+use async_recursion::async_recursion as boxed;
 use autopilot::{Access, Observer};
 use types::{Op, Outcome};
 
@@ -70,6 +71,7 @@ impl Writes {
     }
 
     /// A request is large, and each future in the call chain would hold a copy of it.
+    #[boxed]
     async fn write_boxed(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         if catalog::groups::is_root_only(&request.op) {
             return Box::pin(self.write_at_root(request)).await;
