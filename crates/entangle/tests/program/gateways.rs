@@ -63,7 +63,7 @@ pub(crate) fn raw(address: &str, request: &str) -> String {
     response
 }
 
-fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
+pub(crate) fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
     match result {
         Err(Error::Refused(refused)) => refused.code,
         other => panic!("{other:?}"),

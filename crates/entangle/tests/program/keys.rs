@@ -2,6 +2,7 @@
 
 use client::Credentials;
 
+use crate::gateways::code;
 use crate::support::{Place, Serving, client};
 
 #[tokio::test]
@@ -75,14 +76,14 @@ async fn a_limited_key_is_confined_counted_and_found_in_the_ledger() {
     let made = run(&["keys", "add", "app", "--allow", "write:s3://box/app/", "--expires", "30d", "--json"]).json();
     let app = client(serving.endpoint(), Some(Credentials::new("app", made["secret_key"].as_str().unwrap())));
     app.put_object("box", "app/first", "v").await.unwrap();
-    assert!(app.put_object("box", "other", "v").await.is_err());
-    assert!(app.access_keys().await.is_err());
+    assert_eq!(code(app.put_object("box", "other", "v").await), "AccessDenied");
+    assert_eq!(code(app.access_keys().await), "AccessDenied");
     assert!(run(&["keys", "show", "app"]).out.contains("write:s3://box/app/"));
 
     run(&["keys", "rotate", "app", "--grace", "1h"]);
     app.put_object("box", "app/second", "v").await.unwrap();
     run(&["keys", "update", "app", "--allow", "read:s3://box"]);
-    assert!(app.put_object("box", "app/third", "v").await.is_err());
+    assert_eq!(code(app.put_object("box", "app/third", "v").await), "AccessDenied");
 
     run(&["bucket", "quota", "box", "--size", "1GiB"]);
     assert!(run(&["bucket", "list"]).out.contains("box"));

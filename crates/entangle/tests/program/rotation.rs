@@ -4,6 +4,7 @@ use client::{Client, Credentials, Request};
 use http::{HeaderName, HeaderValue, Method};
 
 use crate::cluster::{change, founded, join, read_at, refused, token_of};
+use crate::gateways::code;
 use crate::replace::{Load, ready};
 use crate::support::{Place, Serving, client};
 
@@ -72,7 +73,7 @@ async fn a_backup_from_before_a_rotation_is_restored_with_the_rotated_keys() {
     run(&["cluster", "rotate-keys"]);
     assert_eq!(app.read_object("photos", "before", 100).await.unwrap(), vec![1; 100]);
     run(&["cluster", "rotate-keys", "--access-keys"]);
-    assert!(app.put_object("photos", "late", "x").await.is_err());
+    assert_eq!(code(app.put_object("photos", "late", "x").await), "SignatureDoesNotMatch");
     serving.stop();
 
     let restored = place.run(&["restore", "--from", "copy", "--data", "restored", "--keys", "data-keys"]);
