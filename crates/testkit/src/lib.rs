@@ -1,0 +1,3 @@
+//! Support code that the tests of several crates share.
+
+pub mod wait;
