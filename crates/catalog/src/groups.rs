@@ -23,11 +23,6 @@ pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError>
     row(state, place::STANDING)
 }
 
-/// The group that any state belongs to.
-pub fn own_group(state: &dyn StateRead) -> Result<GroupId, ReadError> {
-    Ok(standing(state)?.map_or(GroupId::ROOT, |standing| standing.group))
-}
-
 /// The first [`ORPHANS_MAX`] orphaned buckets of any group, by name.
 pub fn orphans(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
     let mut found = Vec::new();

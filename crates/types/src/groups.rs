@@ -40,10 +40,6 @@ pub const DELIVERY_ITEMS_MAX: usize = 256;
 pub const DELIVERY_LEN_MAX: usize = 1024 * 1024;
 /// Bytes of the rows of one item: all settings of a bucket that has a location.
 pub const ITEM_LEN_MAX: usize = 3 * 1024 * 1024;
-/// Bytes of an encoded [`Reply`].
-pub const REPLY_LEN_MAX: usize = ITEM_LEN_MAX + 256 * 1024;
-/// Bytes of an encoded [`Report`].
-pub const REPORT_LEN_MAX: usize = 512 * 1024;
 /// Tasks that the root stores, and verdicts in one report. A new task replaces the oldest finished one.
 pub const TASKS_MAX: usize = 1024;
 /// Orphaned buckets that one report names.

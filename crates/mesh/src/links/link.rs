@@ -75,24 +75,11 @@ impl Link {
     /// # Errors
     /// When the link is down or the message longer than [`types::limits::MESH_URGENT_LEN_MAX`].
     pub fn send_urgent(&self, bytes: Bytes) -> Result<(), SendError> {
-        self.push_urgent(None, bytes)
-    }
-
-    /// Sends an urgent message that says how things stand now: it takes the place of an earlier one with the same `slot`
-    /// that still waits, and goes to the end of the queue.
-    ///
-    /// # Errors
-    /// As [`Link::send_urgent`].
-    pub fn send_beat(&self, slot: u8, bytes: Bytes) -> Result<(), SendError> {
-        self.push_urgent(Some(slot), bytes)
-    }
-
-    fn push_urgent(&self, slot: Option<u8>, bytes: Bytes) -> Result<(), SendError> {
         check_len(bytes.len(), MESH_URGENT_LEN_MAX)?;
         if !self.is_up() {
             return Err(SendError::Down);
         }
-        self.inner.urgent.push(Kind::Urgent, slot, bytes);
+        self.inner.urgent.push(Kind::Urgent, None, bytes);
         Ok(())
     }
 

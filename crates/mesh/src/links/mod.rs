@@ -5,7 +5,7 @@
 //!
 //! | class | shape | order | when it is too much |
 //! | --- | --- | --- | --- |
-//! | urgent | up to 64 KiB | as sent | the oldest that waits is dropped, and counted; a beat replaces the one before |
+//! | urgent | up to 64 KiB | as sent | the oldest that waits is dropped, and counted |
 //! | journal | frames up to 17 MiB, one stream per direction | as sent | the sender waits |
 //! | request | a question, and an answer of any length, on a stream of its own | within the answer | both sides wait |
 //!

@@ -137,7 +137,8 @@ pub struct Verdict {
     pub outcome: Outcome,
 }
 
-/// The root's response to a [`Report`].
+/// The root's response to a [`Report`]. Its items have at most [`super::DELIVERY_LEN_MAX`] bytes, or it has a single item, which
+/// [`super::ITEM_LEN_MAX`] limits. The transport between groups refuses any response over 16 MiB.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Reply {
     /// The group has everything.

@@ -39,7 +39,7 @@ pub struct Observation {
     pub bytes_received: u64,
     /// Bytes that may be on their way at once, by congestion control; divided by the round trip, the bandwidth in reach.
     pub congestion_window: u64,
-    /// Urgent messages dropped because too many waited, and beats that newer ones replaced.
+    /// Urgent messages dropped because too many waited.
     pub urgent_dropped: u64,
     /// Urgent messages that wait.
     pub urgent_waiting: usize,
