@@ -1,6 +1,6 @@
 //! A read of 1 KiB in memory by a member that holds the lease, in this process: `cargo bench -p node --bench leased`. Both checks are made
 //! each time: that the lease holds and no write of the key is pending, and that what is in memory is the newest.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
 
 #[path = "../tests/cluster/mod.rs"]
 mod cluster;
@@ -9,10 +9,9 @@ mod common;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::{Group, within};
-use criterion::Criterion;
 use futures::FutureExt as _;
 use node::{Change, Node};
 use tokio::runtime::Handle;
@@ -21,6 +20,8 @@ use types::command::{Holders, PutZone};
 const BUCKET: &str = "photos";
 const LEN: usize = 1024;
 const PATIENCE: Duration = Duration::from_secs(20);
+const SAMPLES: usize = 100;
+const READS_PER_SAMPLE: u32 = 100_000;
 
 fn read(node: &Node) -> usize {
     let mut caught_up = std::pin::pin!(node.catch_up(BUCKET, "cat"));
@@ -28,6 +29,21 @@ fn read(node: &Node) -> usize {
     caught_up.as_mut().now_or_never().unwrap_or_else(|| Handle::current().block_on(caught_up)).unwrap();
     let object = node.object(BUCKET, "cat", None).unwrap().unwrap();
     object.inline().unwrap().len()
+}
+
+/// Prints the time of one read: the median of the samples, and their 5th and 95th percentiles.
+fn measure(name: &str, node: &Node) {
+    let mut samples = [Duration::ZERO; SAMPLES];
+    for sample in &mut samples {
+        let start = Instant::now();
+        for _ in 0..READS_PER_SAMPLE {
+            assert_eq!(read(node), LEN);
+        }
+        *sample = start.elapsed() / READS_PER_SAMPLE;
+    }
+    samples.sort_unstable();
+    let [low, median, high] = [5, 50, 95].map(|percent| samples[SAMPLES * percent / 100].as_nanos());
+    println!("{name}: {median} ns ({low} to {high})");
 }
 
 /// Members that all hold the lease of the bucket.
@@ -55,8 +71,7 @@ fn main() {
     let _entered = runtime.enter();
     let mut group = runtime.block_on(group());
     let node = group.node(1).clone();
-    let mut criterion = Criterion::default().configure_from_args();
-    criterion.bench_function("leased get, nothing else happens", |bench| bench.iter(|| assert_eq!(read(&node), LEN)));
+    measure("leased get, nothing else happens", &node);
 
     // Writes of other keys by the other members, which this one executes, too.
     let (goes_on, written) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicU64::new(0)));
@@ -69,7 +84,7 @@ fn main() {
             }
         })
     });
-    criterion.bench_function("leased get, others write", |bench| bench.iter(|| assert_eq!(read(&node), LEN)));
+    measure("leased get, others write", &node);
     assert!(written.load(Ordering::Relaxed) > 100, "there were hardly any writes");
     goes_on.store(false, Ordering::Relaxed);
     runtime.block_on(async {
@@ -80,5 +95,4 @@ fn main() {
             group.stop_node(replica).await;
         }
     });
-    criterion.final_summary();
 }
