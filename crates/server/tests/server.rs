@@ -1,10 +1,8 @@
 //! A program that is not `entangle` builds and runs a cluster through this library.
 #![allow(clippy::unwrap_used)]
 
-use std::fmt::Debug;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Options};
 use mesh::links::identity::JoinError;
@@ -12,6 +10,7 @@ use mesh::links::{Refusal, RefusalKind};
 use node::Change;
 use server::cluster::{self, Bootstrap, ClusterError};
 use server::{RootKey, Server, ServerConfig, ServerError};
+use testkit::wait::eventually;
 
 const FREE_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -34,18 +33,6 @@ fn client(server: &Server, credentials: &Credentials) -> Client {
     let mut options = Options::new(format!("http://{}", server.s3()).parse().unwrap());
     options.credentials = Some(credentials.clone());
     Client::new(options).unwrap()
-}
-
-/// Retries until the operation succeeds; the deadline only ends a test that hangs.
-async fn eventually<T, E: Debug>(operation: impl AsyncFn() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        match operation().await {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "{error:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,21 +1,11 @@
 //! `entangle autopilot`, in a new cluster whose first node is given a model file of an earlier release.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use testkit::wait::blocking;
 
 use crate::cluster::token_of;
 use crate::support::{Ended, Place};
-
-fn until(what: &str, run: impl Fn() -> Ended, is_done: impl Fn(&Ended) -> bool) -> Ended {
-    let began = Instant::now();
-    loop {
-        let ended = run();
-        if is_done(&ended) {
-            return ended;
-        }
-        assert!(began.elapsed() < Duration::from_secs(90), "{what}: {ended:?}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
 
 fn assert_says(ended: &Ended, parts: &[&str]) {
     let said = format!("{} {}", ended.out, ended.err).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -37,13 +27,13 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
         place.run(&[command, &["--endpoint", endpoint, "--keys", "data-keys"]].concat())
     };
     let run = |command: &[&str]| at(second.endpoint(), command);
-    until("the node is added", || at(first.endpoint(), &["cluster", "add", "second"]), |ended| ended.code == 0);
+    blocking(|| at(first.endpoint(), &["cluster", "add", "second"]).succeeded());
 
-    let shown = until("a pilot runs", || run(&["autopilot", "status"]), |ended| ended.out.contains("predicted"));
+    let shown = blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("predicted")));
     let mode = format!("mode {}", autopilot::DEFAULT_MODE.name());
     assert_says(&shown, &[&mode, "this node may hold none", "with the learned policy"]);
     assert!(first.log().contains("--autopilot-model is ignored"), "{}", first.log());
-    let status = until("it is ready", || at(first.endpoint(), &["status"]), |ended| ended.code == 0);
+    let status = blocking(|| at(first.endpoint(), &["status"]).succeeded());
     assert_says(&status, &["clock keeps running"]);
 
     let client = second.client_with(&place, "data-keys");
@@ -57,12 +47,12 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
         }
     });
     let explain = || run(&["autopilot", "explain", "s3://app/private-name/flags"]);
-    let explained = until("the reads are seen", explain, |ended| ended.out.contains("private-name/ is decided as one"));
+    let explained = blocking(|| explain().provided(|ended| ended.out.contains("private-name/ is decided as one")));
     assert_says(
         &explained,
         &["reads/s", "choice no lease", "without autopilot", "; forecast", "since the last change"],
     );
-    until("latencies are measured", || run(&["autopilot", "status"]), |ended| ended.out.contains("measured"));
+    blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("measured")));
     let recorded = run(&["autopilot", "record", "trace", "--seconds", "3"]);
     reader.abort();
     assert_eq!(recorded.code, 0, "{recorded:?}");
@@ -75,10 +65,10 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     assert_says(&place.run(&["autopilot", "replay", "model"]), &["model, line 1: not a round"]);
     assert_says(&place.run(&["autopilot", "replay", "trace", "--model", "model"]), &["--model is ignored", "learned"]);
     assert_says(&run(&["autopilot", "history"]), &["no decision"]);
-    until("an unseen bucket", || run(&["autopilot", "explain", "s3://unseen"]), |ended| ended.code == 4);
+    blocking(|| run(&["autopilot", "explain", "s3://unseen"]).provided(|ended| ended.code == 4));
     assert_eq!(run(&["autopilot", "mode", "fast"]).code, 2);
 
-    until("it is turned off", || run(&["autopilot", "mode", "off"]), |ended| ended.code == 0);
-    let off = until("it is off", explain, |ended| ended.code == 1);
+    blocking(|| run(&["autopilot", "mode", "off"]).succeeded());
+    let off = blocking(|| explain().provided(|ended| ended.code == 1));
     assert_says(&off, &["when its mode is not off"]);
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+
+use testkit::wait::until;
 
 use crate::cluster::{change, founded, join};
 use crate::support::{Place, Serving};
@@ -44,9 +45,7 @@ async fn a_backup_under_load_restores_a_cluster_of_which_only_the_key_is_left() 
             counter.store(number + 1, Ordering::SeqCst);
         }
     });
-    while acknowledged.load(Ordering::SeqCst) < 8 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until(async || acknowledged.load(Ordering::SeqCst) >= 8).await;
     let before = acknowledged.load(Ordering::SeqCst);
     let taken = tokio::task::block_in_place(|| back_up(&place, &third, "data-keys"));
     load.abort();

@@ -3,11 +3,11 @@
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Grant};
 use serde_json::Value;
+use testkit::wait::{blocking, eventually};
 
 use crate::support::{Ended, Place, Serving, files};
 
@@ -42,16 +42,11 @@ pub(crate) fn refused(place: &Place, folder: &str, token: &str) -> Ended {
 /// What a running node shows of its links, as soon as one is up.
 async fn linked(node: &Serving) -> Value {
     let client = node.client();
-    let began = Instant::now();
-    loop {
-        let status = client.status().await.unwrap();
-        let peer = &status["mesh"]["peers"][0];
-        if peer["up"] == true && peer["round_trip_us"]["p50"].is_u64() {
-            return peer.clone();
-        }
-        assert!(began.elapsed() < Duration::from_secs(30), "{}\n{}", status["mesh"], node.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || {
+        let peer = client.status().await.unwrap()["mesh"]["peers"][0].clone();
+        if peer["up"] == true && peer["round_trip_us"]["p50"].is_u64() { Ok(peer) } else { Err(peer) }
+    })
+    .await
 }
 
 fn keys_are_private(keys: &Path) {
@@ -107,16 +102,8 @@ async fn a_node_joins_once_and_comes_back_without_a_token() {
 
 /// What one of these nodes answers, as soon as it does.
 pub(crate) async fn read_at(place: &Place, node: &Serving, key: &str) -> Vec<u8> {
-    let began = Instant::now();
-    loop {
-        match node.client_with(place, "data-keys").read_object("photos", key, 1 << 20).await {
-            Ok(bytes) => return bytes.to_vec(),
-            Err(error) => {
-                assert!(began.elapsed() < Duration::from_secs(30), "{key}: {error}\n{}", node.log());
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        }
-    }
+    let client = node.client_with(place, "data-keys");
+    eventually(async || client.read_object("photos", key, 1 << 20).await).await.to_vec()
 }
 
 /// Starts a node that joins with a token of another one, in a folder that is called like itself.
@@ -130,16 +117,8 @@ pub(crate) fn join(place: &Place, name: &str, token_of: &str) -> Serving {
 /// Changes the members, at a node of the cluster; says what they are then.
 pub(crate) fn change(place: &Place, at: &Serving, change: &[&str]) -> String {
     let arguments = [&["cluster"], change, &["--endpoint", at.endpoint(), "--keys", "data-keys"]].concat();
-    let began = Instant::now();
-    loop {
-        let changed = place.run(&arguments);
-        // The links to a newcomer are there a moment after it came.
-        if changed.code == 0 || began.elapsed() > Duration::from_secs(30) {
-            assert_eq!(changed.code, 0, "{change:?}: {changed:?}\n{}", at.log());
-            return changed.out;
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    // A new node is linked a moment after it has joined.
+    blocking(|| place.run(&arguments).succeeded()).out
 }
 
 #[tokio::test]
@@ -182,15 +161,8 @@ fn join_as_member(place: &Place, data: &str, flags: &[&str]) -> Serving {
     let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let arguments = ["--data", data, "--name", data, "--mesh", &mesh];
     let node = Serving::start(place, &arguments, &[("ENTANGLE_JOIN", token.out.trim_end())]);
-    let began = Instant::now();
-    loop {
-        let status = place.run(&[&["status", "--endpoint", node.endpoint()][..], flags].concat());
-        if status.code == 0 {
-            return node;
-        }
-        assert!(began.elapsed() < Duration::from_secs(120), "{status:?}\n{}", node.log());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    blocking(|| place.run(&[&["status", "--endpoint", node.endpoint()][..], flags].concat()).succeeded());
+    node
 }
 
 #[test]

@@ -3,7 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use crate::gateways::{cluster, raw, until};
+use testkit::wait::eventually;
+
+use crate::gateways::{cluster, raw};
 use crate::support::Place;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,7 +24,7 @@ async fn an_upload_that_began_before_a_removal_succeeds() {
     assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
 
     let request = api::cluster::MemberChange::Remove("n3".to_owned()).into();
-    let remove = until("the member is removed", async || staying.api().change_members(&request).await);
+    let remove = eventually(async || staying.api().change_members(&request).await);
     let admin = leaving.text("admin").to_owned();
     let finish = tokio::task::spawn_blocking(move || {
         // This fails to connect if the member exits without draining.

@@ -1,9 +1,9 @@
 //! A single node with `--disk`, through the commands of an operator.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testkit::wait::until;
 
 use crate::support::{Ended, Place, Serving, files};
 
@@ -108,10 +108,6 @@ async fn offline_commands_see_all_disks_and_a_node_starts_without_one() {
     assert!(status.code == 0 && status.out.contains("mount it, or run `entangle disk replace`"), "{status:?}");
 
     fs::rename(place.path("away"), place.path("a")).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(240);
-    while disks(&place, &serving)[0]["state"] != "online" {
-        assert!(Instant::now() < deadline, "{}", serving.log());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until(async || disks(&place, &serving)[0]["state"] == "online").await;
     assert_eq!(readable(&serving).await, usize::from(OBJECTS));
 }

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+
+use testkit::wait::{eventually, until};
 
 use crate::cluster::{change, founded, join, read_at};
 use crate::support::{Ended, Place, Serving, copy_folder, files};
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster whose third member is somebody's prey.
 struct Drill {
@@ -36,14 +35,9 @@ impl Drill {
     async fn write(&mut self, at: &Serving, round: &str) {
         for (number, len) in [20, 6_000, 300_000, 300_001, 300_002, 50].into_iter().enumerate() {
             let (key, body) = (format!("{round}-{number}"), vec![b'a' + u8::try_from(number).unwrap(); len]);
-            let began = Instant::now();
+            let client = at.client_with(&self.place, "data-keys");
             // A node that has just started is not ready at once.
-            while let Err(error) =
-                at.client_with(&self.place, "data-keys").put_object("photos", &key, body.clone()).await
-            {
-                assert!(began.elapsed() < PATIENCE, "{key}: {error}\n{}", at.log());
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+            eventually(async || client.put_object("photos", &key, body.clone()).await).await;
             self.objects.insert(key, body);
         }
     }
@@ -124,11 +118,7 @@ fn flip(path: &Path, offset: usize) {
 async fn what_is_changed_in_a_members_folder_is_noticed_and_never_served() {
     let (mut drill, third) = Drill::begin().await;
     // `verify` checks the bodies of the stored state, which has a write only once the write is in the ledger.
-    let began = Instant::now();
-    while drill.receipt(&third, "first-5").code != 0 {
-        assert!(began.elapsed() < PATIENCE, "{}", third.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || drill.receipt(&third, "first-5").code == 0).await;
     third.stop();
     let sound = drill.verify();
     assert_eq!(sound.code, 0, "{sound:?}");
@@ -168,12 +158,8 @@ async fn what_is_changed_in_a_members_folder_is_noticed_and_never_served() {
     assert_eq!(drill.verify().code, 3);
     let third = drill.place.serve(&["--data", "third"]);
     drill.reads_right(&third).await;
-    let began = Instant::now();
     let says_so = || third.log().contains("it was replaced by the copy of another member");
-    while std::fs::read(&body).unwrap() != whole || !says_so() {
-        assert!(began.elapsed() < PATIENCE, "{}", third.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || std::fs::read(&body).unwrap() == whole && says_so()).await;
     third.stop();
     let mended = drill.verify();
     assert_eq!(mended.code, 0, "{mended:?}");

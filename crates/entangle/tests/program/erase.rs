@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
+use testkit::wait::until;
 
 use crate::support::{Ended, Place, Serving};
 
@@ -109,9 +110,7 @@ async fn a_node_that_is_killed_at_any_moment_goes_on_with_it() {
         serving = place.serve(&[]);
         let client = serving.client();
         let is_final = async {
-            while client.erasure(&erasure).await.unwrap()["final"] != true {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+            until(async || client.erasure(&erasure).await.unwrap()["final"] == true).await;
         };
         let ended = tokio::time::timeout(Duration::from_secs(120), is_final).await;
         assert!(ended.is_ok(), "killed after {delay_ms} ms: {:?}\n{}", client.erasure(&erasure).await, serving.log());

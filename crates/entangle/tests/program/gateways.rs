@@ -4,10 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use client::{Client, Error};
 use serde_json::json;
+use testkit::wait::{eventually, until};
 
 use crate::support::{Place, Serving};
 
@@ -21,17 +21,6 @@ fn free_udp() -> String {
     UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-pub(crate) async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(error) => assert!(began.elapsed() < Duration::from_secs(120), "{what}: {error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// Three members, each started with one command.
 pub(crate) async fn cluster(place: &Place) -> Vec<Serving> {
     let mut nodes = vec![place.serve(&["--bootstrap", "--name", "n1", "--mesh", &free_udp(), "--bucket", "photos"])];
@@ -40,7 +29,7 @@ pub(crate) async fn cluster(place: &Place) -> Vec<Serving> {
         token(place, "--member", "token");
         let node = place.serve(&["--data", name, "--name", name, "--join", "@token", "--mesh", &free_udp()]);
         let client = node.client_with(place, "data-keys");
-        until("the node becomes a member", async || client.current_members().await).await;
+        eventually(async || client.current_members().await).await;
         nodes.push(node);
     }
     nodes
@@ -99,11 +88,11 @@ async fn a_gateway_serves_fails_over_and_can_be_revoked() {
     // Reads sent to the dead member are retried by the gateway. Writes are not, so they start once it has noticed.
     nodes.remove(0).kill();
     let survivor = nodes[0].client_with(&place, "data-keys");
-    until("the others write", async || survivor.put_object("photos", "after", "kill").await).await;
+    eventually(async || survivor.put_object("photos", "after", "kill").await).await;
     for _ in 0..6 {
         assert_eq!(client.read_object("photos", "after", 10).await.unwrap(), "kill");
     }
-    until("the gateway writes", async || client.put_object("photos", "after", "failover").await).await;
+    eventually(async || client.put_object("photos", "after", "failover").await).await;
 
     let revoked = place.run(&["cluster", "revoke", &id, "--keys", "data-keys", "--endpoint", nodes[0].endpoint()]);
     assert_eq!(revoked.code, 0, "{revoked:?}");
@@ -118,11 +107,7 @@ async fn a_member_that_shuts_down_fails_no_request_through_a_gateway() {
     token(&place, "--gateway", "pass");
     let (running, client) = gateway(&place, &[]);
     let status = || raw(running.text("admin"), "GET /metrics HTTP/1.0\r\n\r\n");
-    let began = Instant::now();
-    while !status().contains("\nentangle_gateway_members_ready 3") {
-        assert!(began.elapsed() < Duration::from_secs(120), "{}", status());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until(async || status().contains("\nentangle_gateway_members_ready 3")).await;
     let (client, has_stopped) = (Arc::new(client), Arc::new(AtomicBool::new(false)));
     let mut writers = tokio::task::JoinSet::new();
     // The long bodies travel on streams of their own.
@@ -139,7 +124,7 @@ async fn a_member_that_shuts_down_fails_no_request_through_a_gateway() {
             }
         });
     }
-    until("the writers have begun", async || client.read_object("photos", "writer-3", 200_000).await).await;
+    eventually(async || client.read_object("photos", "writer-3", 200_000).await).await;
     tokio::task::block_in_place(|| nodes.remove(1).stop());
     has_stopped.store(true, Ordering::Relaxed);
     writers.join_all().await;
@@ -152,16 +137,16 @@ async fn one_member_at_a_time_holds_the_maintenance_permit() {
     let mut nodes = cluster(&place).await;
     let [first, second] = [0, 1].map(|at| nodes[at].client_with(&place, "data-keys"));
     let (begin_2, begin_3) = (json!({ "begin": "n2" }), json!({ "begin": "n3" }));
-    assert_eq!(until("n3 gets the permit", async || first.maintain(&begin_3).await).await["maintenance"], 3);
+    assert_eq!(eventually(async || first.maintain(&begin_3).await).await["maintenance"], 3);
     assert_eq!(code(second.maintain(&begin_2).await), "OperationRefused");
     assert_eq!(second.maintain(&json!({ "end": "n2" })).await.unwrap()["maintenance"], 3);
     assert!(second.maintain(&json!({ "end": "n3" })).await.unwrap()["maintenance"].is_null());
 
-    until("n3 gets the permit again", async || first.maintain(&begin_3).await).await;
+    eventually(async || first.maintain(&begin_3).await).await;
     assert_eq!(code(first.change_members(&json!({ "remove": "n2" })).await), "MembersNotChanged");
     first.change_members(&json!({ "remove": "n3" })).await.unwrap();
     assert_eq!(nodes.remove(2).ended(), 0);
-    let members = until("a departed member's permit is void", async || first.maintain(&begin_2).await).await;
+    let members = eventually(async || first.maintain(&begin_2).await).await;
     assert_eq!((&members["maintenance"], &members["nodes"][2]["departed"]), (&json!(2), &json!(true)));
 
     // A removal takes the permit itself, and the permit ends with the member.

@@ -1,8 +1,7 @@
 //! Nodes that are not what they seem: reimaged, cloned, or back under the name of a failed one.
 
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
+use testkit::wait::until;
 
 use crate::cluster::{change, founded, join, read_at, token_of};
 use crate::replace::ready;
@@ -24,15 +23,7 @@ pub(crate) async fn three_members(place: &Place) -> [Serving; 3] {
 /// Writes an object, as soon as the node accepts it.
 pub(crate) async fn write_at(place: &Place, node: &Serving, key: &str, body: &[u8]) {
     let client = node.client_with(place, "data-keys");
-    until(node, async || client.put_object("photos", key, body.to_vec()).await.is_ok()).await;
-}
-
-async fn until(node: &Serving, condition: impl AsyncFn() -> bool) {
-    let began = Instant::now();
-    while !condition().await {
-        assert!(began.elapsed() < Duration::from_secs(120), "{}", node.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until(async || client.put_object("photos", key, body.to_vec()).await.is_ok()).await;
 }
 
 /// Starts a node that has to exit by itself.
@@ -76,7 +67,7 @@ async fn a_reimaged_first_node_starts_no_second_cluster_and_nobody_stops_one_tha
     let mut command = place.command(&["--json", "serve", "--data", "empty", "--mesh", &address]);
     command.args(["--s3", "127.0.0.1:0", "--admin", "off"]);
     let with_data = Serving::spawn(command, place.path("with-data.log"));
-    until(&with_data, async || with_data.log().contains("the peer belongs to another cluster")).await;
+    until(async || with_data.log().contains("the peer belongs to another cluster")).await;
     with_data.client().put_object("other", "bird", "a bird").await.unwrap();
     with_data.stop();
 }
@@ -141,7 +132,7 @@ async fn a_failed_disk_is_replaced_under_the_old_name_with_one_command() {
     assert_ne!(node_key("reborn-keys"), node_key("third-keys"));
     assert_eq!(place.run(&["receipt", "verify", "receipt", "--policy", "pinned"]).code, 0);
     let follow = ["ledger", "policy", "--from", "pinned", "--out", "followed"];
-    until(&reborn, async || ask(&place, &reborn, &follow).code == 0).await;
+    until(async || ask(&place, &reborn, &follow).code == 0).await;
 
     // The name now means the new replica.
     change(&place, &first, &["maintenance", "begin", "third"]);
@@ -166,12 +157,11 @@ async fn a_member_that_returns_in_time_is_not_displaced_by_its_namesake() {
     for at in ["first", "second"] {
         let client = third.client_with(&place, "data-keys");
         let is_up = |peer: &Value| peer["name"] == at && peer["up"] == true;
-        until(&third, async || client.status().await.unwrap()["mesh"]["peers"].as_array().unwrap().iter().any(is_up))
-            .await;
+        until(async || client.status().await.unwrap()["mesh"]["peers"].as_array().unwrap().iter().any(is_up)).await;
     }
 
     let namesake = place.serve(&["--data", "namesake", "--mesh", "127.0.0.1:0"]);
-    until(&namesake, async || namesake.log().contains("member 3 has the same name and is running")).await;
+    until(async || namesake.log().contains("member 3 has the same name and is running")).await;
     assert!(namesake.log().contains("no longer asks to become a member"), "{}", namesake.log());
     assert_eq!(members(&place, &first), serde_json::json!([1, 2, 3]));
     change(&place, &first, &["replace", "third", "third"]);
@@ -196,6 +186,6 @@ async fn a_node_that_restarts_as_it_becomes_a_member_still_gets_its_credentials(
     assert!(!file.exists());
 
     let second = place.serve(&["--data", "second"]);
-    until(&second, async || !place.path("second-keys/credentials.pending").exists()).await;
+    until(async || !place.path("second-keys/credentials.pending").exists()).await;
     assert_eq!(std::fs::read(file).unwrap(), std::fs::read(place.path("data-keys/credentials")).unwrap());
 }

@@ -1,6 +1,7 @@
 //! `entangle keys`
 
 use client::Credentials;
+use testkit::wait::until;
 
 use crate::gateways::code;
 use crate::support::{Place, Serving, client};
@@ -92,11 +93,7 @@ async fn a_limited_key_is_confined_counted_and_found_in_the_ledger() {
     run(&["roles", "remove", "reader"]);
 
     // The ledger follows the acknowledgement.
-    let began = std::time::Instant::now();
-    while !run(&["ledger", "log", "--principal", "app", "--since", "1h"]).out.contains("app/second") {
-        assert!(began.elapsed().as_secs() < 30, "the write is not in the ledger");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    until(async || run(&["ledger", "log", "--principal", "app", "--since", "1h"]).out.contains("app/second")).await;
 }
 
 #[tokio::test]
@@ -145,11 +142,7 @@ async fn no_command_prints_control_or_bidirectional_characters() {
     let statement =
         serde_json::json!({ "Effect": "Allow", "Action": "s3:*", "Resource": format!("arn:aws:s3:::box/{NAME}") });
     std::fs::write(place.path("policy"), serde_json::json!({ "Statement": statement }).to_string()).unwrap();
-    let began = std::time::Instant::now();
-    while !run(&["ledger", "log", "--bucket", "box"]).out.contains("forged") {
-        assert!(began.elapsed().as_secs() < 60, "the write is not in the ledger");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    until(async || run(&["ledger", "log", "--bucket", "box"]).out.contains("forged")).await;
     let (object, grant) = (format!("s3://box/{NAME}"), format!("read:s3://box/{NAME}"));
     for arguments in [
         &["ledger", "log"][..],

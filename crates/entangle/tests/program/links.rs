@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use client::Request;
 use http::Method;
 use serde_json::Value;
+use testkit::wait::blocking;
 
 use crate::cluster::{change, read_at, token_of};
 use crate::support::{Ended, Place, Serving, client};
@@ -15,15 +16,8 @@ fn mesh(place: &Place, at: &Serving, arguments: &[&str]) -> Ended {
 
 /// Waits until the links that both nodes report satisfy `holds`.
 fn until_both(place: &Place, at: &Serving, holds: impl Fn(&Value) -> bool) {
-    let began = Instant::now();
-    loop {
-        let shown = mesh(place, at, &["status", "--json"]);
-        if (0..2).all(|node| holds(&shown.json()["topology"]["nodes"][node]["links"][0])) {
-            return;
-        }
-        assert!(began.elapsed() < Duration::from_secs(240), "{shown:?}\n{}", at.log());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let both = |shown: &Value| (0..2).all(|node| holds(&shown["topology"]["nodes"][node]["links"][0]));
+    blocking(|| mesh(place, at, &["status", "--json"]).provided(|shown| both(&shown.json())));
 }
 
 #[tokio::test]

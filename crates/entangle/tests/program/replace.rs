@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use client::Client;
 use mesh::links::Clock;
 use mesh::links::identity::Authority;
+use testkit::wait::{eventually, until};
 use types::ReplicaId;
 
 use crate::cluster::{change, founded, join, read_at, token_of};
@@ -23,11 +24,11 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn begin(clients: Vec<Client>) -> Self {
         let (nodes, stop) = (Arc::new(Mutex::new(clients)), Arc::new(AtomicBool::new(false)));
-        let (at, until, written) = (nodes.clone(), stop.clone(), Arc::new(AtomicUsize::new(0)));
+        let (at, stopped, written) = (nodes.clone(), stop.clone(), Arc::new(AtomicUsize::new(0)));
         let counted = written.clone();
         let task = tokio::spawn(async move {
             let (mut number, mut failed) = (0, Vec::new());
-            while !until.load(Ordering::Relaxed) {
+            while !stopped.load(Ordering::Relaxed) {
                 let clients = at.lock().unwrap().clone();
                 let key = format!("object-{number}");
                 let mut tries = Vec::new();
@@ -53,11 +54,8 @@ impl Load {
     /// Writes at these from now on. The write under way ends first: it may be about to try again at a node that is stopped next.
     async fn at(&self, clients: Vec<Client>) {
         *self.nodes.lock().unwrap() = clients;
-        let (before, began) = (self.written.load(Ordering::Relaxed), Instant::now());
-        while self.written.load(Ordering::Relaxed) == before {
-            assert!(began.elapsed() < Duration::from_secs(60), "the write under way does not end");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let before = self.written.load(Ordering::Relaxed);
+        until(async || self.written.load(Ordering::Relaxed) != before).await;
     }
 
     pub(crate) async fn end(self) -> usize {
@@ -70,11 +68,7 @@ impl Load {
 
 /// Until a node takes requests.
 pub(crate) async fn ready(place: &Place, node: &Serving) {
-    let began = Instant::now();
-    while node.client_with(place, "data-keys").read_object("photos", "cat", 100).await.is_err() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", node.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || node.client_with(place, "data-keys").read_object("photos", "cat", 100).await).await;
 }
 
 /// From the policy `pinned` to that of a node, into `followed`.
@@ -95,15 +89,7 @@ fn follow(place: &Place, node: &Serving, keys: &str) -> Ended {
 
 /// Until a node can show that.
 async fn follows(place: &Place, node: &Serving) {
-    let began = Instant::now();
-    loop {
-        let ran = follow(place, node, "data-keys");
-        if ran.code == 0 {
-            return;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", ran.err);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually(async || follow(place, node, "data-keys").succeeded()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,11 +175,7 @@ async fn a_certificate_that_expired_long_ago_renews_itself_without_the_founder()
     expired.save(&keys).unwrap();
     let second = place.serve(&["--data", "second"]);
     let client = second.client_with(&place, "data-keys");
-    let began = Instant::now();
-    while client.put_object("photos", "dog", "a dog").await.is_err() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", second.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || client.put_object("photos", "dog", "a dog").await).await;
     let status = second.client_with(&place, "data-keys").status().await.unwrap();
     assert!(status["mesh"]["certificate_days_left"].as_i64().unwrap() >= 89, "{}", status["mesh"]);
     drop(third);
@@ -236,11 +218,7 @@ async fn the_access_key_of_the_environment_waits_until_the_node_is_a_member() {
     change(&place, &first, &["add", "second"]);
     let given =
         crate::support::client(first.endpoint(), Some(client::Credentials::new("AKGIVEN", "a-secret-that-was-given")));
-    let began = Instant::now();
-    while given.put_object("photos", "cat", "a cat").await.is_err() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", second.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || given.put_object("photos", "cat", "a cat").await).await;
     // A start without a quorum does not fail for it, either.
     first.stop();
     second.stop();
@@ -295,11 +273,7 @@ async fn garbage_at_the_mesh_port_is_nothing() {
     let load = Load::begin(
         [&first, &second, &third].iter().map(|node| node.client_with(&place, "data-keys")).collect::<Vec<_>>(),
     );
-    let began = Instant::now();
-    while load.written.load(Ordering::Relaxed) <= 100 || sent.load(Ordering::Relaxed) <= 20_000 {
-        assert!(began.elapsed() < Duration::from_secs(240), "writes are stuck\n{}", second.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || load.written.load(Ordering::Relaxed) > 100 && sent.load(Ordering::Relaxed) > 20_000).await;
     let status = second.client_with(&place, "data-keys").status().await.unwrap();
     assert!(status["mesh"]["peers"].as_array().unwrap().iter().all(|peer| peer["up"] == true), "{}", status["mesh"]);
     assert!(load.end().await > 50);

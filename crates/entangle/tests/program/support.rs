@@ -15,7 +15,7 @@ use serde_json::Value;
 /// Nothing here takes this long unless it hangs.
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// A folder of its own for a test.
+/// The directory of one test. The logs in it are printed if the test fails.
 pub(crate) struct Place {
     folder: tempfile::TempDir,
 }
@@ -53,6 +53,20 @@ impl Place {
     }
 }
 
+impl Drop for Place {
+    #[allow(clippy::print_stderr)]
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        for path in std::fs::read_dir(self.folder.path()).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            if path.to_string_lossy().ends_with("log") {
+                eprintln!("--- {}\n{}", path.display(), std::fs::read_to_string(&path).unwrap_or_default());
+            }
+        }
+    }
+}
+
 /// A command that came to its end.
 pub(crate) struct Ended {
     pub(crate) code: i32,
@@ -71,6 +85,15 @@ impl Ended {
         let status = wait(&mut child).unwrap_or_else(|| panic!("process {id} did not end: {command:?}"));
         let output = Output { status, stdout: Vec::new(), stderr: Vec::new() };
         Self { code: output.status.code().unwrap_or(-1), out: out.join().unwrap(), err: err.join().unwrap() }
+    }
+
+    /// The result of an attempt that is repeated until `condition` holds.
+    pub(crate) fn provided(self, condition: impl FnOnce(&Self) -> bool) -> Result<Self, Self> {
+        if condition(&self) { Ok(self) } else { Err(self) }
+    }
+
+    pub(crate) fn succeeded(self) -> Result<Self, Self> {
+        self.provided(|ended| ended.code == 0)
     }
 
     pub(crate) fn json(&self) -> Value {

@@ -1,24 +1,16 @@
 //! A cluster and its gateway on a network that blocks UDP.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use client::Request;
 use http::Method;
 use mesh::links::emulate::{Path, Sea};
+use testkit::wait::until;
 
 use crate::support::{Place, Serving, client};
 
 /// The emulator's number for everybody who dials a node.
 const DIALLER: u32 = 0;
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < Duration::from_secs(240), "{what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
 
 /// An address whose port is free for UDP and TCP. It is below the range from which the system assigns ports, so the
 /// connections of other tests do not take it.
@@ -51,7 +43,7 @@ async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {
             place.serve(&[&common[..], &["--data", name, "--join", "@token"]].concat())
         };
         let member = node.client_with(&place, "data-keys");
-        until("the node becomes a member", async || member.current_members().await.is_ok()).await;
+        until(async || member.current_members().await.is_ok()).await;
         nodes.push(node);
     }
     token("--gateway", "pass");
@@ -63,7 +55,7 @@ async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {
         through_gateway.put_object("photos", key, body.clone()).await.is_ok()
             && through_gateway.read_object("photos", key, body.len()).await.is_ok_and(|read| read == body)
     };
-    until("the gateway serves over TCP", async || stores("tcp").await).await;
+    until(async || stores("tcp").await).await;
     assert!(gateway.log().contains("the gateway uses TCP"), "{}", gateway.log());
 
     let explain = || {
@@ -73,9 +65,9 @@ async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {
         let shown = explain();
         shown.code == 0 && shown.json()["transport"] == transport && shown.json()["udp_fault"].as_str() == fault
     };
-    until("the block is named", async || shows("tcp", Some("blocked"))).await;
+    until(async || shows("tcp", Some("blocked"))).await;
     let admin = client(&format!("http://{}", nodes[0].text("admin")), None);
-    until("the metrics show TCP", async || {
+    until(async || {
         let metrics = admin.send_ok(Request::new(Method::GET, "/metrics")).await.unwrap().bytes(1 << 20).await.unwrap();
         let lines = [r#"link_tcp{peer="n2",replica="2"} 1"#, r#"udp_fault{peer="n2",replica="2",fault="blocked"} 1"#];
         lines.iter().all(|line| String::from_utf8_lossy(&metrics).contains(line))
@@ -83,7 +75,7 @@ async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {
     .await;
 
     (1..=3).for_each(|number| sea.set(DIALLER, number, Path::default()));
-    until("the link returns to UDP", async || shows("udp", None)).await;
-    until("the gateway returns to UDP", async || gateway.log().contains("changed the transport to a member")).await;
-    until("the gateway serves over UDP", async || stores("udp").await).await;
+    until(async || shows("udp", None)).await;
+    until(async || gateway.log().contains("changed the transport to a member")).await;
+    until(async || stores("udp").await).await;
 }

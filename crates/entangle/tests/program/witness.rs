@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::wait::{ensure, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
@@ -90,15 +91,11 @@ async fn until(serving: &Serving, what: &str, is_so: impl Fn(&Value) -> bool) {
 }
 
 async fn until_of(serving: &Serving, number: usize, what: &str, is_so: impl Fn(&Value) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
+    eventually(async || {
         let status = status(serving).await;
-        if is_so(&status["witnesses"][number]) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "not {what}: {status:#}\n{}", serving.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        ensure(is_so(&status["witnesses"][number]), format!("not {what}: {status}"))
+    })
+    .await;
 }
 
 fn upgrade(place: &Place, serving: &Serving, file: &str) -> Ended {

@@ -1,11 +1,10 @@
 //! Bucket lifecycle: storing and returning rules, and expiring objects.
 
-use std::time::Duration;
+use testkit::wait::{ensure, eventually};
 
 use crate::client::Client;
 use crate::server::Server;
 
-const PATIENCE: Duration = Duration::from_secs(20);
 /// A date in the past, so that a rule with it is due.
 const PAST: &str = "<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>";
 
@@ -24,15 +23,11 @@ async fn put(client: &Client, rules: &[&str]) -> crate::client::Answer {
 
 /// Waits until a listing shows these keys and no others.
 async fn wait_for_keys(client: &Client, list: &str, wanted: &[&str]) {
-    let start = std::time::Instant::now();
-    loop {
+    eventually(async || {
         let keys = client.get(list).send().await.expect_status(200).elements("Key");
-        if keys == wanted {
-            return;
-        }
-        assert!(start.elapsed() < PATIENCE, "{list} still shows {keys:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        ensure(keys == wanted, keys)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

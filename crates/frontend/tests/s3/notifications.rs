@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
+use testkit::wait::until;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -86,12 +86,6 @@ fn all(id: &str) -> String {
 async fn set_rules(client: &Client, rules: &str) -> Answer {
     let document = format!("<NotificationConfiguration>{rules}</NotificationConfiguration>");
     client.put("/bkt?notification").body(document).send().await
-}
-
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    while !holds().await {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 async fn status(client: &Client) -> Value {

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Cluster, Node, eventually, pair, within};
+use crate::support::{Cluster, Node, pair, within};
 use bytes::Bytes;
 use mesh::links::emulate::{Path, Sea};
 use mesh::links::{Event, Link, MEMBER_STREAM_WINDOW_LEN};
+use testkit::wait::until;
 use types::ReplicaId;
 use types::limits::{
     MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JOURNAL_QUEUE_MAX, MESH_RECEIVED_LEN_MAX,
@@ -63,7 +64,7 @@ async fn an_urgent_message_overtakes_bulk() {
         }
     });
     let received = || received.load(Ordering::Relaxed);
-    eventually(|| received() >= BULK_LEN / 32).await;
+    until(async || received() >= BULK_LEN / 32).await;
     let sent_at = received();
     to_two.send_urgent(Bytes::from_static(b"now")).unwrap();
     assert_eq!(two.urgent().await, "now");
@@ -122,7 +123,7 @@ async fn a_journal_that_is_not_read_stops_its_sender_within_bounds_and_nothing_e
         rest += reader.journal().await.len();
     }
     assert_eq!(held_len + rest, taken);
-    eventually(|| from_two.observation().journal_waiting_len == 0).await;
+    until(async || from_two.observation().journal_waiting_len == 0).await;
 }
 
 #[tokio::test]

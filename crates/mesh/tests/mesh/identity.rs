@@ -3,11 +3,12 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
-use crate::support::{Cluster, DAY_S, Node, START_S, eventually, pair, within};
+use crate::support::{Cluster, DAY_S, Node, START_S, pair, within};
 use bytes::Bytes;
 use mesh::links::identity::{Authority, Grant, Identity, IdentityError, JoinError, Token, TokenError, join};
 use mesh::links::{Admitted, Config, DownReason, Event, Porter, RefusalKind};
 use sha2::{Digest as _, Sha256};
+use testkit::wait::until;
 use types::{ClusterId, ReplicaId};
 
 /// A node that keeps the authority, and a token that names it.
@@ -273,7 +274,7 @@ async fn certificates_renew_themselves_over_the_link_that_is_there() {
     let (to_two, to_one) = (one.up(2).await, two.up(1).await);
     // two thirds of 91 days are not yet over
     cluster.hands.forward(58 * DAY_S);
-    eventually(|| to_two.observation().certificate_days_left == 32).await;
+    until(async || to_two.observation().certificate_days_left == 32).await;
     assert_eq!(two.endpoint.identity().expires_s(), expires_s);
     cluster.hands.forward(3 * DAY_S);
     let renewed_s = two
@@ -283,9 +284,9 @@ async fn certificates_renew_themselves_over_the_link_that_is_there() {
         })
         .await;
     assert_eq!(renewed_s, START_S + (61 + 90) * DAY_S);
-    eventually(|| one.endpoint.identity().expires_s() == renewed_s).await;
+    until(async || one.endpoint.identity().expires_s() == renewed_s).await;
     // both know the other's new one, over the same links, which outlive the old certificates
-    eventually(|| [&to_two, &to_one].iter().all(|link| link.observation().certificate_expires_s == renewed_s)).await;
+    until(async || [&to_two, &to_one].iter().all(|link| link.observation().certificate_expires_s == renewed_s)).await;
     cluster.hands.forward(60 * DAY_S);
     to_one.send_urgent(Bytes::from_static(b"still here")).unwrap();
     assert_eq!(one.urgent().await, "still here");

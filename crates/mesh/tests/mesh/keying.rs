@@ -9,9 +9,10 @@ use mesh::links::keying::{KeyError, KeyFuture, KeySource, KeyStatus, Policy, Qkd
 use mesh::links::{Config, DownReason, Event, RefusalKind, Versions};
 use mesh::routing::{KeyFault, KeyState, Route};
 use parking_lot::Mutex;
+use testkit::wait::until;
 use types::ReplicaId;
 
-use crate::support::{LIMIT, Mesh, eventually};
+use crate::support::{LIMIT, Mesh};
 
 /// The key servers of all nodes.
 #[derive(Default)]
@@ -78,7 +79,7 @@ fn status(mesh: &Mesh, from: u32, to: u32) -> KeyStatus {
 /// Waits until both ends of the link between nodes 1 and 2 report this.
 async fn both_report(mesh: &Mesh, state: KeyState, fault: Option<KeyFault>) {
     let reports = |status: KeyStatus| (status.state, status.error.map(|error| error.fault)) == (state, fault);
-    eventually(|| reports(status(mesh, 1, 2)) && reports(status(mesh, 2, 1))).await;
+    until(async || reports(status(mesh, 1, 2)) && reports(status(mesh, 2, 1))).await;
 }
 
 async fn carries(mesh: &mut Mesh) {
@@ -153,7 +154,7 @@ async fn with_require_a_link_carries_nothing_without_a_key_even_through_a_relay(
     assert_eq!((mesh.route(1, 2), status(&mesh, 1, 3).state), (Route::Relay(ReplicaId(3)), KeyState::Off));
     assert!(mesh.node(1).endpoint.link(ReplicaId(2)).is_none() && mesh.node(2).endpoint.link(ReplicaId(1)).is_none());
     let seen_by_relay = || mesh.node(3).endpoint.topology().get(&ReplicaId(2))?.links.get(&ReplicaId(1)).copied();
-    eventually(|| seen_by_relay().is_some_and(|link| link.key_fault == Some(KeyFault::WrongKey))).await;
+    until(async || seen_by_relay().is_some_and(|link| link.key_fault == Some(KeyFault::WrongKey))).await;
 
     network.lock().faults.clear();
     let _ = (mesh.node_mut(1).up(2).await, mesh.node_mut(2).up(1).await);

@@ -1,15 +1,16 @@
 //! Links come up, carry, go down and come back, through the public door and over real sockets.
 
-use crate::support::{Cluster, Node, eventually, pair, within};
+use crate::support::{Cluster, Node, pair, within};
 use bytes::Bytes;
 use mesh::links::emulate::{Path, Sea};
 use mesh::links::{Config, DownReason, Event, RefusalKind, RequestError, SendError, Versions};
+use testkit::wait::until;
 use types::ReplicaId;
 use types::limits::{MESH_JOURNAL_FRAME_LEN_MAX, MESH_PUSH_LEN_MAX, MESH_URGENT_LEN_MAX};
 
 /// Waits until an address can be bound.
 async fn free(address: std::net::SocketAddr) {
-    eventually(|| std::net::UdpSocket::bind(address).is_ok()).await;
+    until(async || std::net::UdpSocket::bind(address).is_ok()).await;
 }
 
 #[tokio::test]
@@ -112,12 +113,12 @@ async fn three_nodes_that_all_dial_have_one_link_per_pair() {
     let addresses: Vec<_> = nodes.iter().map(|node| (node.replica().0, node.address())).collect();
     nodes.iter().for_each(|node| node.dial(&addresses));
     for node in &nodes {
-        eventually(|| node.endpoint.peers().iter().all(|peer| peer.link.is_some())).await;
+        until(async || node.endpoint.peers().iter().all(|peer| peer.link.is_some())).await;
         assert_eq!(node.endpoint.peers().len(), 2);
     }
     // whichever of both dials was dropped is gone, and what is left works in both directions
     for node in &nodes {
-        eventually(|| node.endpoint.connections() == 2).await;
+        until(async || node.endpoint.connections() == 2).await;
     }
     for from in 0..3 {
         for to in (0..3).filter(|to| *to != from) {
@@ -268,7 +269,7 @@ async fn an_observation_shows_delay_loss_bytes_and_the_key_exchange() {
     one.dial(&[(2, sea.route(1, 2, two.address()).await.unwrap())]);
     let (link, back) = (one.up(2).await, two.up(1).await);
     for link in [&link, &back] {
-        eventually(|| link.observation().round_trip.is_some_and(|trip| trip.samples >= 10)).await;
+        until(async || link.observation().round_trip.is_some_and(|trip| trip.samples >= 10)).await;
     }
     let seen = link.observation();
     let trip = seen.round_trip.unwrap();
@@ -280,10 +281,10 @@ async fn an_observation_shows_delay_loss_bytes_and_the_key_exchange() {
     assert_eq!(seen.probe_loss, 0.0);
     assert!(seen.bytes_sent > 0 && seen.bytes_received > 0 && seen.packets_sent > 0 && seen.congestion_window > 0);
     // suspicion: low while the peer is heard, high in a silence that is shorter than the idle time-out
-    eventually(|| link.observation().suspicion < 3.0).await;
+    until(async || link.observation().suspicion < 3.0).await;
     sea.set(2, 1, Path { cut: true, ..Path::default() });
-    eventually(|| link.observation().suspicion > 8.0).await;
+    until(async || link.observation().suspicion > 8.0).await;
     assert!(link.is_up(), "suspected before it is down");
     sea.set(2, 1, Path { delay, loss: 0.3, ..Path::default() });
-    eventually(|| link.observation().suspicion < 3.0).await;
+    until(async || link.observation().suspicion < 3.0).await;
 }

@@ -8,9 +8,10 @@ use mesh::links::emulate::Path;
 use mesh::links::{Config, Event, Link, Versions};
 use mesh::routing::{Reason, Route};
 use parking_lot::Mutex;
+use testkit::wait::until;
 use types::ReplicaId;
 
-use crate::support::{Mesh, eventually};
+use crate::support::Mesh;
 
 const fn via(relay: u32) -> Route {
     Route::Relay(ReplicaId(relay))
@@ -42,7 +43,7 @@ async fn a_link_survives_a_cut_and_returns_to_the_direct_path() {
         stream(&mut mesh, &link, 50).await;
         mesh.routed(1, 2, via(3)).await;
         let seen_by_relay = || mesh.node(3).endpoint.topology().get(&ReplicaId(1))?.links.get(&ReplicaId(2)).copied();
-        eventually(|| seen_by_relay().is_some_and(|link| link.reason == Reason::DirectDown && link.direct.is_none()))
+        until(async || seen_by_relay().is_some_and(|link| link.reason == Reason::DirectDown && link.direct.is_none()))
             .await;
         mesh.set(1, 2, Path::default());
         mesh.routed(1, 2, Route::Direct).await;
@@ -57,7 +58,7 @@ async fn a_link_moves_to_another_relay_when_its_relay_dies() {
     let mut mesh = Mesh::linked(4, |_, _| {}).await;
     let link = mesh.link(1, 2);
     mesh.cut(1, 2);
-    eventually(|| mesh.route(1, 2) != Route::Direct).await;
+    until(async || mesh.route(1, 2) != Route::Direct).await;
     let first = mesh.route(1, 2).relay().unwrap().0;
     (1..=4).filter(|other| *other != first).for_each(|other| mesh.cut(first, other));
     stream(&mut mesh, &link, 10).await;
@@ -75,11 +76,11 @@ async fn a_node_with_one_working_path_is_dialled_through_it_and_later_directly()
     let relayed = mesh.link(1, 2);
     stream(&mut mesh, &relayed, 10).await;
     mesh.set(1, 2, Path::default());
-    eventually(|| !relayed.is_up()).await;
+    until(async || !relayed.is_up()).await;
     let has_direct_path = |from: u32, to: u32| {
         mesh.node(from).endpoint.topology()[&ReplicaId(from)].links[&ReplicaId(to)].direct.is_some()
     };
-    eventually(|| has_direct_path(1, 2) && has_direct_path(2, 1)).await;
+    until(async || has_direct_path(1, 2) && has_direct_path(2, 1)).await;
     mesh.routed(1, 2, Route::Direct).await;
 }
 
@@ -89,7 +90,7 @@ async fn a_much_slower_direct_path_is_left_for_a_relay() {
     mesh.set(1, 2, Path { delay: Duration::from_millis(150), ..Path::default() });
     mesh.connect().await;
     let report = || mesh.node(1).endpoint.topology()[&ReplicaId(1)].links.get(&ReplicaId(2)).copied();
-    eventually(|| report().is_some_and(|link| (link.route, link.reason) == (via(3), Reason::RelayBetter))).await;
+    until(async || report().is_some_and(|link| (link.route, link.reason) == (via(3), Reason::RelayBetter))).await;
 }
 
 /// Consensus picks its quorums by round trip, so samples of the old path must not linger.
@@ -99,10 +100,10 @@ async fn a_rerouted_link_reports_the_round_trip_of_its_new_path() {
     mesh.set(1, 3, Path { delay, ..Path::default() });
     mesh.connect().await;
     let link = mesh.link(1, 2);
-    eventually(|| link.observation().round_trip.is_some()).await;
+    until(async || link.observation().round_trip.is_some()).await;
     mesh.cut(1, 2);
     mesh.routed(1, 2, via(3)).await;
-    eventually(|| link.observation().round_trip.is_some()).await;
+    until(async || link.observation().round_trip.is_some()).await;
     assert!(link.observation().round_trip.unwrap().min >= 2 * delay);
 }
 
@@ -165,7 +166,7 @@ async fn with_relaying_off_a_cut_loses_the_link() {
     };
     let mesh = Mesh::linked(3, configure).await;
     mesh.cut(1, 2);
-    eventually(|| mesh.node(1).endpoint.peers()[0].links_lost > 0).await;
+    until(async || mesh.node(1).endpoint.peers()[0].links_lost > 0).await;
     assert_eq!(mesh.node(3).endpoint.relay_counters().forwarded_packets, 0);
 }
 
@@ -179,7 +180,7 @@ async fn malformed_envelopes_are_counted_and_disturb_no_link() {
         socket.send_to(datagram, mesh.node(2).address()).unwrap();
     }
     let counters = || mesh.node(2).endpoint.relay_counters();
-    eventually(|| counters().malformed == 2 && counters().unauthenticated > before.unauthenticated).await;
+    until(async || counters().malformed == 2 && counters().unauthenticated > before.unauthenticated).await;
     stream(&mut mesh, &link, 2).await;
 }
 
@@ -192,6 +193,6 @@ async fn a_link_is_direct_again_after_a_nat_has_forgotten_its_mapping() {
         let link = mesh.node(from).endpoint.topology()[&ReplicaId(from)].links[&ReplicaId(to)];
         link.direct.is_some() && link.route == Route::Direct
     };
-    eventually(|| !old.is_up() && has_direct_path(1, 2) && has_direct_path(2, 1)).await;
+    until(async || !old.is_up() && has_direct_path(1, 2) && has_direct_path(2, 1)).await;
     assert_eq!(mesh.node(1).endpoint.peers()[0].links_lost, 0);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Cluster, START_S, eventually, pair, within};
+use crate::support::{Cluster, START_S, pair, within};
 use bytes::Bytes;
 use mesh::links::emulate::Sea;
 use mesh::links::{Event, RefusalKind};
@@ -16,6 +16,7 @@ use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
 use rustls::crypto::{ActiveKeyExchange, CryptoProvider, SharedSecret, SupportedKxGroup};
 use rustls::{DigitallySignedStruct, NamedGroup, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use testkit::wait::until;
 use types::limits::{MESH_HANDSHAKES_FREE, MESH_HANDSHAKES_MAX, MESH_PEER_HANDSHAKES_MAX};
 
 /// A client that believes everyone.
@@ -163,7 +164,7 @@ async fn without_a_valid_certificate_there_is_nothing_to_talk_to() {
     for _ in 0..2 {
         assert_eq!(one.refusal().await.kind, RefusalKind::Certificate);
     }
-    eventually(|| one.endpoint.connections() == 0).await;
+    until(async || one.endpoint.connections() == 0).await;
 }
 
 #[tokio::test]

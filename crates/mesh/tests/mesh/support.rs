@@ -13,6 +13,7 @@ use mesh::links::{
     Admitted, Clock, Config, DownReason, Endpoint, Event, Events, Link, Porter, Refusal, RefusalKind, Routing,
 };
 use mesh::routing::{Route, Timing};
+use testkit::wait::until;
 use types::{ClusterId, ReplicaId};
 
 /// When the tests begin, by the clocks of certificates.
@@ -250,7 +251,7 @@ impl Mesh {
     pub(crate) async fn connect(&self) {
         self.introduce().await;
         let is_linked = |node: &Node| node.endpoint.peers().iter().all(|peer| peer.link.is_some());
-        eventually(|| self.nodes.iter().all(is_linked)).await;
+        until(async || self.nodes.iter().all(is_linked)).await;
     }
 
     pub(crate) fn node(&self, replica: u32) -> &Node {
@@ -287,21 +288,11 @@ impl Mesh {
 
     /// Waits for a route.
     pub(crate) async fn routed(&self, from: u32, to: u32, route: Route) {
-        eventually(|| self.route(from, to) == route).await;
+        until(async || self.route(from, to) == route).await;
     }
 }
 
 /// Waits for it, but not for ever.
 pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, work).await.expect("it happens in time")
-}
-
-/// Waits until the condition holds, but not for ever.
-pub(crate) async fn eventually(mut condition: impl FnMut() -> bool) {
-    within(async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }

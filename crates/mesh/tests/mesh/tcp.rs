@@ -11,12 +11,13 @@ use mesh::links::identity::{Grant, Role, Token, join};
 use mesh::links::{Config, RefusalKind, Routing, Versions};
 use mesh::routing::{LinkReport, Route, Transport, UdpFault};
 use parking_lot::Mutex;
+use testkit::wait::until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use types::ReplicaId;
 
-use crate::support::{Cluster, LIMIT, Mesh, Node, eventually, porter, within};
+use crate::support::{Cluster, LIMIT, Mesh, Node, porter, within};
 
 const OPEN: Path = Path { delay: Duration::ZERO, loss: 0.0, cut: false, rate: None, udp_len_max: None };
 pub(crate) const NO_UDP: Path = Path { udp_len_max: Some(0), ..OPEN };
@@ -44,19 +45,19 @@ async fn direct_on(mesh: &Mesh, transport: Transport) {
             && report(mesh, from, (from, to))
                 .is_some_and(|link| link.transport == transport && link.direct.is_some() && link.route == Route::Direct)
     };
-    eventually(|| is_direct((1, 2)) && is_direct((2, 1))).await;
+    until(async || is_direct((1, 2)) && is_direct((2, 1))).await;
 }
 
 /// Sends 4 MiB from node 1 to node 2. It starts again if the link is replaced meanwhile.
 async fn transfer(mesh: &mut Mesh, text: &[u8]) {
     let frame = Bytes::from(text.repeat(4 * 1024 * 1024 / text.len()));
     loop {
-        eventually(|| mesh.node(1).endpoint.link(ReplicaId(2)).is_some_and(|link| link.is_up())).await;
+        until(async || mesh.node(1).endpoint.link(ReplicaId(2)).is_some_and(|link| link.is_up())).await;
         let Some(link) = mesh.node(1).endpoint.link(ReplicaId(2)) else { continue };
         let _ = link.send_journal(frame.clone()).await;
         tokio::select! {
             received = mesh.node_mut(2).journal() => if received == frame { return },
-            () = eventually(|| !link.is_up()) => {}
+            () = until(async || !link.is_up()) => {}
         }
     }
 }
@@ -74,15 +75,15 @@ async fn a_link_uses_tcp_while_udp_fails_and_every_node_learns_why() {
         mesh.connect().await;
         direct_on(&mesh, Transport::Tcp).await;
         let expected = Some((Transport::Tcp, Some(fault)));
-        eventually(|| report(&mesh, 3, (1, 2)).map(|link| (link.transport, link.udp_fault)) == expected).await;
+        until(async || report(&mesh, 3, (1, 2)).map(|link| (link.transport, link.udp_fault)) == expected).await;
         transfer(&mut mesh, SECRET).await;
         assert!(capture.lock().len() > 4_000_000 && !capture.lock().windows(SECRET.len()).any(|bytes| bytes == SECRET));
 
         mesh.set(1, 2, OPEN);
         direct_on(&mesh, Transport::Udp).await;
         transfer(&mut mesh, b"over UDP").await;
-        eventually(|| mesh.node(1).endpoint.peers()[0].udp_fault.is_none()).await;
-        eventually(|| (1..=3).all(|node| mesh.node(node).endpoint.tcp_status().connections == 0)).await;
+        until(async || mesh.node(1).endpoint.peers()[0].udp_fault.is_none()).await;
+        until(async || (1..=3).all(|node| mesh.node(node).endpoint.tcp_status().connections == 0)).await;
     }
 }
 
@@ -156,7 +157,7 @@ async fn a_peer_of_version_2_understands_the_announcements_of_a_node_that_uses_t
     mesh.set(1, 2, NO_UDP);
     mesh.connect().await;
     direct_on(&mesh, Transport::Tcp).await;
-    eventually(|| report(&mesh, 3, (1, 2)).is_some_and(|link| link.direct.is_some())).await;
+    until(async || report(&mesh, 3, (1, 2)).is_some_and(|link| link.direct.is_some())).await;
     let link = report(&mesh, 3, (1, 2)).unwrap();
     assert_eq!((link.transport, link.udp_fault), (Transport::Udp, None), "version 2 has no flags for these");
 }
@@ -166,7 +167,7 @@ async fn without_tcp_a_small_mtu_is_named_as_the_reason() {
     let mesh = Mesh::new(2, |_, _| {});
     mesh.set(1, 2, SMALL_MTU);
     mesh.introduce().await;
-    eventually(|| {
+    until(async || {
         let peer = &mesh.node(1).endpoint.peers()[0];
         peer.udp_fault == Some(UdpFault::SmallMtu) && peer.trouble.as_ref().is_some_and(|text| text.contains("MTU"))
     })
@@ -260,7 +261,7 @@ async fn a_node_whose_tcp_port_is_taken_starts_and_listens_once_it_is_free() {
     two.dial(&[(1, one.address())]);
     assert_eq!(one.up(2).await.transport(), Transport::Udp);
     drop(taken);
-    eventually(|| one.endpoint.tcp_status().is_listening).await;
+    until(async || one.endpoint.tcp_status().is_listening).await;
 }
 
 /// Sends `bytes` on a new connection, and returns what the node sends until it closes the connection.
@@ -280,12 +281,12 @@ async fn unauthenticated_connections_are_limited_in_number_bytes_and_time() {
     for invalid in [&[0, 0][..], &[0xff, 0xff], &flood] {
         assert!(response_to(&patient, &[PREAMBLE, invalid].concat()).await.len() <= PREAMBLE.len());
     }
-    eventually(|| patient.endpoint.tcp_status().unauthenticated == 0).await;
+    until(async || patient.endpoint.tcp_status().unauthenticated == 0).await;
     let mut idle = Vec::new();
     for _ in 0..20 {
         idle.push(TcpStream::connect(patient.address()).await.unwrap());
     }
-    eventually(|| patient.endpoint.tcp_status().rejected >= 4).await;
+    until(async || patient.endpoint.tcp_status().rejected >= 4).await;
     assert_eq!(patient.endpoint.tcp_status().unauthenticated, 16);
 
     let config =

@@ -2,9 +2,10 @@
 
 use mesh::links::Config;
 use mesh::links::identity::{Authority, Identity};
+use testkit::wait::until;
 use types::ReplicaId;
 
-use crate::support::{Cluster, DAY_S, Hands, Node, START_S, eventually};
+use crate::support::{Cluster, DAY_S, Hands, Node, START_S};
 
 #[tokio::test]
 async fn a_member_links_again_once_its_clock_is_right_with_or_without_a_restart() {
@@ -20,7 +21,7 @@ async fn a_member_links_again_once_its_clock_is_right_with_or_without_a_restart(
             let stored_expiry_s = || Identity::open(keys.path()).unwrap().expires_s();
             hands.set(wrong_s);
             let mut two = start();
-            eventually(|| two.endpoint.identity().expires_s() == wrong_s + 90 * DAY_S).await;
+            until(async || two.endpoint.identity().expires_s() == wrong_s + 90 * DAY_S).await;
             assert_eq!(stored_expiry_s(), wrong_s + 90 * DAY_S);
             if restarts {
                 two.endpoint.close().await;
@@ -51,8 +52,8 @@ async fn a_member_without_the_ca_takes_no_certificate_from_a_peer_whose_clock_is
     two.dial(&[(1, one.address())]);
     let link = two.up(1).await;
     // Twenty probes take longer than several attempts to renew.
-    eventually(|| link.observation().round_trip.is_some_and(|trip| trip.samples >= 20)).await;
+    until(async || link.observation().round_trip.is_some_and(|trip| trip.samples >= 20)).await;
     assert_eq!(two.endpoint.identity().expires_s(), START_S + 30 * DAY_S);
     ahead.set(START_S + 25 * DAY_S);
-    eventually(|| two.endpoint.identity().expires_s() == START_S + 115 * DAY_S).await;
+    until(async || two.endpoint.identity().expires_s() == START_S + 115 * DAY_S).await;
 }

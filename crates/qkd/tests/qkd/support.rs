@@ -65,12 +65,7 @@ impl Kme {
 
     pub(crate) async fn until(&self, holds: impl Fn(&qkd::Status) -> bool) {
         let client = self.client("alice");
-        let wait = async {
-            while !holds(&client.status("bob").await.unwrap()) {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::time::timeout(LIMIT, wait).await.unwrap();
+        testkit::wait::within(LIMIT, async || holds(&client.status("bob").await.unwrap()).then_some(())).await;
     }
 
     /// Sends `line`, such as `GET /path`, as `sae`; returns the status and the JSON body.

@@ -1,6 +1,8 @@
 //! Garbage collection on a node that is full, and therefore idle.
 
-use super::{Cluster, HOUR, LARGE_LEN, eventually};
+use testkit::wait::eventually;
+
+use super::{Cluster, HOUR, LARGE_LEN};
 use crate::support::files;
 
 #[tokio::test]

@@ -8,11 +8,12 @@ use std::fs::File;
 use std::net::UdpSocket;
 use std::os::unix::fs::FileExt as _;
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use client::{Client, Request};
 use http::Method;
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
 use crate::cluster::{change, token_of};
 use crate::support::{Ended, Place, Serving, client};
@@ -143,17 +144,6 @@ impl Cluster {
 
 fn unix_s(time: SystemTime) -> i64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs().cast_signed()
-}
-
-async fn eventually<T, E: std::fmt::Display>(attempt: impl AsyncFn() -> Result<T, E>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(error) => assert!(began.elapsed() < Duration::from_secs(240), "{error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 async fn steps_are_survived(size: usize) {

@@ -9,8 +9,9 @@ use api::snapshots::HistoryChange;
 use client::{Client, Request};
 use http::Method;
 use rustix::process::Signal;
+use testkit::wait::eventually;
 
-use super::{Cluster, HOUR, LARGE_LEN, eventually};
+use super::{Cluster, HOUR, LARGE_LEN};
 use crate::support::files;
 
 /// A client gives up on a member that is stopped, and the outcome of its request stays unknown.

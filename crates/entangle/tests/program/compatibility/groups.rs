@@ -8,9 +8,10 @@ use client::Request;
 use http::Method;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use testkit::wait::eventually;
 
 use super::stored::{BODY_LEN_MAX, client_with, lock, send, unpack};
-use super::{eventually, list, release_file, release_json, text};
+use super::{list, release_file, release_json, text};
 use crate::gateways::raw;
 use crate::groups::routing::events::confirm;
 use crate::support::{Ended, Place, Serving};

@@ -6,9 +6,7 @@ mod groups;
 mod stored;
 mod surface;
 
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -30,16 +28,4 @@ fn text(value: &Value) -> &str {
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().filter(|list| !list.is_empty()).unwrap_or_else(|| panic!("not a list with items: {value}"))
-}
-
-/// Retries until the operation succeeds; the deadline only ends a test that hangs.
-async fn eventually<T, E: Debug>(operation: impl AsyncFn() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        match operation().await {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "{error:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }

@@ -10,8 +10,9 @@ use client::{Client, Credentials, Request, Response};
 use http::Method;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use testkit::wait::eventually;
 
-use super::{eventually, list, release_file, release_json, text};
+use super::{list, release_file, release_json, text};
 use crate::support::{Place, Serving, client};
 
 pub(super) const BODY_LEN_MAX: usize = 32 << 20;

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Request;
 use http::Method;
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::{VERSIONS, eventually, list, release_json, text};
+use super::{VERSIONS, list, release_json, text};
 use crate::cluster::{change, founded, join};
 use crate::support::{Place, client};
 

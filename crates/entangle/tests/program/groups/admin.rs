@@ -4,8 +4,9 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
-use super::{Groups, eventually};
+use super::Groups;
 use crate::support::Ended;
 
 /// The item of a list whose `field` is `name`.
@@ -62,7 +63,7 @@ async fn usage_and_the_log_span_groups_and_an_absent_group_is_named() {
     for number in 0..20 {
         client.put_object("photos", &number.to_string(), "12345").await.unwrap();
     }
-    eventually("every write is counted and in a ledger", async || {
+    eventually(async || {
         let (usage, log) = (["bucket", "list"], ["ledger", "log", "--bucket", "photos"]);
         let (usage, log) = (cluster.json("eu-1", &usage), cluster.json("us-1", &log));
         let bucket = named(&usage["buckets"], "name", "photos");

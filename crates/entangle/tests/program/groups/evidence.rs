@@ -5,8 +5,9 @@ use std::fs;
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::{Groups, eventually};
+use super::Groups;
 use crate::support::Serving;
 
 /// Runs a command without an endpoint or an access key.
@@ -24,7 +25,7 @@ async fn put(cluster: &Groups, path: &str, wait: Option<&'static str>, file: &st
         request = request.header(HeaderName::from_static("x-entangle-wait"), HeaderValue::from_static(wait));
     }
     let client = cluster.client("root-1");
-    let response = eventually("a write", async || client.send_ok(request.clone()).await).await;
+    let response = eventually(async || client.send_ok(request.clone()).await).await;
     fs::write(cluster.place.path(file), response.header("x-entangle-receipt")).unwrap();
 }
 
@@ -44,7 +45,7 @@ async fn the_policy_of_the_root_leads_to_that_of_every_group() {
 
     // The group has grown from one member to three, so this follows two handovers.
     let derive = ["--json", "ledger", "policy", "--from", "root.policy", "--out-dir", "policies"];
-    let derived = eventually("the handovers", async || {
+    let derived = eventually(async || {
         let ended = cluster.run("eu-2", &derive);
         if ended.code == 0 { Ok(ended.json()) } else { Err(ended) }
     })

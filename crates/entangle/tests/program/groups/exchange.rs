@@ -3,8 +3,9 @@
 use client::{Client, Error, Request};
 use http::Method;
 use mesh::links::emulate::{Path, Sea};
+use testkit::wait::eventually;
 
-use super::{Groups, eventually, free_address, refusal};
+use super::{Groups, free_address, refusal};
 
 async fn delete_bucket(client: &Client, bucket: &str) -> Result<(), Error> {
     client.send_ok(Request::new(Method::DELETE, format!("/{bucket}"))).await.map(drop)
@@ -21,7 +22,7 @@ async fn groups_serve_and_restart_without_the_root() {
     eu.put_object("of-us", "before", "kept").await.unwrap();
     let map = cluster.place.path("eu-1/map");
     let has_route = |bytes: Vec<u8>| bytes.windows(5).any(|window| window == b"of-us");
-    eventually("the map is saved", async || std::fs::read(&map).is_ok_and(has_route).then_some(()).ok_or(())).await;
+    eventually(async || std::fs::read(&map).is_ok_and(has_route).then_some(()).ok_or(())).await;
 
     cluster.kill("root-1");
     cluster.kill("eu-1");
@@ -43,7 +44,7 @@ async fn groups_serve_and_restart_without_the_root() {
     let eu = cluster.client("eu-1");
     assert_eq!(eu.read_object("of-eu", "meanwhile", 100).await.unwrap(), "of-eu");
     cluster.restart("root-1", &[]).await;
-    eventually("the other group", async || eu.read_object("of-us", "before", 100).await).await;
+    eventually(async || eu.read_object("of-us", "before", 100).await).await;
     eu.create_bucket_in("new", "in-eu").await.unwrap();
     assert_eq!(refusal(eu.read_object("missing", "key", 100).await).code, "NoSuchBucket");
 }
@@ -57,15 +58,15 @@ async fn a_maximum_age_ends_the_service_without_the_root() {
     cluster.stop("eu-1");
     cluster.restart("eu-1", &["--root-max-age", "5s"]).await;
     let eu = cluster.client("eu-1");
-    eventually("a write", async || eu.put_object("photos", "cat", "a cat").await).await;
+    eventually(async || eu.put_object("photos", "cat", "a cat").await).await;
 
     cluster.kill("root-1");
-    let probe = eventually("the node gives up", async || cluster.readiness("eu-1").err().ok_or("it is ready")).await;
+    let probe = eventually(async || cluster.readiness("eu-1").err().ok_or("it is ready")).await;
     assert!(probe.contains("--root-max-age"), "{probe}");
     let (read, written) = (eu.read_object("photos", "cat", 100).await, eu.put_object("photos", "cat", "a dog").await);
     assert_eq!((refusal(read).status, refusal(written).status), (503, 503));
     cluster.restart("root-1", &[]).await;
-    assert_eq!(eventually("a read", async || eu.read_object("photos", "cat", 100).await).await, "a cat");
+    assert_eq!(eventually(async || eu.read_object("photos", "cat", 100).await).await, "a cat");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,7 +79,7 @@ async fn a_revocation_is_acknowledged_only_when_every_group_has_it() {
     let (first, second) = (cluster.add_key("FIRST"), cluster.add_key("SECOND"));
     let (eu, us) = (cluster.client_with("eu-1", first.clone()), cluster.client_with("us-1", first));
     for (client, bucket) in [(&eu, "of-eu"), (&us, "of-us")] {
-        eventually("the key works", async || client.put_object(bucket, "key", "x").await).await;
+        eventually(async || client.put_object(bucket, "key", "x").await).await;
     }
     cluster.client("eu-1").remove_access_key("FIRST").await.unwrap();
     for (client, bucket) in [(&eu, "of-eu"), (&us, "of-us")] {
@@ -144,7 +145,7 @@ async fn a_bucket_is_deleted_in_all_its_groups_or_in_none() {
     assert!(refused.status == 503 && refused.message.contains("not deleted"), "{refused}");
     cluster.restart("us-1", &[]).await;
     for number in 0..16 {
-        eventually("a write", async || clients[1].put_object("photos", &number.to_string(), "x").await).await;
+        eventually(async || clients[1].put_object("photos", &number.to_string(), "x").await).await;
     }
 }
 
@@ -156,18 +157,18 @@ async fn the_exchange_continues_without_the_first_member_of_either_group() {
     cluster.bucket("photos", "europe").await;
     let key = cluster.add_key("APP");
     let app = cluster.client_with("root-2", key.clone());
-    eventually("a write", async || app.put_object("photos", "cat", "a cat").await).await;
+    eventually(async || app.put_object("photos", "cat", "a cat").await).await;
 
     cluster.kill("root-1");
     cluster.kill("eu-1");
     let admin = cluster.client("eu-2");
-    eventually("the revocation", async || match admin.remove_access_key("APP").await {
+    eventually(async || match admin.remove_access_key("APP").await {
         Err(Error::Refused(refused)) if refused.status == 404 => Ok(()),
         other => other,
     })
     .await;
     let is_revoked = async |client: Client| {
-        eventually("a verdict", async || match client.read_object("photos", "cat", 100).await {
+        eventually(async || match client.read_object("photos", "cat", 100).await {
             Ok(_) => panic!("a revoked key was accepted"),
             Err(Error::Refused(refused)) if refused.code == "InvalidAccessKeyId" => Ok(()),
             Err(error) => Err(error),
@@ -178,7 +179,7 @@ async fn the_exchange_continues_without_the_first_member_of_either_group() {
         is_revoked(cluster.client_with(node, key.clone())).await;
     }
     let root = cluster.client("root-3");
-    assert_eq!(eventually("a read", async || root.read_object("photos", "cat", 100).await).await, "a cat");
+    assert_eq!(eventually(async || root.read_object("photos", "cat", 100).await).await, "a cat");
     // A member that was down during the revocation must not accept the key while it catches up.
     cluster.spawn("eu-1", &[]);
     is_revoked(cluster.client_with("eu-1", key)).await;
@@ -199,7 +200,7 @@ async fn groups_find_each_other_at_new_addresses_and_without_udp() {
     cluster.nodes.get_mut("eu-1").unwrap().mesh = listen;
     cluster.restart("eu-1", &["--mesh-advertise", &advertised]).await;
     let root = cluster.client("root-1");
-    eventually("a write over TCP", async || root.put_object("photos", "key", body.clone()).await).await;
+    eventually(async || root.put_object("photos", "key", body.clone()).await).await;
     assert!(root.read_object("photos", "key", body.len()).await.unwrap() == body);
     assert!(cluster.node("root-1").log().contains("uses TCP"));
 
@@ -210,6 +211,6 @@ async fn groups_find_each_other_at_new_addresses_and_without_udp() {
     cluster.restart("root-1", &[]).await;
     cluster.restart("eu-1", &["--mesh-advertise", &advertised]).await;
     let eu = cluster.client("eu-1");
-    eventually("a new bucket", async || eu.create_bucket_in("later", "europe").await).await;
+    eventually(async || eu.create_bucket_in("later", "europe").await).await;
     eu.put_object("later", "key", "x").await.unwrap();
 }

@@ -1,11 +1,13 @@
 //! The health of one group, and the last backup, as the nodes of another group show them.
 
-use super::{Groups, eventually};
+use testkit::wait::eventually;
+
+use super::Groups;
 use crate::gateways::raw;
 
 async fn has_metric(cluster: &Groups, node: &str, line: &str) {
     let metrics = || raw(cluster.node(node).text("admin"), "GET /metrics HTTP/1.0\r\n\r\n");
-    eventually(line, async || metrics().lines().any(|known| known == line).then_some(()).ok_or("no such line")).await;
+    eventually(async || metrics().lines().any(|known| known == line).then_some(()).ok_or("no such line")).await;
 }
 
 #[tokio::test]

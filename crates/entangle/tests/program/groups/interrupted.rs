@@ -2,14 +2,15 @@
 
 use client::Request;
 use http::Method;
+use testkit::wait::eventually;
 use types::groups::Route;
 
-use super::{Groups, eventually};
+use super::Groups;
 
 /// Waits until a node has applied a stage of a key rotation.
 async fn applied(cluster: &Groups, node: &str, stage: &str) {
     let is_stage = |line: &str| line.contains("key rotation applied") && line.contains(stage);
-    eventually(stage, async || cluster.node(node).log().lines().any(is_stage).then_some(()).ok_or(node)).await;
+    eventually(async || cluster.node(node).log().lines().any(is_stage).then_some(()).ok_or(node)).await;
 }
 
 /// Begins a rotation, and disconnects in the middle of it.
@@ -49,7 +50,7 @@ async fn a_deletion_whose_node_was_killed_reopens_the_healthy_shard() {
     let key = (0..100).map(|n| format!("key-{n}")).find(|key| Route::hash(key) < 2048).unwrap();
     let (first, second) = (cluster.client("root-1"), cluster.client("root-2"));
     cluster.kill("eu-1");
-    let recorded = eventually("the deletion has begun", async || {
+    let recorded = eventually(async || {
         let listed = second.api().status().await.unwrap().into_json();
         if listed["groups"]["outboxes"][0]["pending_changes"].as_u64() > Some(0) { Ok(()) } else { Err(listed) }
     });
@@ -58,5 +59,5 @@ async fn a_deletion_whose_node_was_killed_reopens_the_healthy_shard() {
         () = recorded => {}
     }
     cluster.kill("root-1");
-    eventually("the shard serves again", async || second.put_object("wide", &key, "body").await).await;
+    eventually(async || second.put_object("wide", &key, "body").await).await;
 }

@@ -5,8 +5,9 @@ use std::process::Command;
 
 use client::{Client, Request};
 use http::{HeaderName, HeaderValue, Method};
+use testkit::wait::eventually;
 
-use super::{Groups, eventually, free_address, refusal, serve};
+use super::{Groups, free_address, refusal, serve};
 use crate::gateways::raw;
 use crate::support::{Ended, Serving, client};
 
@@ -62,7 +63,7 @@ async fn a_token_admits_one_node_to_its_group_and_only_in_its_regions() {
     assert_eq!(read("root-2/format").unwrap(), "entangle-data-v1\n");
     assert_eq!(read("eu-3/format").unwrap(), "entangle-data-v2 group 2\n");
     for name in ["eu-1", "eu-3"] {
-        let credentials = eventually("the credentials file", async || read(&format!("{name}-keys/credentials"))).await;
+        let credentials = eventually(async || read(&format!("{name}-keys/credentials"))).await;
         assert!(credentials == read("root-1-keys/credentials").unwrap(), "{name} has made a key of its own");
     }
 
@@ -93,7 +94,7 @@ async fn nodes_that_start_together_form_one_group_which_relies_on_no_key_once_it
     cluster.active("eu").await;
     let clients: Vec<Client> = nodes.iter().map(|node| client(node.endpoint(), Some(cluster.credentials()))).collect();
     for client in &clients {
-        eventually("a write", async || client.put_object("plain", "key", "x").await).await;
+        eventually(async || client.put_object("plain", "key", "x").await).await;
     }
 
     let (unused, key) = (token(&cluster, "root-1", "eu"), cluster.add_key("APP"));
@@ -103,7 +104,7 @@ async fn nodes_that_start_together_form_one_group_which_relies_on_no_key_once_it
     cluster.json("root-1", &["keys", "remove", "APP"]);
     for node in &nodes {
         let probe = || raw(node.text("admin"), "GET /readyz HTTP/1.0\r\n\r\n");
-        eventually("the node knows", async || probe().contains("removed").then_some(()).ok_or_else(probe)).await;
+        eventually(async || probe().contains("removed").then_some(()).ok_or_else(probe)).await;
         refusal(client(node.endpoint(), Some(key.clone())).read_object("plain", "key", 100).await);
     }
     cluster.add_group("eu", 1).await;
@@ -120,7 +121,7 @@ async fn a_key_rotation_needs_and_reaches_every_group() {
         let request = Request::new(Method::PUT, format!("/photos/{key}"))
             .header(HeaderName::from_static("x-amz-server-side-encryption"), HeaderValue::from_static("AES256"))
             .body(key.to_owned());
-        eventually(key, async || client.send_ok(request.clone()).await).await;
+        eventually(async || client.send_ok(request.clone()).await).await;
     };
     put(cluster.client("root-1"), "before").await;
     let older = token(&cluster, "eu-1", "eu");
@@ -145,7 +146,7 @@ async fn a_key_rotation_needs_and_reaches_every_group() {
     cluster.restart("eu-1", &[]).await;
     for (node, name) in [("eu-1", "before"), ("eu-2", "after"), ("us-1", "before"), ("us-1", "after")] {
         let client = cluster.client_with(node, key.clone());
-        assert_eq!(eventually(name, async || client.read_object("photos", name, 100).await).await, name);
+        assert_eq!(eventually(async || client.read_object("photos", name, 100).await).await, name);
     }
 }
 
@@ -165,7 +166,7 @@ async fn a_gateway_of_any_group_finds_later_groups_and_is_revoked_everywhere() {
         assert!(through.read_object(bucket, "key", 1 << 20).await.unwrap() == body);
         assert!(cluster.client("root-1").read_object(bucket, "key", 1 << 20).await.unwrap() == body);
     }
-    eventually("the gateway is connected to the bucket's group", async || {
+    eventually(async || {
         through.read_object("photos", "key", 1 << 20).await.unwrap();
         let connected = cluster.client("us-1").status().await.unwrap()["mesh"]["gateways"].clone();
         if connected[0]["token"] == gateway.text("token_id") { Ok(()) } else { Err(connected) }

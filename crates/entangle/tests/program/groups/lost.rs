@@ -3,9 +3,10 @@
 use client::Request;
 use http::Method;
 use serde_json::json;
+use testkit::wait::eventually;
 use types::groups::Route;
 
-use super::{Groups, eventually, refusal};
+use super::{Groups, refusal};
 
 #[tokio::test]
 #[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
@@ -31,7 +32,7 @@ async fn a_lost_group_is_removed_and_dismissed_when_it_returns() {
     let unconfirmed = cluster.run("root-1", &["--json", "group", "remove", "eu", "--lost", "--drop-shards"]);
     assert!(unconfirmed.code == 2 && unconfirmed.out.contains("objects: whole"), "{unconfirmed:?}");
     // The first attempt may only start the clock.
-    let removed = eventually("the group is removed", async || {
+    let removed = eventually(async || {
         let ended = cluster.run("root-1", &[["--json"].as_slice(), remove.as_slice()].concat());
         if ended.code == 0 { Ok(ended.json()) } else { Err(format!("{ended:?}")) }
     })
@@ -51,7 +52,7 @@ async fn a_lost_group_is_removed_and_dismissed_when_it_returns() {
     client.send_ok(Request::new(Method::DELETE, "/wide")).await.unwrap();
 
     cluster.spawn("eu-1", &[]);
-    eventually("the member is dismissed", async || {
+    eventually(async || {
         let log = std::fs::read_to_string(cluster.place.path("eu-1.log")).unwrap();
         if log.contains("the root has dismissed this group") { Ok(()) } else { Err(log) }
     })

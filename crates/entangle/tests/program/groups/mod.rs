@@ -14,35 +14,20 @@ mod rollback;
 pub(crate) mod routing;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Refused};
 use serde_json::Value;
+use testkit::wait::eventually;
 
 use crate::gateways::raw;
 use crate::support::{Ended, Place, Serving, client};
 
-/// Ends a test that hangs.
-const DEADLINE: Duration = Duration::from_secs(120);
 /// Lines of each log that a failure shows.
 const LOG_LINES_MAX: usize = 60;
-
-/// Repeats `attempt` until it succeeds.
-async fn eventually<T, E: Debug>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(error) => assert!(began.elapsed() < DEADLINE, "{what}: {error:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 /// The error response of a request that must fail.
 #[track_caller]
@@ -120,7 +105,7 @@ impl Groups {
         }
         for name in self.nodes.iter().filter(|(_, node)| node.serving.is_some()).map(|(name, _)| name) {
             let client = self.client(name);
-            eventually(&format!("{name} sees {group} as active"), async || {
+            eventually(async || {
                 let listed = client.api().groups().await.map_err(|error| error.to_string())?.into_json();
                 let mut groups = listed["groups"].as_array().unwrap().iter();
                 let is_active = groups.any(|known| known["name"] == group && known["state"] == "active");
@@ -154,7 +139,7 @@ impl Groups {
     }
 
     async fn ready(&self, name: &str) {
-        eventually(&format!("{name} is ready"), async || self.readiness(name)).await;
+        eventually(async || self.readiness(name)).await;
     }
 
     /// The response of the readiness probe, if it is negative.

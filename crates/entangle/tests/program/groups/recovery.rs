@@ -7,8 +7,9 @@ use std::fs;
 
 use client::{Client, Credentials};
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
-use super::{Groups, eventually, free_address};
+use super::{Groups, free_address};
 use crate::support::{Ended, Serving, client};
 
 const KEYS: usize = 24;
@@ -27,7 +28,7 @@ async fn fill(client: &Client, bucket: &str) {
 async fn check(client: &Client, bucket: &str, source: &str) {
     for number in 0..KEYS {
         let key = format!("key-{number}");
-        let read = eventually(&key, async || client.read_object(bucket, &key, 1 << 20).await).await;
+        let read = eventually(async || client.read_object(bucket, &key, 1 << 20).await).await;
         assert!(read == body(source, number), "{bucket}/{key}");
     }
 }
@@ -82,7 +83,7 @@ fn client_of(node: &Serving, credentials: &Credentials) -> Client {
 }
 
 async fn is_refused(client: &Client, bucket: &str, code: &str) {
-    eventually(code, async || match client.read_object(bucket, "key-0", 1 << 20).await {
+    eventually(async || match client.read_object(bucket, "key-0", 1 << 20).await {
         Ok(_) => panic!("{bucket}/key-0 was served instead of {code}"),
         Err(client::Error::Refused(refused)) if refused.code == code => Ok(()),
         Err(error) => Err(error),
@@ -217,7 +218,7 @@ async fn a_lost_root_is_restored_beside_a_running_group() {
     let admin = client_of(&root, &credentials);
     check(&admin, "placed", "placed").await;
     assert_eq!(admin.read_object("placed", "after", 100).await.unwrap(), "newer than the backup");
-    eventually("a new bucket", async || admin.create_bucket_in("later", "europe").await).await;
+    eventually(async || admin.create_bucket_in("later", "europe").await).await;
     fill(&admin, "later").await;
     is_refused(&lost, "placed", "InvalidAccessKeyId").await;
 }

@@ -5,11 +5,11 @@ mod undo;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Error, Options, Request};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::wait::blocking;
 
 use crate::support::{Ended, Place, Serving};
 
@@ -117,15 +117,8 @@ impl<'a> User<'a> {
 
     /// Repeats a command until its JSON satisfies a condition.
     fn until(&self, arguments: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
-        loop {
-            let ended = self.run(&format!("--json {arguments}"));
-            if ended.code == 0 && condition(&ended.json()) {
-                return ended.json();
-            }
-            assert!(began.elapsed() < Duration::from_secs(120), "{arguments}: {ended:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        blocking(|| self.run(&format!("--json {arguments}")).succeeded()?.provided(|ended| condition(&ended.json())))
+            .json()
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use client::{Client, Request};
 use http::Method;
 use serde_json::Value;
+use testkit::wait::{LIMIT, eventually};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 use super::rejoin::run_at;
 use super::{back_up, check, client_of, done, fill, filled, restore, save_token, words};
 use crate::groups::routing::events::{object_of, webhook};
-use crate::groups::{DEADLINE, Groups, eventually, free_address, refusal};
+use crate::groups::{Groups, free_address, refusal};
 use crate::support::{Serving, files};
 
 const BUCKETS: [&str; 2] = ["plain", "placed"];
@@ -60,7 +61,7 @@ async fn load(client: Client, stop: watch::Receiver<()>) -> BTreeSet<String> {
 async fn receive(events: &mut UnboundedReceiver<Value>, expected: &BTreeSet<String>) -> BTreeSet<String> {
     let mut received = BTreeSet::new();
     while !expected.is_subset(&received) {
-        let event = timeout(DEADLINE, events.recv()).await.unwrap().unwrap();
+        let event = timeout(LIMIT, events.recv()).await.unwrap().unwrap();
         received.extend(event.get("Records").map(|_| object_of(&event)));
     }
     received
@@ -124,7 +125,7 @@ async fn a_drill_changes_nothing_in_the_live_cluster_and_a_released_copy_takes_o
     done(&run_at(&cluster, &root, "cluster release"));
     assert!(!is_quarantined(&cluster, &root).await && !is_quarantined(&cluster, &eu).await);
     receive(&mut events, &BUCKETS.map(|bucket| format!("{bucket}/drill")).into()).await;
-    eventually("bodies move to new folders", async || {
+    eventually(async || {
         let is_new_body =
             |path: &PathBuf| !before.contains_key(path) && path.metadata().is_ok_and(|file| file.len() >= 200_000);
         files(&cluster.place.path("vault")).into_iter().find(is_new_body).ok_or("none")

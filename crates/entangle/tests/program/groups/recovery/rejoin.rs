@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use testkit::wait::eventually;
+
 use super::{back_up, check, client_of, done, fill, filled, restore, save_token, words};
-use crate::groups::{Groups, eventually, free_address, refusal};
+use crate::groups::{Groups, free_address, refusal};
 use crate::support::{Ended, Serving};
 
 pub(super) fn run_at(cluster: &Groups, node: &Serving, command: &str) -> Ended {
@@ -15,7 +17,7 @@ async fn relocate(cluster: &mut Groups, name: &str) {
     cluster.nodes.get_mut(name).unwrap().mesh = free_address();
     let mesh = cluster.nodes[name].mesh.clone();
     cluster.restart(name, &["--mesh-advertise", &mesh]).await;
-    eventually("the new address is recorded", async || {
+    eventually(async || {
         let nodes = cluster.json(name, &["cluster", "nodes"]).to_string();
         if nodes.contains(&mesh) { Ok(()) } else { Err(nodes) }
     })
@@ -36,7 +38,7 @@ async fn a_root_adopts_a_group_that_its_backup_predates_and_the_old_root_is_refu
     save_token(&cluster, "eu-1");
     let root = restore(&cluster, "new-root", "--join @token");
     // The first attempt comes before the two have been in contact. A repetition finds no key.
-    eventually("the key is revoked", async || {
+    eventually(async || {
         let removed = run_at(&cluster, &root, "keys remove leaver");
         if matches!(removed.code, 0 | 4) { Ok(()) } else { Err(removed) }
     })
@@ -56,7 +58,7 @@ async fn a_root_adopts_a_group_that_its_backup_predates_and_the_old_root_is_refu
     done(&run_at(&cluster, &root, read_out));
 
     cluster.json("root-1", &["group", "resync", "eu"]);
-    eventually("the old root is refused", async || {
+    eventually(async || {
         let listed = cluster.client("root-1").api().groups().await.unwrap().into_json();
         if listed["groups"][1]["trouble"].is_string() { Ok(()) } else { Err(listed) }
     })
@@ -92,15 +94,14 @@ async fn the_root_and_a_group_find_each_other_after_both_have_moved() {
 async fn the_objects_of_a_dismissed_group_are_read_out() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     cluster.stop("eu-1");
-    eventually("the group is removed", async || {
+    eventually(async || {
         let ended = cluster.run("root-1", &words("group remove eu --lost --silent-for 1 --yes"));
         if ended.code == 0 { Ok(()) } else { Err(ended) }
     })
     .await;
     cluster.spawn("eu-1", &[]);
     let dismissed = cluster.client("eu-1");
-    eventually("the group refuses administrators", async || dismissed.api().group_names().await.err().ok_or("served"))
-        .await;
+    eventually(async || dismissed.api().group_names().await.err().ok_or("served")).await;
 
     fs::write(cluster.place.path("eu-1/allow-admin"), "").unwrap();
     cluster.json("eu-1", &words("backup --group 2 --to saved --key-file backup.key"));

@@ -2,10 +2,11 @@
 
 use client::{Client, Credentials};
 use serde_json::json;
+use testkit::wait::eventually;
 
 use super::{NODES, call, call_with, cluster, elements, key_in, pattern, request, send, shard_of};
 use crate::gateways::raw;
-use crate::groups::{Groups, eventually, refusal};
+use crate::groups::{Groups, refusal};
 use crate::support::{Serving, client};
 
 fn client_of(cluster: &Groups, gateway: &Serving) -> Client {
@@ -56,7 +57,7 @@ async fn any_node_or_gateway_serves_any_bucket() {
     // A gateway learns the route, and then connects to the owner itself.
     let through_gateway = &clients[3];
     assert!(forwarded(&cluster, "eu-1") > 0);
-    eventually("the gateway goes straight to the owner", async || {
+    eventually(async || {
         let before = forwarded(&cluster, "eu-1");
         call_with(through_gateway, "PUT /texas/direct", large.clone()).await.ok();
         assert!(call(through_gateway, "GET /texas/direct").await.ok().body == large);

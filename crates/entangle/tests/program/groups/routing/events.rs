@@ -6,12 +6,13 @@ use std::net::{TcpListener, TcpStream};
 
 use client::{Heard, Response, Watching};
 use serde_json::{Value, json};
+use testkit::wait::LIMIT;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
 use super::{GROUPS, call, call_with, cluster, key_in, limited, put_policy, request, shard_of};
 use crate::gateways::raw;
-use crate::groups::{DEADLINE, refusal};
+use crate::groups::refusal;
 
 /// Starts a webhook that confirms every event. Returns its URL and the events.
 pub(crate) fn webhook() -> (String, UnboundedReceiver<Value>) {
@@ -47,7 +48,7 @@ async fn listen(mut response: Response, count: usize) -> BTreeSet<String> {
         events.map(|line| object_of(&serde_json::from_str(line).unwrap())).collect()
     };
     while read(&text).len() < count {
-        let piece = timeout(DEADLINE, response.chunk()).await.unwrap().unwrap().expect("the stream stays open");
+        let piece = timeout(LIMIT, response.chunk()).await.unwrap().unwrap().expect("the stream stays open");
         text.push_str(str::from_utf8(&piece).unwrap());
     }
     read(&text)
@@ -66,7 +67,7 @@ async fn watch(mut watching: Watching, count: usize) -> Vec<(String, String)> {
             }
         }
     };
-    timeout(DEADLINE, read).await.unwrap();
+    timeout(LIMIT, read).await.unwrap();
     changes
 }
 
@@ -103,7 +104,7 @@ async fn every_group_reports_the_events_of_its_objects() {
     assert_eq!(listen(of_readable, 3).await, set(&sharded));
     let mut received = BTreeSet::new();
     while received.len() < 4 {
-        received.insert(object_of(&timeout(DEADLINE, delivered.recv()).await.unwrap().unwrap()));
+        received.insert(object_of(&timeout(LIMIT, delivered.recv()).await.unwrap().unwrap()));
     }
     assert_eq!(received, set(&objects[1..]));
 }

@@ -3,13 +3,14 @@
 use client::Client;
 use http::Method;
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
 use super::{
     GROUPS, NODES, Reply, call, call_with, cluster, elements, key_in, keys_in, limited, pattern, put_policy, request,
     send, shard_of,
 };
 use crate::gateways::raw;
-use crate::groups::{eventually, refusal};
+use crate::groups::refusal;
 use crate::support::client;
 
 async fn delete_all(client: &Client, bucket: &str, keys: &[String]) -> Reply {
@@ -54,7 +55,7 @@ async fn a_bulk_deletion_is_authorized_and_reported_for_each_key() {
     }
     call_with(&admin, &format!("PUT /wide/{}", mine[2]), "x").await.ok();
     cluster.restart("us-1", &[]).await;
-    let listed = eventually("the group is back", async || {
+    let listed = eventually(async || {
         let listed = call(&admin, "GET /wide").await;
         if listed.status == 200 { Ok(listed) } else { Err(listed) }
     });
@@ -150,7 +151,7 @@ async fn a_quota_holds_in_another_group_and_counts_all_shards() {
             }
             if reply.status == status { Ok(()) } else { Err(reply) }
         };
-        eventually(&format!("{bucket}/{key} gets {status}"), probe).await;
+        eventually(probe).await;
     };
     let (held, probed) = (key_in("eu", "k"), key_in("us", "k"));
     for bucket in ["paris", "wide"] {

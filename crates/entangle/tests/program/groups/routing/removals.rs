@@ -1,9 +1,10 @@
 //! Removals that concern another group than the root.
 
 use futures::future::join_all;
+use testkit::wait::eventually;
 
 use super::{call, call_with};
-use crate::groups::{Groups, eventually};
+use crate::groups::Groups;
 
 #[tokio::test]
 async fn a_removal_is_neither_done_nor_unknown_while_a_group_lacks_it() {
@@ -24,7 +25,7 @@ async fn a_removal_is_neither_done_nor_unknown_while_a_group_lacks_it() {
             .ok();
         call_with(&root, "PUT /paris/key", "x").await.ok();
     }
-    eventually("the event waits", async || {
+    eventually(async || {
         let listed = cluster.json("root-1", &["target", "list"]);
         if listed["targets"][0]["lag_ms"] == 0 { Err(listed) } else { Ok(()) }
     })
@@ -56,7 +57,7 @@ async fn a_removal_is_neither_done_nor_unknown_while_a_group_lacks_it() {
         }
     }
     cluster.restart("eu-1", &[]).await;
-    eventually("the removal is confirmed", async || {
+    eventually(async || {
         let reply = call_with(&root, removals[0].0, removals[0].1).await;
         if reply.status == 404 { Ok(()) } else { Err(reply) }
     })
