@@ -2,18 +2,16 @@
 //! each time: that the lease holds and no write of the key is pending, and that what is in memory is the newest.
 #![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
 
-#[path = "../tests/cluster/mod.rs"]
-mod cluster;
-#[path = "../tests/common/mod.rs"]
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::{Group, within};
+use criterion::Criterion;
 use futures::FutureExt as _;
 use node::{Change, Node};
+use testkit::cluster::Group;
+use testkit::requests;
+use testkit::wait::within;
 use tokio::runtime::Handle;
 use types::command::{Holders, PutZone};
 
@@ -49,7 +47,7 @@ fn measure(name: &str, node: &Node) {
 /// Members that all hold the lease of the bucket.
 async fn group() -> Group {
     let group = Group::start(3, 1, Duration::ZERO).await;
-    common::create_bucket(group.node(1), BUCKET).await;
+    requests::create_bucket(group.node(1), BUCKET).await;
     group.node(1).change(Change::Upgrade).await.unwrap();
     for replica in 1..=3 {
         let node = group.node(replica);
@@ -57,7 +55,7 @@ async fn group() -> Group {
     }
     let zone = PutZone { zone: format!("{BUCKET}/"), holders: Holders::Everyone, home: None };
     group.node(1).put_zone("", zone).await.unwrap();
-    common::put(group.node(2), BUCKET, "cat", &[7; LEN]).await;
+    requests::put(group.node(2), BUCKET, "cat", &[7; LEN]).await;
     for replica in 1..=3 {
         let node = group.node(replica);
         within(PATIENCE, async || node.zones().unwrap()[0].is_held.then_some(())).await;
@@ -80,7 +78,7 @@ fn main() {
         runtime.spawn(async move {
             while goes_on.load(Ordering::Relaxed) {
                 let number = written.fetch_add(1, Ordering::Relaxed);
-                common::put(&node, BUCKET, &format!("dog {replica} {}", number % 1000), &[1; LEN]).await;
+                requests::put(&node, BUCKET, &format!("dog {replica} {}", number % 1000), &[1; LEN]).await;
             }
         })
     });

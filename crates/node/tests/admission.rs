@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use node::Change;
+use testkit::cluster::Group;
+use testkit::requests::{bytes, create_bucket, put, read};
+use testkit::wait::within;
 use types::Outcome;
-
-use crate::cluster::{Group, within};
-use crate::common::{bytes, create_bucket, put, read};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const LARGE_WRITES: u64 = 40;

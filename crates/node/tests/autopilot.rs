@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use node::{AutopilotError, Change, Node};
+use testkit::cluster::Group;
+use testkit::disk::find;
+use testkit::requests::{self, create_bucket, put, write};
+use testkit::wait::within;
 use types::Op;
 use types::command::{AutopilotMode, Erase, Holders, PutZone};
-
-use crate::cluster::{Group, within};
-use crate::common::{self, create_bucket, put, write};
-use crate::leftover;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const KEY: &str = "ada-lovelace/passport";
@@ -48,7 +48,7 @@ async fn a_reader_gets_a_lease_that_survives_the_pilot_and_yields_to_a_zone_set_
     read_until_leased(group.node(3)).await;
     put(group.node(2), "people", KEY, b"new").await;
     within(PATIENCE, async || group.node(3).catch_up("people", KEY).await.ok()).await;
-    assert_eq!(common::read(group.node(3), "people", KEY).await.unwrap(), b"new");
+    assert_eq!(requests::read(group.node(3), "people", KEY).await.unwrap(), b"new");
     let first = within(PATIENCE, async || {
         group.node(2).autopilot_history().await.unwrap().into_iter().next().filter(|first| first.prefix.is_some())
     })
@@ -83,7 +83,7 @@ async fn an_erasure_leaves_no_leased_directory_of_the_key_on_any_disk() {
         group.node(2).erasure(order).await.unwrap().filter(node::Erasure::is_final)
     })
     .await;
-    assert_eq!(leftover::find(group.folder(), &[b"ada-lovelace".to_vec()]), Vec::<String>::new());
+    assert_eq!(find(group.folder(), &[b"ada-lovelace".to_vec()]), []);
     let history = group.node(1).autopilot_history().await.unwrap();
     assert!(!history.is_empty() && !format!("{history:?}").contains("ada-lovelace"), "{history:?}");
     group.stop().await;

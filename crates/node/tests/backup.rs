@@ -8,10 +8,11 @@ use node::backup::{BackupError, backup, restore};
 use node::verify::verify;
 use node::{Node, StartError};
 use tempfile::{TempDir, tempdir};
+use testkit::disk::{copy_folder, files};
+use testkit::requests;
 
-use crate::common;
 use crate::filled;
-use crate::filled::{check_receipts, config, copy_folder, dump, dump_node, fill, fingerprint, go_on, keys};
+use crate::filled::{check_receipts, config, dump, dump_node, fill, fingerprint, go_on, keys};
 
 /// A filled folder and its backup.
 struct Backed {
@@ -52,7 +53,7 @@ async fn everything_comes_back_and_the_log_goes_on() {
     assert_eq!(dump_node(&node).await.unwrap(), expected);
     check_receipts(&node.policy(), &receipts);
     let old = SignedCheckpoint::from_bytes(&node.checkpoint()).unwrap().checkpoint().clone();
-    let written = common::put(&node, "plain", "after", b"the restore").await;
+    let written = requests::put(&node, "plain", "after", b"the restore").await;
     assert!(written.order.timestamp.0 > 0);
     node.included(written.order).await;
     let new = SignedCheckpoint::from_bytes(&node.checkpoint()).unwrap().checkpoint().clone();
@@ -63,7 +64,7 @@ async fn everything_comes_back_and_the_log_goes_on() {
     node.shutdown().await;
     drop(node);
     let node = Node::start(settings()).unwrap();
-    assert_eq!(common::read(&node, "plain", "after").await.unwrap(), b"the restore");
+    assert_eq!(requests::read(&node, "plain", "after").await.unwrap(), b"the restore");
     assert_eq!(node.status().incarnation, incarnation + 1);
     node.shutdown().await;
     assert_eq!(verify(&restored, &keys, &mut |_| {}).unwrap().findings, []);
@@ -135,8 +136,7 @@ async fn refusals_say_what_to_do() {
     assert!(!folder.path().join("x").exists());
 
     // A damaged folder gives no backup.
-    let chunk =
-        filled::files(&data.join("vault")).into_iter().find(|path| fs::metadata(path).unwrap().len() == 300_000);
+    let chunk = files(&data.join("vault")).into_iter().find(|path| fs::metadata(path).unwrap().len() == 300_000);
     let chunk = chunk.unwrap();
     let mut bytes = fs::read(&chunk).unwrap();
     bytes[100] ^= 1;

@@ -7,11 +7,11 @@ use futures::future::join_all;
 use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::{Change, Node, Wait, WriteRequest, Written};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, if_absent, put_op, read, write};
+use testkit::wait::within;
 use types::command::{Condition, RequestToken};
 use types::{Outcome, Refusal};
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, if_absent, put_op, read, write};
 
 const PUTS: usize = 200;
 

@@ -8,11 +8,11 @@ use ledger::proof::TlogProof;
 use ledger::receipt::{Level, Proof, Receipt};
 use ledger::{Entry, SignedCheckpoint};
 use node::{Change, Node, Wait, WriteError, WriteRequest};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, put, put_op};
+use testkit::wait::within;
 use types::ReplicaId;
 use types::command::Condition;
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, put, put_op};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

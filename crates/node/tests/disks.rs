@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use node::{Change, DiskAction, DiskChangeError, StorageConfig, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{bytes, create_bucket, put};
+use testkit::wait::within;
 
-use crate::cluster::{Group, within};
-use crate::common::{bytes, create_bucket, put};
 use crate::storage::{LEN, TIMEOUT, chunks, reads_all, stored};
 
 const OBJECTS: u64 = 24;

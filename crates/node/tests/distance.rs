@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 
 use node::metrics::WriteSteps;
 use node::{Change, Node, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{self, create_bucket, put};
+use testkit::wait::within;
 use types::ReplicaId;
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{create_bucket, put};
 
 /// There and back: long beside what everything else takes, and shorter than a coordinator waits for its quorum.
 const TRIP: Duration = Duration::from_millis(400);
@@ -71,7 +70,7 @@ async fn a_member_that_starts_again_serves_after_a_few_round_trips() {
         ready = ready.min(began.elapsed());
         let began = Instant::now();
         group.node(3).catch_up("photos", &key).await.unwrap();
-        assert_eq!(common::read(group.node(3), "photos", &key).await, Some(b"2".to_vec()));
+        assert_eq!(requests::read(group.node(3), "photos", &key).await, Some(b"2".to_vec()));
         put(group.node(3), "photos", "after", b"3").await;
         done = done.min(began.elapsed());
     }

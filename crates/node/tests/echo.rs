@@ -5,9 +5,9 @@ use std::time::Duration;
 use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::Change;
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, put};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, put};
+use testkit::wait::within;
 
 /// Three of five members are no fast quorum, so only echoes can decide a write at ballot 0.
 #[tokio::test(flavor = "multi_thread")]

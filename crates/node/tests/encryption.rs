@@ -1,31 +1,22 @@
 //! Encrypted bodies: what is on the disks of a node, what other members have, and what is found when it is changed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use md5::{Digest as _, Md5};
 use node::backup::{backup, restore};
 use node::verify::verify;
 use node::{Change, Node, keys_beside};
+use testkit::cluster::Group;
+use testkit::disk::{files, find_in};
+use testkit::requests::{self, bytes, create_bucket, place, put, put_encrypted, read, write};
 use types::attributes::{BucketChange, ConfigureBucket};
 use types::command::{CompleteUpload, CompletedPart, Condition, CreateUpload, UploadPart};
 use types::{Op, Outcome, Refusal};
 
-use crate::cluster::Group;
-use crate::common;
-use crate::common::{bytes, create_bucket, place, put, put_encrypted, read, write};
-
 /// Bytes of a piece of text that is looked for.
 const NEEDLE_LEN: usize = 16;
-/// Bytes that are looked at together.
-const PAGE_LEN: usize = 4096;
-
-/// All files below a folder.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
-}
 
 /// Pieces of bytes from their beginning, their end, and around the ends of chunks.
 fn needles(bytes: &[u8]) -> Vec<&[u8]> {
@@ -36,26 +27,7 @@ fn needles(bytes: &[u8]) -> Vec<&[u8]> {
 
 /// Which of these are in some file, as they are.
 fn found<'n>(files: &[PathBuf], needles: &[&'n [u8]]) -> Vec<&'n [u8]> {
-    // By their first two bytes, so that one look at each place is enough for almost all of them.
-    let mut begins = vec![false; 1 << 16];
-    for needle in needles {
-        begins[usize::from(u16::from_be_bytes([needle[0], needle[1]]))] = true;
-    }
-    assert!(!begins[0], "none begins with zeros");
-    let mut found = Vec::new();
-    for file in files {
-        let content = fs::read(file).unwrap();
-        for (page, bytes) in content.chunks(PAGE_LEN).enumerate() {
-            // Most of a journal's segments is zeros that nothing was written over yet.
-            let skipped = if bytes == &[0; PAGE_LEN][..bytes.len()] { bytes.len() - 1 } else { 0 };
-            let rest = &content[page * PAGE_LEN + skipped..];
-            for (at, pair) in rest.windows(2).take(bytes.len() - skipped).enumerate() {
-                if begins[usize::from(u16::from_be_bytes([pair[0], pair[1]]))] {
-                    found.extend(needles.iter().filter(|needle| rest[at..].starts_with(needle)));
-                }
-            }
-        }
-    }
+    let mut found: Vec<_> = files.iter().flat_map(|file| find_in(file, needles)).map(|index| needles[index]).collect();
     found.sort_unstable();
     found.dedup();
     found
@@ -93,7 +65,7 @@ async fn upload(node: &Node, key: &str, bytes: &[u8]) {
 async fn no_plain_byte_of_an_encrypted_object_is_on_the_disk_nor_in_a_backup() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let config = || node::NodeConfig { keys: keys_beside(&data), ..common::config(&folder) };
+    let config = || node::NodeConfig { keys: keys_beside(&data), ..requests::config(&folder) };
     let node = Node::start(config()).unwrap();
     create_bucket(&node, "photos").await;
     let secrets = [700, 100_000, 300_000, 9 << 20].map(|len| (format!("secret {len}"), bytes(len as u64, len)));
@@ -136,7 +108,7 @@ async fn no_plain_byte_of_an_encrypted_object_is_on_the_disk_nor_in_a_backup() {
 async fn a_changed_byte_of_an_encrypted_object_is_found_and_never_given() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     put_encrypted(&node, "photos", "large", &bytes(1, 300_000)).await;
     node.shutdown().await;
@@ -148,7 +120,7 @@ async fn a_changed_byte_of_an_encrypted_object_is_found_and_never_given() {
     changed[1000] ^= 1;
     fs::write(&chunk, changed).unwrap();
     assert_eq!(verify(&data, &keys_beside(&data), &mut |_| {}).unwrap().findings.len(), 1);
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
     let object = node.object("photos", "large", None).unwrap().unwrap();
     let given = futures::StreamExt::next(&mut node.body(&object, 0..10)).await.unwrap();
     assert!(given.is_err());

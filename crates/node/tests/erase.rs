@@ -8,16 +8,15 @@ use ledger::receipt::Receipt;
 use md5::{Digest as _, Md5};
 use node::verify::verify;
 use node::{Change, Erasure, Node, Wait, WriteError, WriteRequest, Written};
+use testkit::cluster::Group;
+use testkit::disk::find;
+use testkit::requests::{self, bytes, config, create_bucket, delete, place, put, read, write};
+use testkit::wait::within;
 use types::attributes::Attributes;
 use types::command::{Condition, CreateBucket, Erase, EtagMatch, PutObject, RequestToken, Told};
 use types::object::Metadata;
 use types::transaction::{Compare, Operation, Transact};
 use types::{Op, OrderKey, Outcome, Refusal};
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{bytes, config, create_bucket, delete, place, put, read, write};
-use crate::leftover;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const BUCKET: &str = "photos";
@@ -130,18 +129,18 @@ async fn nothing_readable_is_left_and_every_proof_holds() {
     put(&node, BUCKET, "kept-too", &bytes(1, 300_000)).await;
     let receipts = tell(&node).await;
     for (number, trace) in traces().iter().enumerate() {
-        assert!(!leftover::find(&data, std::slice::from_ref(trace)).is_empty(), "trace {number} tests nothing");
+        assert!(!find(&data, std::slice::from_ref(trace)).is_empty(), "trace {number} tests nothing");
     }
     let erasure = erase(&node).await;
     assert!(!standing(&node, erasure).await.is_final());
     // Two writes, and the removal of what was there.
     assert_eq!(is_final(&node, erasure).await, 3);
-    assert_eq!(leftover::find(&data, &traces()), Vec::<String>::new(), "while it runs");
+    assert_eq!(find(&data, &traces()), [], "while it runs");
     assert_eq!(read(&node, BUCKET, KEY).await, None);
     put(&node, BUCKET, "later", b"later").await;
     node.shutdown().await;
     drop(node);
-    assert_eq!(leftover::find(&data, &traces()), Vec::<String>::new());
+    assert_eq!(find(&data, &traces()), []);
     assert_eq!(is_verified(&data, &keys), 3);
 
     let node = Node::start(config(&folder)).unwrap();
@@ -179,7 +178,7 @@ async fn erasures_that_wait_share_one_copy_of_the_state() {
     // Each copy of the state gets the next even number.
     let data = folder.path().join("data");
     assert_eq!(std::fs::read_to_string(data.join("state.current")).unwrap(), "2\n");
-    assert_eq!(leftover::find(&data, &traces()), Vec::<String>::new());
+    assert_eq!(find(&data, &traces()), []);
     within(PATIENCE, async || (node.usage(BUCKET) == Some(node::Usage { objects: 1, bytes: 4 })).then_some(())).await;
     node.shutdown().await;
 }
@@ -194,7 +193,7 @@ async fn what_was_deleted_before_has_a_history_that_goes() {
     let erasure = erase(&node).await;
     assert_eq!(is_final(&node, erasure).await, 2);
     node.shutdown().await;
-    assert_eq!(leftover::find(&folder.path().join("data"), &traces()), Vec::<String>::new());
+    assert_eq!(find(&folder.path().join("data"), &traces()), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -274,7 +273,7 @@ async fn waits_for_the_window(node: &Node, erasure: OrderKey) {
 async fn puts(node: &Node, keys: [&str; 2]) -> Vec<Operation> {
     let mut puts = Vec::new();
     for key in keys {
-        let Op::PutObject(put) = common::put_op(node, BUCKET, key, SHORT, Default::default()).await else { panic!() };
+        let Op::PutObject(put) = requests::put_op(node, BUCKET, key, SHORT, Default::default()).await else { panic!() };
         puts.push(Operation::Put(put));
     }
     puts
@@ -312,7 +311,7 @@ async fn puts_that_only_share_a_command_are_not_waited_for() {
     is_final(&node, erasure).await;
     node.shutdown().await;
     // The other put has the same body, so only the name must be gone.
-    assert!(leftover::find(folder.path(), &[KEY.into()]).is_empty());
+    assert!(find(folder.path(), &[KEY]).is_empty());
 }
 
 /// One that came to nothing has an entry of one key, and is remembered there by a hash over what it asked for of all.
@@ -363,7 +362,7 @@ async fn a_member_that_was_away_erases_when_it_comes_back() {
     group.stop_node(3).await;
     let folders = [1, 2, 3].map(|replica| group.folder().join(replica.to_string()));
     for folder in &folders {
-        assert!(!leftover::find(folder, &traces()).is_empty(), "{}", folder.display());
+        assert!(!find(folder, &traces()).is_empty(), "{}", folder.display());
     }
     let erasure = erase(group.node(2)).await;
     let waits = within(PATIENCE, async || {
@@ -374,7 +373,7 @@ async fn a_member_that_was_away_erases_when_it_comes_back() {
     .await;
     assert!(!waits.is_final(), "{waits:?}");
     for folder in &folders[..2] {
-        assert_eq!(leftover::find(folder, &traces()), Vec::<String>::new());
+        assert_eq!(find(folder, &traces()), []);
     }
     group.start_node(3);
     group.is_ready(3).await;
@@ -386,7 +385,7 @@ async fn a_member_that_was_away_erases_when_it_comes_back() {
         group.stop_node(replica).await;
     }
     for (folder, replica) in folders.iter().zip(1..) {
-        assert_eq!(leftover::find(folder, &traces()), Vec::<String>::new());
+        assert_eq!(find(folder, &traces()), []);
         let keys = group.folder().join(format!("{replica}-keys"));
         assert_eq!(is_verified(folder, &keys), 3);
     }

@@ -11,10 +11,10 @@ use ledger::receipt::Receipt;
 use minicbor::Encoder;
 use node::keys::Keys;
 use node::{Change, Node};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, put};
+use testkit::wait::within;
 use types::{OrderKey, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, put};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

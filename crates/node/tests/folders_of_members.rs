@@ -1,15 +1,16 @@
 //! The folders of members of a group: what `verify` says of them, and that no backup is made of one.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node::Change;
 use node::backup::backup;
 use node::verify::{VerifyReport, verify};
+use testkit::cluster::Group;
+use testkit::disk::files;
+use testkit::requests::{bytes, create_bucket, put};
+use testkit::wait::within;
 use types::{Epoch, Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common::{bytes, create_bucket, put};
 
 /// Objects and parts in the vaults, and small ones; epochs that began and ended; members that came and one that went.
 async fn filled() -> Group {
@@ -53,11 +54,6 @@ fn place(group: &Group, node: u32) -> (PathBuf, PathBuf) {
 fn report(group: &Group, node: u32) -> VerifyReport {
     let (data, keys) = place(group, node);
     verify(&data, &keys, &mut |_| {}).unwrap()
-}
-
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

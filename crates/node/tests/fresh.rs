@@ -3,11 +3,10 @@
 use std::time::{Duration, Instant};
 
 use node::{Position, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{self, create_bucket, put, read};
+use testkit::wait::within;
 use types::OrderKey;
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{create_bucket, put, read};
 
 const DELAY: Duration = Duration::from_millis(40);
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -97,7 +96,7 @@ async fn a_member_that_is_cut_off_still_answers_and_says_how_old_that_may_be() {
 #[tokio::test(flavor = "multi_thread")]
 async fn alone_a_node_is_never_behind_and_a_position_that_does_not_come_is_given_up() {
     let folder = tempfile::tempdir().unwrap();
-    let node = node::Node::start(common::config(&folder)).unwrap();
+    let node = node::Node::start(requests::config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     let written = put(&node, "photos", "cat", b"a cat").await;
     let asked = Instant::now();
@@ -108,7 +107,7 @@ async fn alone_a_node_is_never_behind_and_a_position_that_does_not_come_is_given
     node.shutdown().await;
     drop(node);
     // Only the waits that must fail get a short timeout.
-    let config = node::NodeConfig { write_timeout: Duration::from_millis(200), ..common::config(&folder) };
+    let config = node::NodeConfig { write_timeout: Duration::from_millis(200), ..requests::config(&folder) };
     let node = node::Node::start(config).unwrap();
     let later = OrderKey { timestamp: written.order.timestamp.plus_ns(3_600_000_000_000), ..written.order };
     for position in [Position::Order(later), Position::Size(1 << 40)] {

@@ -3,14 +3,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use node::{Change, Node, WriteError};
+use testkit::cluster::{self, Group};
+use testkit::requests::{self, bytes, create_bucket, delete, if_absent, put, put_if};
+use testkit::wait::within;
 use types::limits::KNOWN_MAX;
 use types::object::Body;
 use types::{Op, Outcome, Refusal};
-
-use crate::cluster;
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{bytes, create_bucket, delete, if_absent, put, put_if};
 
 const NO_DELAY: Duration = Duration::ZERO;
 /// What must come comes within this, whatever else the machine does.
@@ -19,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// What a linearizable GET gives.
 async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     node.catch_up("photos", key).await.unwrap();
-    common::read(node, "photos", key).await
+    requests::read(node, "photos", key).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -289,7 +287,7 @@ async fn a_slow_body_ends_in_a_fresh_placement() {
         let placed = writer.finish().await.unwrap();
         let Body::Placed(placement) = &placed.body else { panic!("the body is inline") };
         assert!(Some(UNIX_EPOCH + Duration::from_nanos(placement.placed_at.0)) > first_pause, "{key}");
-        common::write(group.node(1), Op::PutObject(common::put_object("photos", key, &large, placed))).await;
+        requests::write(group.node(1), Op::PutObject(requests::put_object("photos", key, &large, placed))).await;
     }
     group.stop_node(1).await;
     for key in ["trickling", "stalling"] {
@@ -329,7 +327,7 @@ async fn what_others_decided_has_a_receipt_too_and_any_nodes_policy_verifies_it(
     group.net.cut(3, 1);
     let node = group.node(1).clone();
     let written = tokio::spawn(async move { put(&node, "photos", "cut off", b"a cat").await });
-    let there = async || common::read(group.node(2), "photos", "cut off").await;
+    let there = async || requests::read(group.node(2), "photos", "cut off").await;
     within(Duration::from_secs(15), there).await;
     group.net.mend(2, 1);
     group.net.mend(3, 1);

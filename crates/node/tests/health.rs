@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use node::{Change, ChangeError, DiskAction, DiskChangeError, HealthState, Node, OperateError, StopRefusal};
 use node::{StorageConfig, StorageError};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::command::PutNode;
 use types::storage::VaultSpec;
 use types::{Op, ReplicaId};
 
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, put};
 use crate::shards::{self, is_shard, put_coded, set_code};
 use crate::storage::{LEN, TIMEOUT, change, chunks, eager, range, rot, rule, scrub, spec, stored};
 
@@ -129,7 +130,8 @@ async fn a_vault_that_takes_a_region_with_it_leaves_only_with_force() {
 async fn a_running_member_is_not_replaced_by_one_that_crowds_a_region() {
     let mut group = shards::start(3, 4, StorageConfig::default()).await;
     for (node, region) in (1..).zip(["x", "y", "z", "x"]) {
-        common::write(group.node(3), Op::PutNode(PutNode { region: region.to_owned(), ..group.entry_of(node) })).await;
+        requests::write(group.node(3), Op::PutNode(PutNode { region: region.to_owned(), ..group.entry_of(node) }))
+            .await;
     }
     within(TIMEOUT, async || group.node(3).placements().await.ok()).await;
     let replace = Change::Replace(ReplicaId(3), ReplicaId(4));

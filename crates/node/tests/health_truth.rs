@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use node::{Change, ChangeError, DiskAction, HealthState, Node, StorageConfig, Tolerance};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::command::PutNode;
 use types::storage::VaultSpec;
 use types::{Op, ReplicaId};
 
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, put};
 use crate::health::{disk, has_problem, lose, start_with_disks};
 use crate::storage::{LEN, TIMEOUT, range, rule, scrub, spec, stored};
 
@@ -113,7 +114,7 @@ impl World {
             trials: 0,
         };
         for node in 1..=members + spares {
-            common::write(
+            requests::write(
                 world.node(),
                 Op::PutNode(PutNode { region: world.region(node), ..world.group.entry_of(node) }),
             )

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use node::{Author, Change as MemberChange, ChangeError, HistoryError, Node, StorageConfig, Usage};
 use node::{RestoreScope, RestoredPage, Restoring, RollbackSettings};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, delete, if_absent, put, put_encrypted, put_if};
+use testkit::wait::within;
 use types::history::{Change, Point, Schedule};
 use types::{Op, Outcome, Refusal, ReplicaId, Timestamp};
 
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, delete, if_absent, put, put_encrypted, put_if};
 use crate::repository;
 use crate::shards::{self, set_code};
 use crate::storage::{LEN, TIMEOUT, chunks, code_over_clouds, rot, scrub, sweep};
@@ -23,7 +24,7 @@ fn v1() -> Point {
 }
 
 async fn change(node: &Node, bucket: &str, change: Change) -> Outcome {
-    let outcome = common::write(node, change.of(bucket)).await.outcome;
+    let outcome = requests::write(node, change.of(bucket)).await.outcome;
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     outcome
 }
@@ -34,7 +35,7 @@ async fn snapshot(node: &Node, bucket: &str, name: &str) {
 
 async fn read(node: &Node, bucket: &str, key: &str) -> Option<Vec<u8>> {
     within(TIMEOUT, async || node.catch_up(bucket, key).await.ok()).await;
-    common::read(node, bucket, key).await
+    requests::read(node, bucket, key).await
 }
 
 async fn read_at(node: &Node, bucket: &str, key: &str, point: &Point) -> Option<Vec<u8>> {
@@ -134,7 +135,7 @@ async fn bodies_that_only_a_snapshot_holds_outlive_every_member_and_are_in_backu
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offline_backup_holds_history_and_pruning_releases_it() {
     let folder = tempfile::tempdir().unwrap();
-    let config = node::NodeConfig { lifecycle_every: Duration::from_millis(50), ..common::config(&folder) };
+    let config = node::NodeConfig { lifecycle_every: Duration::from_millis(50), ..requests::config(&folder) };
     let node = Node::start(config.clone()).unwrap();
     create_bucket(&node, "photos").await;
     put(&node, "photos", "large", &bytes(1, LEN)).await;
@@ -204,7 +205,7 @@ async fn writes_to_a_fork_settle_their_keys_also_through_a_home() {
         home: Some(ReplicaId(1)),
         holders: types::command::Holders::Nobody,
     };
-    assert_eq!(common::write(group.node(3), Op::PutZone(zone)).await.outcome, Outcome::Done);
+    assert_eq!(requests::write(group.node(3), Op::PutZone(zone)).await.outcome, Outcome::Done);
 
     for member in [1, 3] {
         let (node, key) = (group.node(member), if member == 1 { "a" } else { "b" });

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use node::{Change, Node, Wait, WriteError, WriteRequest};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, if_absent, put, put_op, read};
+use testkit::wait::within;
 use types::command::{Holders, PutZone};
 use types::{Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, if_absent, put, put_op, read};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const HOME: u32 = 3;

@@ -3,20 +3,19 @@
 use std::time::{Duration, Instant};
 
 use node::{Change, ChangeError, Node, Wait, WriteError, WriteRequest};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::attributes::{ChangeObject, ObjectChange};
 use types::command::{BeginEpoch, CreateBucket, DeleteItem, DeleteObjects, Holders, PutZone, VersionSelector};
 use types::{Command, Op, Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{bytes, create_bucket, put};
 
 const DELAY: Duration = Duration::from_millis(40);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     node.catch_up("photos", key).await.unwrap();
-    common::read(node, "photos", key).await
+    requests::read(node, "photos", key).await
 }
 
 fn leased_by(holders: Holders) -> PutZone {
@@ -299,7 +298,7 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
     assert_eq!(answer[..3], [2, 0x82, 1], "declined for a peer, too");
     group.node(1).change(Change::Upgrade).await.unwrap();
     within(PATIENCE, async || (group.node(2).membership().logic == catalog::LOGIC_VERSION).then_some(())).await;
-    assert_eq!(common::write(group.node(2), tag("new")).await.outcome, Outcome::Changed(VersionSelector::Null));
+    assert_eq!(requests::write(group.node(2), tag("new")).await.outcome, Outcome::Changed(VersionSelector::Null));
     group.have_one_ledger().await;
     group.stop().await;
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use catalog::query;
 use node::metrics::MetricsSnapshot;
 use node::{Change, Node};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, put, write};
+use testkit::wait::within;
 use types::attributes::{BucketChange, ConfigureBucket};
 use types::lifecycle::{Expiration, Filter, Lifecycle, LifecycleRule};
 use types::{Op, Outcome};
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, put, write};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use catalog::query::{ListObjects, list_objects};
 use node::{Change, Node, WriteError};
-
-use crate::cluster::{Group, within};
-use crate::common::{create_bucket, put};
+use testkit::cluster::Group;
+use testkit::requests::{create_bucket, put};
+use testkit::wait::within;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -3,14 +3,11 @@
 #![recursion_limit = "256"]
 
 // Test support.
-mod admission;
 mod cloud;
-mod cluster;
-mod common;
 mod filled;
-mod leftover;
 
 // Tests.
+mod admission;
 mod autopilot;
 mod backup;
 mod batches;

@@ -7,19 +7,18 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use node::{Change, ChangeError, Node, Wait, WriteError, WriteRequest};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put, put_op};
+use testkit::wait::within;
 use types::command::Condition;
 use types::{Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{bytes, create_bucket, put, put_op};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What a linearizable GET gives.
 async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     node.catch_up("photos", key).await.unwrap();
-    common::read(node, "photos", key).await
+    requests::read(node, "photos", key).await
 }
 
 /// Writes one key after the other at a node, until it is told to stop; gives how many.
@@ -143,7 +142,7 @@ async fn a_body_outlives_the_members_that_had_it_when_it_was_written() {
         group.is_ready(new).await;
         group.stop_node(old).await;
     }
-    assert!(matches!(common::write(group.node(1), op).await.outcome, Outcome::Written(_)));
+    assert!(matches!(requests::write(group.node(1), op).await.outcome, Outcome::Written(_)));
     group.stop_node(1).await;
     for node in [4, 5] {
         assert_eq!(read(group.node(node), "large").await, Some(large.clone()), "at {node}");

@@ -7,16 +7,13 @@ use std::time::Duration;
 use mesh::links::identity::Authority;
 use mesh::links::{Clock, Config, Endpoint};
 use node::{Node, peer};
+use testkit::cluster::{self, Group};
+use testkit::requests::{self, bytes, create_bucket, put};
 use types::ReplicaId;
-
-use crate::cluster;
-use crate::cluster::Group;
-use crate::common;
-use crate::common::{bytes, create_bucket, put};
 
 async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     node.catch_up("photos", key).await.unwrap();
-    common::read(node, "photos", key).await
+    requests::read(node, "photos", key).await
 }
 
 /// Binds an endpoint for a member, and carries what it hears.

@@ -6,11 +6,12 @@ use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::{Node, NodeConfig, StartError, Wait, WriteError, WriteRequest};
 use tempfile::tempdir;
+use testkit::requests::{
+    bytes, config, create_bucket, create_bucket_order, delete, if_absent, put, put_if, put_op, read,
+};
 use types::command::{AccessVersion, DeleteItem, DeleteObjects};
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN};
 use types::{Op, OrderKey, Outcome, Refusal};
-
-use crate::common::{bytes, config, create_bucket, create_bucket_order, delete, if_absent, put, put_if, put_op, read};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_put_is_read_before_and_after_a_restart() {

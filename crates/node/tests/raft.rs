@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use node::{Change, Engine, Node, NodeConfig, StartError, Wait, WriteError, WriteRequest};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, if_absent, put, put_if, put_op};
+use testkit::wait::within;
 use tracing::{Event, Metadata, Subscriber, span};
 use types::command::{Condition, Erase};
 use types::{Op, Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{bytes, create_bucket, if_absent, put, put_if, put_op};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -32,7 +31,7 @@ async fn start(nodes: u32, founders: u32, leader: Option<u32>, delay: Duration) 
 /// What a linearizable GET gives.
 async fn read(node: &Node, key: &str) -> Option<Vec<u8>> {
     within(PATIENCE, async || node.catch_up("photos", key).await.ok()).await;
-    common::read(node, "photos", key).await
+    requests::read(node, "photos", key).await
 }
 
 /// The leader that a node knows, once it is this one, or any.
@@ -365,7 +364,7 @@ async fn a_folder_stays_with_the_engine_that_filled_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn its_keys_serve_one_folder_and_it_begins_no_erasure() {
     let folder = tempfile::tempdir().unwrap();
-    let config = NodeConfig { engine: Engine::Raft { leader: None }, ..common::config(&folder) };
+    let config = NodeConfig { engine: Engine::Raft { leader: None }, ..requests::config(&folder) };
     let node = Node::start(config.clone()).unwrap();
     assert!(Node::start(NodeConfig { data: folder.path().join("other"), ..config }).is_err());
     create_bucket(&node, "photos").await;

@@ -10,10 +10,11 @@ use node::backup::BackupError;
 use node::repository::TakeOptions;
 use node::repository::{self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken};
 use node::{GroupConfig, Node, NodeConfig, StartError, StorageConfig};
+use testkit::disk::files;
+use testkit::requests::{self, bytes, create_bucket, delete, put, put_encrypted, read};
+use testkit::wait::within;
 use types::ReplicaId;
 
-use crate::common::{self, bytes, create_bucket, delete, put, put_encrypted, read};
-use crate::filled::files;
 use crate::storage::{chunks, code_over_clouds, rot, start, stored, sweep};
 
 const LEN: usize = 140_000;
@@ -116,9 +117,9 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
         fs::write(&garbage, bytes(0, 2000)).unwrap();
         // The member that holds the snapshot cannot finish an erasure, so only the third one is awaited.
         let erase = types::command::Erase { bucket: "photos".to_owned(), key: "nothing".to_owned(), told: None };
-        common::write(node, types::Op::Erase(erase)).await;
+        requests::write(node, types::Op::Erase(erase)).await;
         let is_swept = async || group.folder().join("3/erased").exists().then_some(());
-        crate::cluster::within(std::time::Duration::from_secs(120), is_swept).await;
+        within(std::time::Duration::from_secs(120), is_swept).await;
         assert!(garbage.exists(), "collection pauses during a backup");
     };
     let balancer = Balancer::of(&[group.node(1), group.node(2), group.node(3)], meanwhile);
@@ -149,7 +150,7 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let (root, node) = (folder.path(), Node::start(requests::config(&folder)).unwrap());
     let repository = open(root, "k");
     create_bucket(&node, "photos").await;
     // Enough inline bodies for more than one page of segments.
@@ -186,8 +187,8 @@ async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_and_other_keys_are_refused() {
     let (folder, other_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
-    let (repository, other) = (open(root, "k"), Node::start(common::config(&other_folder)).unwrap());
+    let (root, node) = (folder.path(), Node::start(requests::config(&folder)).unwrap());
+    let (repository, other) = (open(root, "k"), Node::start(requests::config(&other_folder)).unwrap());
     let fails = async |repository: &Repository, wanted: Restore| {
         let error = restore(repository, wanted).await.unwrap_err();
         // Only downloads are worth keeping, and no node starts on them.
@@ -243,7 +244,7 @@ async fn damage_and_other_keys_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_restore_resumes_only_from_its_backup_and_starts_no_node() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let (root, node) = (folder.path(), Node::start(requests::config(&folder)).unwrap());
     let repository = open(root, "k");
     create_bucket(&node, "photos").await;
     for (key, len) in [("small", 100), ("large", LEN), ("larger", 2 * LEN)] {
@@ -288,7 +289,7 @@ async fn an_interrupted_restore_resumes_only_from_its_backup_and_starts_no_node(
 #[tokio::test(flavor = "multi_thread")]
 async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared_data_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (root, node) = (folder.path(), Node::start(common::config(&folder)).unwrap());
+    let (root, node) = (folder.path(), Node::start(requests::config(&folder)).unwrap());
     let (repository, mut ids) = (open(root, "k"), Vec::new());
     create_bucket(&node, "photos").await;
     put(&node, "photos", "always", &bytes(0, 1 << 20)).await;

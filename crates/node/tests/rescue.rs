@@ -9,14 +9,12 @@ use ledger::receipt::Receipt;
 use node::keys::Keys;
 use node::rescue::{Rescue, RescueError, rescue};
 use node::{GroupConfig, Node, NodeConfig};
+use testkit::cluster::{self, Group};
+use testkit::disk::files;
+use testkit::requests::{self, bytes, create_bucket, delete, put};
 use types::command::Member;
 use types::sign::Signer as _;
 use types::{Outcome, ReplicaId};
-
-use crate::cluster;
-use crate::cluster::Group;
-use crate::common;
-use crate::common::{bytes, create_bucket, delete, put};
 
 /// What to make of the folder of a member, in `new` beside it.
 pub(crate) fn of(group: &Group, replica: u32) -> Rescue {
@@ -86,10 +84,10 @@ async fn filled_and_lost(members: u32, faults: u32) -> (Group, Vec<Vec<u8>>) {
 async fn has_everything(node: &Node) {
     for key in 0..29u64 {
         let round = if key < 10 { key + 30 } else { key };
-        assert_eq!(common::read(node, "photos", &format!("key {key}")).await, Some(bytes(round, 700)), "key {key}");
+        assert_eq!(requests::read(node, "photos", &format!("key {key}")).await, Some(bytes(round, 700)), "key {key}");
     }
-    assert_eq!(common::read(node, "photos", "key 29").await, None);
-    assert_eq!(common::read(node, "photos", "large").await, Some(bytes(7, 5 << 20)));
+    assert_eq!(requests::read(node, "photos", "key 29").await, None);
+    assert_eq!(requests::read(node, "photos", "large").await, Some(bytes(7, 5 << 20)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +112,7 @@ async fn a_new_node_goes_on_with_what_the_last_member_has() {
     let verified = node::verify::verify(&wanted.data, &wanted.keys, &mut |_| {}).unwrap();
     assert_eq!(verified.findings, []);
     let node = start(group.folder(), 3, 4);
-    assert_eq!(common::read(&node, "photos", "after").await, Some(b"a dog".to_vec()));
+    assert_eq!(requests::read(&node, "photos", "after").await, Some(b"a dog".to_vec()));
     node.shutdown().await;
     let again = rescue(&wanted, &mut |_| {}).unwrap_err();
     assert!(matches!(again, RescueError::NotEmpty(_)), "{again}");
@@ -189,15 +187,6 @@ async fn who_needs_no_rescue_is_told_so() {
     let wanted = Rescue { from_keys: group.folder().join("2-keys"), data: wanted.data, ..of(&group, 3) };
     assert!(rescue(&wanted, &mut |_| {}).is_err());
     assert!(!wanted.data.exists());
-}
-
-fn files(folder: &Path) -> Vec<std::path::PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
-    found
 }
 
 #[tokio::test(flavor = "multi_thread")]

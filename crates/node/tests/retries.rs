@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use node::{Node, Wait, WriteError, WriteRequest, Written};
+use testkit::cluster::Group;
+use testkit::requests::{bytes, create_bucket, if_absent, put, put_op};
+use testkit::wait::within;
 use types::Outcome;
 use types::command::RequestToken;
-
-use crate::cluster::{Group, within};
-use crate::common::{bytes, create_bucket, if_absent, put, put_op};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

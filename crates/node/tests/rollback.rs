@@ -17,10 +17,12 @@ use ledger::tree::{Frontier, Hash, leaf_hash};
 use ledger::{Entry, SignedCheckpoint};
 use node::Node;
 use tempfile::tempdir;
+use testkit::cluster::Group;
+use testkit::disk::copy_folder;
+use testkit::requests::{bytes, create_bucket, put};
+use testkit::wait::within;
 
-use crate::cluster::{Group, within};
-use crate::common::{bytes, create_bucket, put};
-use crate::filled::{config, copy_folder};
+use crate::filled::config;
 
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use node::{BodyError, Change, Node, StartError, StorageConfig, StorageError, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::command::{CopyObject, Source};
 use types::storage::Rule;
 use types::{Op, ReplicaId};
 
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, put};
 use crate::storage::{
     CLOUDS, LEN, TIMEOUT, change, chunks, code_over_clouds, eager, erase, has_copies, range, reads_all, reports, rot,
     rule, scrub, stored,
@@ -25,7 +26,7 @@ pub(crate) async fn start(members: u32, nodes: u32, storage: StorageConfig) -> G
     (1..=nodes).for_each(|node| group.start_node(node));
     create_bucket(group.node(1), "photos").await;
     for node in members + 1..=nodes {
-        common::write(group.node(1), Op::PutNode(group.entry_of(node))).await;
+        requests::write(group.node(1), Op::PutNode(group.entry_of(node))).await;
     }
     change(&group, Change::Upgrade).await;
     group
@@ -109,7 +110,7 @@ async fn three_and_two_survives_two_members_and_writes_continue_as_copies() {
     set_code(group.node(1), "photos", 3, 2).await;
     let large = bytes(99, (4 << 20) + 1000);
     put(group.node(2), "photos", "large", &large).await;
-    common::put_encrypted(group.node(3), "photos", "secret", &bytes(98, LEN)).await;
+    requests::put_encrypted(group.node(3), "photos", "secret", &bytes(98, LEN)).await;
     put_coded(&group, 6).await;
     // The shards of the last 1,000 bytes are too short to be listed here.
     within(TIMEOUT, async || is_coded(&group, &ALL, 8, (3, 2))).await;
@@ -233,7 +234,7 @@ async fn copies_stay_until_their_shards_have_been_read_back_and_while_another_bu
     }
     let source = Source { bucket: "photos".to_owned(), key: "o1".to_owned(), ..Source::default() };
     let copy = CopyObject { source, bucket: "plain".to_owned(), key: "shared".to_owned(), ..CopyObject::default() };
-    common::write(group.node(1), Op::CopyObject(copy)).await;
+    requests::write(group.node(1), Op::CopyObject(copy)).await;
     set_code(group.node(1), "photos", 2, 1).await;
     within(TIMEOUT, async || (scrub(group.node(1)).await.findings.report.surplus == 2).then_some(())).await;
     let copies = |group: &Group| (1..=3).flat_map(|node| chunks(group, node)).filter(|path| !is_shard(path)).count();
@@ -323,11 +324,11 @@ async fn shards_follow_a_replacement_and_spread_to_a_new_member() {
     set_code(group.node(1), "photos", 2, 1).await;
     put_coded(&group, 16).await;
     // This body is stored before the change, and named after it.
-    let late = common::put_op(group.node(1), "photos", "o16", &bytes(16, LEN), Default::default()).await;
+    let late = requests::put_op(group.node(1), "photos", "o16", &bytes(16, LEN), Default::default()).await;
     change(&group, Change::Replace(ReplicaId(2), ReplicaId(4))).await;
     group.stop_node(2).await;
     group.is_ready(4).await;
-    common::write(group.node(1), late).await;
+    requests::write(group.node(1), late).await;
     restart(&mut group, &[3], uncached(eager()), |group| {
         chunks(group, 3).iter().for_each(|path| fs::remove_file(path).unwrap());
     })
@@ -346,7 +347,7 @@ async fn an_erasure_removes_the_shards_on_every_member() {
     let group = start(3, 3, StorageConfig::default()).await;
     set_code(group.node(1), "photos", 2, 1).await;
     put_coded(&group, 2).await;
-    common::write(group.node(2), erase("o1")).await;
+    requests::write(group.node(2), erase("o1")).await;
     within(TIMEOUT, async || is_coded(&group, &[1, 2, 3], 1, (2, 1))).await;
     reads_all(group.node(3), 1).await;
     group.stop().await;

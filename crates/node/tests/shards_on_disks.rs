@@ -7,9 +7,9 @@ use node::backup::{backup, restore};
 use node::verify::verify;
 use node::{DiskAction, Node, NodeConfig, StorageConfig, StorageError};
 use tempfile::TempDir;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 
-use crate::cluster::within;
-use crate::common::{self, bytes, create_bucket, put};
 use crate::shards::{is_shard, set_code};
 use crate::storage::{LEN, TIMEOUT, eager, reads_all, reports, rot, rule, scrub, stored};
 
@@ -18,7 +18,7 @@ fn disks(folder: &TempDir) -> Vec<PathBuf> {
 }
 
 fn start(folder: &TempDir, storage: StorageConfig) -> Node {
-    Node::start(NodeConfig { disks: disks(folder), storage, ..common::config(folder) }).unwrap()
+    Node::start(NodeConfig { disks: disks(folder), storage, ..requests::config(folder) }).unwrap()
 }
 
 /// The chunks and shards on a disk.
@@ -42,7 +42,7 @@ fn is_coded(folder: &TempDir, count: usize) -> Option<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_bodies_are_coded_over_new_disks_and_survive_the_loss_of_each() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     put(&node, "photos", "o0", &bytes(0, LEN)).await;
     let refusal = node.set_placement("", None, rule(&[], 3, 1), false).await;
@@ -94,7 +94,7 @@ async fn verification_and_backup_of_a_stopped_node_read_shards() {
     let (file, restored) = (folder.path().join("backup"), folder.path().join("restored"));
     backup(&data, &keys, &file, &mut |_| {}).unwrap();
     restore(&file, &restored, &keys, &mut |_| {}).unwrap();
-    let node = Node::start(NodeConfig { data: restored, ..common::config(&folder) }).unwrap();
+    let node = Node::start(NodeConfig { data: restored, ..requests::config(&folder) }).unwrap();
     reads_all(&node, 2).await;
     assert_eq!(scrub(&node).await.findings.report.under_replicated, 0, "without disks, the node keeps full copies");
     node.shutdown().await;

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use node::{BodyError, Change, ChangeError, Node, RepairReport, ScrubStatus, StorageConfig, StorageError, WriteError};
+use testkit::cluster::Group;
+use testkit::disk::files;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::command::{CopyObject, Erase, Source};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::storage::{Rule, VaultSpec};
 use types::{Op, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, put};
-use crate::filled::files;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const LEN: usize = 140_000;
@@ -34,7 +34,7 @@ pub(crate) async fn start(nodes: u32, storage: StorageConfig, objects: u64) -> G
     (1..=nodes).for_each(|node| group.start_node(node));
     create_bucket(group.node(1), "photos").await;
     for node in 4..=nodes {
-        common::write(group.node(1), Op::PutNode(group.entry_of(node))).await;
+        requests::write(group.node(1), Op::PutNode(group.entry_of(node))).await;
     }
     change(&group, Change::Upgrade).await;
     for seed in 0..objects {
@@ -191,8 +191,8 @@ async fn a_lost_object_is_named_by_scrub_and_by_the_change_that_it_blocks() {
 async fn an_encrypted_copy_outlives_the_members_that_first_stored_it() {
     let mut group = start(5, StorageConfig::default(), 1).await;
     let plain = bytes(0, LEN);
-    let placed = common::place(group.node(1).place_encrypted().unwrap(), &plain).await;
-    let put = common::put_object("photos", "copy", &plain, placed);
+    let placed = requests::place(group.node(1).place_encrypted().unwrap(), &plain).await;
+    let put = requests::put_object("photos", "copy", &plain, placed);
     let anew = types::object::EncryptedBody {
         body: put.body,
         digest: put.digest,
@@ -218,7 +218,7 @@ async fn an_encrypted_copy_outlives_the_members_that_first_stored_it() {
         anew: Some(Box::new(anew)),
         ..CopyObject::default()
     };
-    let written = common::write(group.node(1), Op::CopyObject(copy)).await;
+    let written = requests::write(group.node(1), Op::CopyObject(copy)).await;
     assert!(matches!(written.outcome, types::Outcome::Written(_)), "{written:?}");
     group.stop_node(1).await;
     assert!(range(group.node(4), "photos", "copy", 0..LEN as u64).await.unwrap() == plain);
@@ -308,7 +308,7 @@ async fn coded_bodies_move_in_survive_any_vault_and_move_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     let folder = tempfile::tempdir().unwrap();
-    let config = || node::NodeConfig { storage: eager(), ..common::config(&folder) };
+    let config = || node::NodeConfig { storage: eager(), ..requests::config(&folder) };
     let pieces =
         || CLOUDS.iter().flat_map(|name| stored(&folder.path().join(format!("cloud-{name}")))).collect::<Vec<_>>();
     let node = Node::start(config()).unwrap();
@@ -317,7 +317,7 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     for seed in 0..3 {
         put(&node, "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
     }
-    common::write(&node, erase("o2")).await;
+    requests::write(&node, erase("o2")).await;
     within(TIMEOUT, async || (pieces().len() == 6).then_some(())).await;
     node.shutdown().await;
     drop(node);
@@ -328,7 +328,7 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
     let node = Node::start(config()).unwrap();
     reads_all(&node, 2).await;
     within(TIMEOUT, async || (pieces().len() == 12).then_some(())).await;
-    let erasure = common::write(&node, erase("o1")).await.order;
+    let erasure = requests::write(&node, erase("o1")).await.order;
     within(TIMEOUT, async || (pieces().len() == 9).then_some(())).await;
     let status = async || node.erasure(erasure).await.unwrap();
     let waits_for = within(TIMEOUT, async || {
@@ -354,7 +354,7 @@ pub(crate) fn erase(key: &str) -> Op {
 
 /// An erasure also runs a sweep of the garbage collector.
 pub(crate) async fn sweep(node: &Node) {
-    let erasure = common::write(node, erase("nothing")).await.order;
+    let erasure = requests::write(node, erase("nothing")).await.order;
     let is_swept = |reason: &String| reason.contains("two hours");
     within(TIMEOUT, async || {
         let members = node.erasure(erasure).await.unwrap()?.members;
@@ -368,7 +368,7 @@ async fn a_repair_that_began_before_an_erasure_writes_nothing_after_it() {
     let folder = tempfile::tempdir().unwrap();
     // The rate makes the repair of the second chunk wait for 4 s, after it has found the chunk referenced.
     let storage = StorageConfig { rate: LEN as u64 / 4, ..StorageConfig::default() };
-    let config = || node::NodeConfig { storage, ..common::config(&folder) };
+    let config = || node::NodeConfig { storage, ..requests::config(&folder) };
     let pieces = || stored(&folder.path().join("cloud-a")).len();
     let node = Node::start(config()).unwrap();
     create_bucket(&node, "photos").await;
@@ -383,7 +383,7 @@ async fn a_repair_that_began_before_an_erasure_writes_nothing_after_it() {
     let node = Node::start(config()).unwrap();
     within(TIMEOUT, async || (pieces() > 2).then_some(())).await;
     for key in ["o0", "o1"] {
-        common::write(&node, erase(key)).await;
+        requests::write(&node, erase(key)).await;
     }
     reports(&node, |_| true).await;
     within(TIMEOUT, async || (pieces() == 2).then_some(())).await;
@@ -394,7 +394,7 @@ async fn a_repair_that_began_before_an_erasure_writes_nothing_after_it() {
 async fn garbage_in_a_vault_goes_at_its_second_sighting() {
     let folder = tempfile::tempdir().unwrap();
     let storage = StorageConfig { grace: Duration::from_millis(200), ..StorageConfig::default() };
-    let config = || node::NodeConfig { storage, ..common::config(&folder) };
+    let config = || node::NodeConfig { storage, ..requests::config(&folder) };
     let node = Node::start(config()).unwrap();
     create_bucket(&node, "photos").await;
     code_over_clouds(&node, folder.path()).await;
@@ -407,7 +407,7 @@ async fn garbage_in_a_vault_goes_at_its_second_sighting() {
     let cloud = folder.path().join("cloud-a");
     let live = stored(&cloud).remove(0);
     put(&node, "photos", "recent", &bytes(1, LEN)).await;
-    common::delete(&node, "photos", "recent").await;
+    requests::delete(&node, "photos", "recent").await;
     // After this, the sweep of the node's start has ended too.
     sweep(&node).await;
     // Pieces that were placed long ago: of a referenced body, of no body, and of another cluster.
@@ -429,7 +429,7 @@ async fn garbage_in_a_vault_goes_at_its_second_sighting() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_surplus_piece_is_reported_once() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     code_over_clouds(&node, folder.path()).await;
     // With one vault away, the write becomes full copies, which are surplus once the shards exist.

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use node::verify::verify;
 use tempfile::tempdir;
+use testkit::disk::{copy_folder, files};
 
-use crate::filled::{Dump, copy_folder, dump, files, fill, fingerprint, go_on, keys, spread, used_len};
+use crate::filled::{Dump, dump, fill, fingerprint, go_on, keys, spread, used_len};
 
 /// Flips of an ordinary run.
 const FLIPS: u64 = 40;

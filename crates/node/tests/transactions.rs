@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use node::{Change, Node, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{self, create_bucket, put, put_op};
+use testkit::wait::within;
 use types::command::{Condition, Holders, PutZone};
 use types::outcome::{Aborted, Changed, Part};
 use types::transaction::{Compare, Operation, Transact};
 use types::{Op, OrderKey, Outcome, Refusal, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common;
-use crate::common::{create_bucket, put, put_op};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const ACCOUNTS: u64 = 4;
@@ -61,7 +60,7 @@ async fn transfer(node: &Node, from: u64) -> bool {
     }
     let compares = vec![is_version(&from, from_order), is_version(&to, to_order)];
     let operations = vec![write(node, &from, from_amount - 1).await, write(node, &to, to_amount + 1).await];
-    match common::write(node, Op::Transact(Transact { compares, operations })).await.outcome {
+    match requests::write(node, Op::Transact(Transact { compares, operations })).await.outcome {
         Outcome::Transacted(changes) => {
             assert!(matches!(&changes[..], [Changed::Written(_), Changed::Written(_)]), "{changes:?}");
             true
@@ -131,7 +130,7 @@ async fn the_home_of_what_it_writes_first_coordinates_it() {
     // A home is a preference: it has to be known here, and nobody may suspect it.
     let written = within(PATIENCE, async || {
         let operations = vec![write(node, "a", 1).await, write(node, "b", 2).await];
-        let written = common::write(node, Op::Transact(Transact { compares: Vec::new(), operations })).await;
+        let written = requests::write(node, Op::Transact(Transact { compares: Vec::new(), operations })).await;
         Some(written).filter(|written| written.order.id.replica == ReplicaId(2))
     });
     let written = written.await;

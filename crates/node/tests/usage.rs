@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use node::{Node, Usage};
 use store::state::{FjallOptions, FjallState, State as _, StateBatch};
+use testkit::requests::{config, create_bucket, delete, put};
+use testkit::wait::within;
 use types::state::{Table, Write};
-
-use crate::cluster::within;
-use crate::common::{config, create_bucket, delete, put};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

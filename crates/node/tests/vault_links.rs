@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use node::{Node, WriteError};
 use tempfile::TempDir;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 
 use crate::cloud::{Cloud, code_over, code_over_three};
-use crate::cluster::within;
-use crate::common::{self, bytes, create_bucket, put};
 use crate::storage::{LEN, TIMEOUT, eager, reads_all};
 
 async fn start() -> (TempDir, Node, [Cloud; 3]) {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(node::NodeConfig { storage: eager(), ..common::config(&folder) }).unwrap();
+    let node = Node::start(node::NodeConfig { storage: eager(), ..requests::config(&folder) }).unwrap();
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     (folder, node, clouds)
@@ -29,7 +29,7 @@ async fn put_slowly(slow: usize, rate: u32, len: usize) {
         assert!(sent.len() == 1 && sent[0].key.contains("-2-1-"), "{sent:?}");
     }
     assert!(node.health().vaults.iter().all(|vault| vault.traffic.errors == 0));
-    assert!(common::read(&node, "photos", "slow").await.unwrap() == bytes(0, len));
+    assert!(requests::read(&node, "photos", "slow").await.unwrap() == bytes(0, len));
     node.shutdown().await;
 }
 
@@ -81,7 +81,7 @@ async fn a_hung_vault_is_passed_over_before_its_timeout_and_gets_its_piece_later
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_vault_does_not_fail_when_its_first_check_overtakes_its_marker() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(common::config(&folder)).unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     let clouds: [Cloud; 3] = Default::default();
     clouds.iter().for_each(|cloud| cloud.state().delays_marker = true);

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use node::{BodyError, Node, NodeConfig, StorageError, WriteError};
 use tempfile::TempDir;
+use testkit::disk::files;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 
-use crate::cluster::within;
-use crate::common::{self, bytes, create_bucket, put};
-use crate::filled::files;
 use crate::storage::{CLOUDS, LEN, TIMEOUT, code_over_clouds, eager, range, reads_all, scrub, spec, stored};
 
 fn start(folder: &TempDir) -> Node {
     let storage = node::StorageConfig { cache_len: 0, ..eager() };
-    Node::start(NodeConfig { storage, ..common::config(folder) }).unwrap()
+    Node::start(NodeConfig { storage, ..requests::config(folder) }).unwrap()
 }
 
 async fn with_objects(folder: &TempDir, objects: u64) -> Node {

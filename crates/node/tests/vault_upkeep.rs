@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt as _};
 use node::{Node, StorageConfig};
+use testkit::cluster::Group;
+use testkit::requests::{self, bytes, create_bucket, put};
+use testkit::wait::within;
 use types::Op;
 use types::command::{CopyObject, Erase, Source};
 
 use crate::cloud::{Cloud, code_over_three};
-use crate::cluster::{Group, within};
-use crate::common::{self, bytes, create_bucket, put};
 use crate::storage::{self, LEN, TIMEOUT, eager, reports, rule, scrub};
 
 /// No slot of the scrub begins during a test.
@@ -95,9 +96,9 @@ async fn what_another_member_wrote_without_a_vault_or_copied_elsewhere_is_repair
     passes(group.node(1), 3).await;
     let source = Source { bucket: "photos".to_owned(), key: "o0".to_owned(), ..Source::default() };
     let copy = CopyObject { source, bucket: "copies".to_owned(), key: "o0".to_owned(), ..CopyObject::default() };
-    common::write(group.node(2), Op::CopyObject(copy)).await;
+    requests::write(group.node(2), Op::CopyObject(copy)).await;
     has_pieces(&clouds[..2], 2).await;
-    common::delete(group.node(2), "copies", "o0").await;
+    requests::delete(group.node(2), "copies", "o0").await;
     has_pieces(&clouds, 1).await;
 
     // Only member 3 cannot use the vault: its credentials have a typo.
@@ -130,7 +131,7 @@ async fn a_deleted_object_gives_its_space_back_without_a_full_listing() {
             let (folder, name) = piece.rsplit_once('/').unwrap();
             cloud.state().objects.insert(format!("{folder}/0000000000000001{}", &name[16..]), vec![0]);
         }
-        common::delete(group.node(3), "photos", &key).await;
+        requests::delete(group.node(3), "photos", &key).await;
         let is_collected = |cloud: &Cloud| !cloud.pieces().iter().any(|piece| piece.contains("/0000000000000001-"));
         within(TIMEOUT, async || clouds.iter().all(is_collected).then_some(())).await;
         clouds.iter().for_each(|cloud| cloud.state().objects.retain(|key, _| key.ends_with("marker")));
@@ -144,7 +145,7 @@ async fn the_background_scrub_finds_a_deleted_piece() {
     let folder = tempfile::tempdir().unwrap();
     // No repair pass follows the one that the placement causes.
     let storage = StorageConfig { scrub_period: Duration::from_secs(3), repair_every: NEVER, ..eager() };
-    let node = Node::start(node::NodeConfig { storage, ..common::config(&folder) }).unwrap();
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     reports(&node, |_| true).await;
@@ -178,12 +179,12 @@ async fn the_nearest_member_reads_a_vault_for_the_scrub() {
 async fn an_erasure_does_not_wait_for_a_body_that_a_sweep_listed_before_it_was_removed() {
     let folder = tempfile::tempdir().unwrap();
     let storage = StorageConfig { grace: Duration::from_millis(1), repair_every: Duration::from_millis(20), ..eager() };
-    let node = Node::start(node::NodeConfig { storage, ..common::config(&folder) }).unwrap();
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     put(&node, "photos", "o0", &bytes(0, LEN)).await;
     let erase = Erase { bucket: "photos".to_owned(), key: "o0".to_owned(), told: None };
-    let erasure = common::write(&node, Op::Erase(erase)).await.order;
+    let erasure = requests::write(&node, Op::Erase(erase)).await.order;
     within(TIMEOUT, async || node.erasure(erasure).await.unwrap().filter(node::Erasure::is_final)).await;
     assert!(clouds.iter().all(|cloud| cloud.pieces().is_empty()));
     node.shutdown().await;
@@ -197,7 +198,7 @@ async fn put_tiny(node: &Node, key: &str) {
     writer.announce(node::grant::describe_chunk(&content), 0).await.unwrap();
     writer.store_for_gateway(content.clone().into()).await.unwrap();
     let placed = writer.finish().await.unwrap();
-    common::write(node, Op::PutObject(common::put_object("photos", key, &content, placed))).await;
+    requests::write(node, Op::PutObject(requests::put_object("photos", key, &content, placed))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,10 +9,11 @@ use node::progress::{Progress, Unit};
 use node::verify::{VerifyError, VerifyReport, verify};
 use node::{Node, NodeConfig, StartError};
 use tempfile::tempdir;
+use testkit::disk::{copy_folder, files};
+use testkit::requests;
 
-use crate::common;
 use crate::filled;
-use crate::filled::{config, copy_folder, fill, fingerprint, go_on, keys, spread};
+use crate::filled::{config, fill, fingerprint, go_on, keys, spread};
 
 fn report(data: &Path, keys: &Path) -> VerifyReport {
     verify(data, keys, &mut |_| {}).unwrap()
@@ -139,7 +140,7 @@ async fn a_journal_without_its_acknowledged_end_is_refused() {
     let data = folder.path().join("data");
     fill(&data).await;
     go_on(&data).await;
-    let segments = filled::files(&data.join("journal"));
+    let segments = files(&data.join("journal"));
     let last = segments.iter().filter(|path| path.to_string_lossy().contains("segment")).max().unwrap();
     let mut bytes = fs::read(last).unwrap();
     let end = filled::used_len(&bytes) - 1;
@@ -163,8 +164,7 @@ async fn what_is_missing_is_named() {
         assert!(!report.findings.is_empty(), "{what} was not found");
         report.findings
     };
-    let chunk =
-        filled::files(&data.join("vault")).into_iter().find(|path| fs::metadata(path).unwrap().len() == 300_000);
+    let chunk = files(&data.join("vault")).into_iter().find(|path| fs::metadata(path).unwrap().len() == 300_000);
     let chunk = chunk.unwrap().strip_prefix(&data).unwrap().to_owned();
     let found = damage("chunk", &|copy| fs::remove_file(copy.join(&chunk)).unwrap());
     assert!(found[0].place.contains("chunk") && found[0].what.contains("missing"), "{found:?}");
@@ -208,9 +208,9 @@ const VICTIM: &str = "ENTANGLE_TEST_VICTIM";
 async fn victim() {
     let Some(data) = std::env::var_os(VICTIM) else { return };
     let node = Node::start(config(Path::new(&data))).unwrap();
-    common::create_bucket(&node, "b").await;
+    requests::create_bucket(&node, "b").await;
     for seed in 0.. {
-        common::put(&node, "b", &format!("k{}", seed % 50), &common::bytes(seed, 3000)).await;
+        requests::put(&node, "b", &format!("k{}", seed % 50), &requests::bytes(seed, 3000)).await;
         fs::write(Path::new(&data).with_extension("count"), seed.to_string()).unwrap();
     }
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use node::{Change as Members, ChangeError, Node, WriteError};
+use testkit::cluster::Group;
+use testkit::requests::{config, create_bucket, delete, put, write};
+use testkit::wait::within;
 use tokio::sync::RwLock;
 use tokio::sync::watch::{Receiver, channel};
 use types::attributes::{ChangeObject, ObjectChange};
 use types::command::{DeleteItem, DeleteObjects, SetVersioning, VersionSelector, Versioning};
 use types::limits::WATCHERS_MAX;
 use types::{Op, OrderKey, Outcome, ReplicaId};
-
-use crate::cluster::{Group, within};
-use crate::common::{config, create_bucket, delete, put, write};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -1,3 +1,10 @@
 //! Support code that the tests of several crates share.
+#![allow(clippy::unwrap_used)]
 
+#[cfg(feature = "nodes")]
+pub mod cluster;
+pub mod disk;
+pub mod ports;
+#[cfg(feature = "nodes")]
+pub mod requests;
 pub mod wait;

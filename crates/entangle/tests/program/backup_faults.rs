@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use serde_json::Value;
+use testkit::disk::files;
 
 use crate::relay::{Fault, Relay};
 use crate::support::{Ended, Place, Serving};
@@ -216,7 +217,7 @@ async fn verify_names_a_backup_with_a_damaged_manifest_and_nothing_is_deleted() 
     let first = back_up(&["--json"]).json()["report"]["id"].as_str().unwrap().to_owned();
     let manifest = place.path("repository/backups").join(&first);
     File::options().write(true).open(&manifest).unwrap().set_len(40).unwrap();
-    let before = crate::support::files(&place.path("repository"));
+    let before = files(&place.path("repository"));
 
     let verified = back_up(&["--verify", "--keep", "1"]);
     assert!(verified.code == 3 && verified.out.contains(&format!("{first}: its manifest is damaged")), "{verified:?}");

@@ -7,9 +7,11 @@ use std::path::Path;
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Grant};
 use serde_json::Value;
+use testkit::disk::files;
+use testkit::ports::free_address;
 use testkit::wait::{blocking, eventually};
 
-use crate::support::{Ended, Place, Serving, files};
+use crate::support::{Ended, Place, Serving};
 
 /// A founded cluster in `data` whose first node runs, with its mesh on a free port.
 pub(crate) fn founded(place: &Place) -> Serving {
@@ -51,9 +53,10 @@ async fn linked(node: &Serving) -> Value {
 
 fn keys_are_private(keys: &Path) {
     assert_eq!(std::fs::metadata(keys).unwrap().permissions().mode() & 0o777, 0o700);
-    for path in files(keys).iter().filter(|path| !path.ends_with("policy")) {
-        let mode = std::fs::metadata(path).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "{}", path.display());
+    // The policy is public. The node may be replacing a file, through a temporary one with another extension.
+    for path in files(keys).iter().filter(|path| path.file_stem().unwrap() != "policy") {
+        let Ok(metadata) = std::fs::metadata(path) else { continue };
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{}", path.display());
     }
 }
 
@@ -109,7 +112,7 @@ pub(crate) async fn read_at(place: &Place, node: &Serving, key: &str) -> Vec<u8>
 /// Starts a node that joins with a token of another one, in a folder that is called like itself.
 pub(crate) fn join(place: &Place, name: &str, token_of: &str) -> Serving {
     let token = self::token_of(place, token_of);
-    let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mesh = free_address();
     let arguments = ["--data", name, "--name", name, "--mesh", &mesh];
     Serving::start(place, &arguments, &[("ENTANGLE_JOIN", &token)])
 }
@@ -158,7 +161,7 @@ async fn nodes_become_members_and_one_is_replaced() {
 fn join_as_member(place: &Place, data: &str, flags: &[&str]) -> Serving {
     let token = place.run(&["cluster", "token", "--member", "--data", "data"]);
     assert_eq!(token.code, 0, "{token:?}");
-    let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mesh = free_address();
     let arguments = ["--data", data, "--name", data, "--mesh", &mesh];
     let node = Serving::start(place, &arguments, &[("ENTANGLE_JOIN", token.out.trim_end())]);
     blocking(|| place.run(&[&["status", "--endpoint", node.endpoint()][..], flags].concat()).succeeded());
@@ -190,7 +193,7 @@ fn commands_find_their_credentials_at_a_joined_node() {
 #[test]
 fn a_joined_node_does_not_save_a_key_from_the_environment() {
     let place = Place::new();
-    let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mesh = free_address();
     let given = [("ENTANGLE_ACCESS_KEY", "operator"), ("ENTANGLE_SECRET_KEY", "long-enough")];
     let _first = Serving::start(&place, &["--bootstrap", "--name", "first", "--mesh", &mesh], &given);
     let flags = ["--access-key", "operator", "--secret-key", "long-enough"];

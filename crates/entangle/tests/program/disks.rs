@@ -3,9 +3,10 @@
 use std::fs;
 
 use serde_json::Value;
+use testkit::disk::files;
 use testkit::wait::until;
 
-use crate::support::{Ended, Place, Serving, files};
+use crate::support::{Ended, Place, Serving};
 
 const OBJECTS: u8 = 24;
 

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use testkit::disk::{copy_folder, files};
 use testkit::wait::{eventually, until};
 
 use crate::cluster::{change, founded, join, read_at};
-use crate::support::{Ended, Place, Serving, copy_folder, files};
+use crate::support::{Ended, Place, Serving};
 
 /// A cluster whose third member is somebody's prey.
 struct Drill {

@@ -1,12 +1,10 @@
 //! `entangle erase`: what it says, and that a crash at any moment leaves nothing behind for good.
 
-#[path = "../../../node/tests/leftover/mod.rs"]
-mod leftover;
-
 use std::time::Duration;
 
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
+use testkit::disk::find;
 use testkit::wait::until;
 
 use crate::support::{Ended, Place, Serving};
@@ -36,11 +34,11 @@ async fn it_is_done_when_nothing_readable_is_left() {
     let serving = place.serve(&[]);
     serving.client().create_bucket("box").await.unwrap();
     let receipt = put(&serving).await;
-    assert!(!leftover::find(&place.path("data"), &traces()).is_empty());
+    assert!(!find(&place.path("data"), &traces()).is_empty());
     let erased = erase(&place, &serving, &[&format!("s3://box/{KEY}")]);
     assert_eq!(erased.code, 0, "{erased:?}");
     assert!(erased.out.starts_with("Final. ") && erased.out.contains("2 entries of the ledger"), "{erased:?}");
-    assert_eq!(leftover::find(&place.path("data"), &traces()), Vec::<String>::new());
+    assert_eq!(find(&place.path("data"), &traces()), []);
     let again = erase(&place, &serving, &["--json", &format!("s3://box/{KEY}")]);
     assert_eq!((&again.json()["final"], &again.json()["entries"]), (&true.into(), &0.into()), "{again:?}");
     let unknown = serving.client().erasure(&"00".repeat(28)).await;
@@ -114,7 +112,7 @@ async fn a_node_that_is_killed_at_any_moment_goes_on_with_it() {
         };
         let ended = tokio::time::timeout(Duration::from_secs(120), is_final).await;
         assert!(ended.is_ok(), "killed after {delay_ms} ms: {:?}\n{}", client.erasure(&erasure).await, serving.log());
-        let left = leftover::find(&place.path("data"), &traces());
+        let left = find(&place.path("data"), &traces());
         assert_eq!(left, Vec::<String>::new(), "killed after {delay_ms} ms");
         assert_eq!(client.read_object("box", "kept", 100).await.unwrap(), "kept");
     }

@@ -1,6 +1,8 @@
 //! Stopped data folders: verified, backed up, restored.
 
-use crate::support::{Place, files};
+use testkit::disk::files;
+
+use crate::support::Place;
 
 async fn filled(place: &Place) {
     let serving = place.serve(&[]);

@@ -1,12 +1,13 @@
 //! Stateless gateways, one command per node, and the maintenance permit.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpStream, UdpSocket};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::{Client, Error};
 use serde_json::json;
+use testkit::ports::free_address;
 use testkit::wait::{eventually, until};
 
 use crate::support::{Place, Serving};
@@ -17,17 +18,14 @@ fn token(place: &Place, role: &str, file: &str) -> String {
     made["id"].as_str().unwrap().to_owned()
 }
 
-fn free_udp() -> String {
-    UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
-
 /// Three members, each started with one command.
 pub(crate) async fn cluster(place: &Place) -> Vec<Serving> {
-    let mut nodes = vec![place.serve(&["--bootstrap", "--name", "n1", "--mesh", &free_udp(), "--bucket", "photos"])];
+    let mut nodes =
+        vec![place.serve(&["--bootstrap", "--name", "n1", "--mesh", &free_address(), "--bucket", "photos"])];
     assert!(nodes[0].client().has_bucket("photos").await.unwrap());
     for name in ["n2", "n3"] {
         token(place, "--member", "token");
-        let node = place.serve(&["--data", name, "--name", name, "--join", "@token", "--mesh", &free_udp()]);
+        let node = place.serve(&["--data", name, "--name", name, "--join", "@token", "--mesh", &free_address()]);
         let client = node.client_with(place, "data-keys");
         eventually(async || client.current_members().await).await;
         nodes.push(node);

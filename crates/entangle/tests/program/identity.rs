@@ -1,11 +1,12 @@
 //! Nodes that are not what they seem: reimaged, cloned, or back under the name of a failed one.
 
 use serde_json::Value;
+use testkit::disk::{copy_folder, files};
 use testkit::wait::until;
 
 use crate::cluster::{change, founded, join, read_at, token_of};
 use crate::replace::ready;
-use crate::support::{Ended, Place, Serving, copy_folder};
+use crate::support::{Ended, Place, Serving};
 
 /// Three members, `first` (in `data`), `second` and `third`, with the object `photos/cat`.
 pub(crate) async fn three_members(place: &Place) -> [Serving; 3] {
@@ -102,7 +103,7 @@ async fn a_clone_is_refused_and_the_original_keeps_its_place() {
 
 fn copy_keys(place: &Place, from: &str, to: &str) {
     std::fs::create_dir(place.path(to)).unwrap();
-    for file in crate::support::files(&place.path(from)) {
+    for file in files(&place.path(from)) {
         std::fs::copy(&file, place.path(to).join(file.file_name().unwrap())).unwrap();
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use client::Request;
 use http::Method;
 use serde_json::Value;
+use testkit::ports::free_address;
 use testkit::wait::blocking;
 
 use crate::cluster::{change, read_at, token_of};
@@ -78,7 +79,7 @@ async fn a_cluster_uses_keys_of_the_simulator_and_reports_its_failure() {
 async fn the_policy_is_replicated_and_an_override_restores_the_quorum() {
     let place = Place::new();
     assert_eq!(place.run(&["cluster", "init", "--data", "data", "--name", "first"]).code, 0);
-    let address = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let address = free_address();
     let until_stored = |keys: &str, line: &str| {
         let began = Instant::now();
         while !std::fs::read_to_string(place.path(keys).join("qkd.toml")).is_ok_and(|text| text.contains(line)) {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use client::Client;
 use mesh::links::Clock;
 use mesh::links::identity::Authority;
+use testkit::ports::free_address;
 use testkit::wait::{eventually, until};
 use types::ReplicaId;
 
@@ -211,7 +212,7 @@ async fn the_access_key_of_the_environment_waits_until_the_node_is_a_member() {
     let first = founded(&place);
     first.client().create_bucket("photos").await.unwrap();
     let token = token_of(&place, "data");
-    let mesh = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mesh = free_address();
     let arguments = ["--data", "second", "--name", "second", "--mesh", &mesh];
     let key = [("ENTANGLE_ACCESS_KEY", "AKGIVEN"), ("ENTANGLE_SECRET_KEY", "a-secret-that-was-given")];
     let second = Serving::start(&place, &arguments, &[("ENTANGLE_JOIN", &token), key[0], key[1]]);

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use client::{Client, Options, Request};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::disk::files;
 
 use crate::relay::{Fault, Relay};
-use crate::support::{Ended, Place, Serving, client, files};
+use crate::support::{Ended, Place, Serving, client};
 
 const PART_LEN: usize = 5 << 20;
 const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";

@@ -5,10 +5,11 @@ use std::fs;
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::disk::{copy_folder, files};
 
 use crate::cluster::read_at;
 use crate::identity::{exits, three_members, write_at};
-use crate::support::{Place, copy_folder, files};
+use crate::support::Place;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_only_one_member_has_are_admitted_listed_and_saved() {

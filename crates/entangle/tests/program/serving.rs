@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use client::{Credentials, Request};
 use http::Method;
 use rustix::process::Signal;
+use testkit::disk::find;
 
 use crate::support::{Ended, Place, Serving, client};
 
@@ -123,18 +124,8 @@ async fn the_first_credentials_go_to_a_private_file_and_nowhere_else() {
     assert!(log.lines().count() > 3 && log.lines().all(|line| line.starts_with('{')), "{log}");
     for secret in [secret_key.as_str(), "a-secret-that-nobody-may-log", made.secret_key()] {
         assert!(!log.contains(secret), "a secret is in the log");
-        for file in crate::support::files(&place.path("entangle-data")) {
-            assert!(!holds(&std::fs::read(&file).unwrap(), secret), "a secret lies open in {}", file.display());
-        }
+        assert_eq!(find(&place.path("entangle-data"), &[secret]), [], "a secret is stored unencrypted");
     }
-}
-
-/// Whether the bytes hold the text; the zeros at the end of a preallocated file are not looked through one by one.
-fn holds(bytes: &[u8], text: &str) -> bool {
-    let pages = bytes.chunks(4096);
-    let used = pages.len() - pages.rev().take_while(|page| **page == [0; 4096][..page.len()]).count();
-    let used = &bytes[..bytes.len().min(used * 4096)];
-    used.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::mpsc;
@@ -251,36 +250,5 @@ fn wait(child: &mut Child) -> Option<ExitStatus> {
             return None;
         }
         std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-/// Every file below a folder.
-pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
-    found
-}
-
-/// Copies a folder with all that is in it, but for the room in journals that nothing was written to.
-pub(crate) fn copy_folder(from: &Path, to: &Path) {
-    let zeros = vec![0; 64 << 10];
-    std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            copy_folder(&path, &target);
-            continue;
-        }
-        let (bytes, file) = (std::fs::read(&path).unwrap(), File::create(&target).unwrap());
-        file.set_len(bytes.len() as u64).unwrap();
-        for (piece, offset) in bytes.chunks(zeros.len()).zip((0..).step_by(zeros.len())) {
-            if *piece != zeros[..piece.len()] {
-                file.write_all_at(piece, offset).unwrap();
-            }
-        }
     }
 }

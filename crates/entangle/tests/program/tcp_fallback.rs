@@ -1,27 +1,15 @@
 //! A cluster and its gateway on a network that blocks UDP.
 
-use std::net::SocketAddr;
-
 use client::Request;
 use http::Method;
 use mesh::links::emulate::{Path, Sea};
+use testkit::ports::free_address;
 use testkit::wait::until;
 
 use crate::support::{Place, Serving, client};
 
 /// The emulator's number for everybody who dials a node.
 const DIALLER: u32 = 0;
-
-/// An address whose port is free for UDP and TCP. It is below the range from which the system assigns ports, so the
-/// connections of other tests do not take it.
-fn free_address() -> String {
-    let is_free = |address: &SocketAddr| {
-        std::net::UdpSocket::bind(address).is_ok() && std::net::TcpListener::bind(address).is_ok()
-    };
-    let first = 10_000 + (std::process::id() % 900) as u16 * 10;
-    let mut addresses = (first..20_000).map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    addresses.find(is_free).unwrap().to_string()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_forms_and_serves_a_gateway_without_udp_and_returns_to_it() {

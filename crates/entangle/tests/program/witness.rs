@@ -1,11 +1,11 @@
 //! Witnesses: a node has its ledger cosigned, receipts say so, and a ledger that was set back is noticed.
 
 use std::fs;
-use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
+use testkit::ports::free_address;
 use testkit::wait::{ensure, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -195,7 +195,7 @@ async fn the_members_of_a_cluster_have_one_ledger_witnessed() {
     let made = place.run(&["cluster", "init", "--data", "data", "--name", "first"]);
     assert_eq!(made.code, 0, "{made:?}");
     let start = |name: &str, join: &str| {
-        let mesh = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let mesh = free_address();
         let variables =
             [("ENTANGLE_WITNESSES", &*witnesses), ("ENTANGLE_WITNESS_QUORUM", "1"), ("ENTANGLE_JOIN", join)];
         let mut arguments = vec!["--data", name, "--mesh", &mesh];

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use testkit::wait::within;
 
 use crate::client::{Client, send_raw};
-use crate::cluster::within;
 use crate::principals::{add_key, allow, assume, native, parse, put_role, session};
 use crate::server::Server;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
+use testkit::wait::within;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::client::{Client, Credentials, Payload, read_answer, send_raw};
-use crate::cluster::within;
 use crate::gateway::{self, Link};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 

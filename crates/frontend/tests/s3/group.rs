@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use node::{Change, Secret};
+use testkit::cluster::Group;
+use testkit::wait::within;
 
 use crate::access::{policy, statement};
 use crate::client::{Answer, Client, Request};
-use crate::cluster::{Group, within};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use node::Change;
 use serde_json::json;
+use testkit::cluster::Group;
+use testkit::wait::within;
 
 use crate::access::{policy, statement};
 use crate::client::Client;
-use crate::cluster::{Group, within};
 use crate::principals::{SECRET, add_key, allow, assume, iam, native, parse, put_role, session};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use node::Secret;
 use serde_json::{Value, json};
+use testkit::cluster::Group;
+use testkit::wait::within;
 
 use crate::client::{Client, unix_now};
-use crate::cluster::{Group, within};
 use crate::principals::{add_key, allow, assume, native, parse, put_role, session, sts};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 use crate::sts::expect_error;

@@ -10,10 +10,6 @@ mod bodies;
 mod buckets;
 mod checksums;
 mod client;
-#[path = "../../../node/tests/cluster/mod.rs"]
-mod cluster;
-#[path = "../../../node/tests/common/mod.rs"]
-mod common;
 mod console;
 mod cors;
 mod customer_keys;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use node::{Change, Secret};
 use serde_json::{Value, json};
+use testkit::cluster::Group;
+use testkit::wait::within;
 
 use crate::client::Client;
-use crate::cluster::{Group, within};
 use crate::principals::{add_key, allow, assume, native, parse, put_role, session};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use testkit::wait::within;
 
 use crate::client::{Client, send_raw};
-use crate::cluster::within;
 use crate::principals::{add_key, allow, iam, native, parse};
 use crate::server::Server;
 use crate::snapshots::{V1, change, fork, keys, put, snapshot, text};

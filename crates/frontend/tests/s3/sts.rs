@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use testkit::wait::within;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use crate::client::{Answer, Client, unix_now};
-use crate::cluster::within;
 use crate::principals::{add_key, allow, assume, iam, native, put_role, session, sts};
 use crate::server::{ACCESS_KEY, Server};
 

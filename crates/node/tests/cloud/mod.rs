@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use node::Node;
 use parking_lot::{Mutex, MutexGuard};
+use testkit::wait::within;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, sleep_until};
 use types::storage::VaultSpec;
 
-use crate::cluster::within;
 use crate::storage::{CLOUDS, TIMEOUT, rule};
 
 const PAGE_KEYS: usize = 1000;

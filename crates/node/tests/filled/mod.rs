@@ -18,6 +18,8 @@ use ledger::{Entry, SignedCheckpoint};
 use md5::{Digest as _, Md5};
 use node::{Node, NodeConfig, Secret, Wait, WriteRequest};
 use store::state::{FjallOptions, FjallState};
+use testkit::disk::files;
+use testkit::requests::{bytes, create_bucket, delete, put, put_encrypted, write};
 use types::command::{
     AbortUpload, CompleteUpload, CompletedPart, Condition, CopyObject, CreateUpload, PutObject, RequestToken,
     SetVersioning, Source, UploadPart, Versioning,
@@ -25,8 +27,6 @@ use types::command::{
 use types::object::Metadata;
 use types::state::{StateRead as _, Table};
 use types::{Op, OrderKey, Outcome};
-
-use super::common::{bytes, create_bucket, delete, put, put_encrypted, write};
 
 pub fn config(data: &Path) -> NodeConfig {
     // Tests rebuild the state from the journal, which a checkpoint would trim.
@@ -280,47 +280,6 @@ pub fn check_receipts(policy: &str, receipts: &[Vec<u8>]) {
     for receipt in receipts {
         Receipt::from_bytes(receipt).unwrap().verify(&policy).unwrap();
     }
-}
-
-/// Copies a folder with all that is in it.
-pub fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &target);
-        } else if entry.file_name() != "spare" {
-            copy_file(&entry.path(), &target);
-        }
-    }
-}
-
-/// Most of a journal's file is room that nothing was written to: it is not written here, either.
-fn copy_file(from: &Path, to: &Path) {
-    let zeros = vec![0; 64 << 10];
-    let (from, to) = (fs::File::open(from).unwrap(), fs::File::create(to).unwrap());
-    let (len, mut piece) = (from.metadata().unwrap().len(), zeros.clone());
-    to.set_len(len).unwrap();
-    to.set_permissions(from.metadata().unwrap().permissions()).unwrap();
-    for offset in (0..len).step_by(zeros.len()) {
-        let piece = &mut piece[..zeros.len().min(usize::try_from(len - offset).unwrap())];
-        from.read_exact_at(piece, offset).unwrap();
-        if *piece != zeros[..piece.len()] {
-            to.write_all_at(piece, offset).unwrap();
-        }
-    }
-}
-
-/// All files below a folder, sorted.
-pub fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
-    found.sort();
-    found
 }
 
 /// All files below a folder with the hashes of their contents.

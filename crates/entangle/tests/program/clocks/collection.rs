@@ -1,9 +1,9 @@
 //! Garbage collection on a node that is full, and therefore idle.
 
+use testkit::disk::files;
 use testkit::wait::eventually;
 
 use super::{Cluster, HOUR, LARGE_LEN};
-use crate::support::files;
 
 #[tokio::test]
 async fn a_full_node_frees_the_space_of_deleted_bodies() {

@@ -5,7 +5,6 @@ mod collection;
 mod snapshots;
 
 use std::fs::File;
-use std::net::UdpSocket;
 use std::os::unix::fs::FileExt as _;
 use std::process::Command;
 use std::time::SystemTime;
@@ -13,6 +12,7 @@ use std::time::SystemTime;
 use client::{Client, Request};
 use http::Method;
 use serde_json::{Value, json};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
 use crate::cluster::{change, token_of};
@@ -42,7 +42,7 @@ impl Cluster {
         let mut cluster = Self { nodes: Vec::new(), meshes: Vec::new(), place };
         for (at, name) in NAMES.into_iter().enumerate().take(size) {
             cluster.set_clock(at, 0);
-            cluster.meshes.push(UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string());
+            cluster.meshes.push(free_address());
             if at == 0 {
                 cluster.nodes.push(cluster.serve(at, &["--name", name, "--bootstrap"]));
             } else {

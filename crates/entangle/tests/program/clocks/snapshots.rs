@@ -9,10 +9,10 @@ use api::snapshots::HistoryChange;
 use client::{Client, Request};
 use http::Method;
 use rustix::process::Signal;
+use testkit::disk::files;
 use testkit::wait::eventually;
 
 use super::{Cluster, HOUR, LARGE_LEN};
-use crate::support::files;
 
 /// A client gives up on a member that is stopped, and the outcome of its request stays unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

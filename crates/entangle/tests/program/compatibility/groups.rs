@@ -8,6 +8,7 @@ use client::Request;
 use http::Method;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
 use super::stored::{BODY_LEN_MAX, client_with, lock, send, unpack};
@@ -67,7 +68,7 @@ async fn a_backup_of_the_groups_of_0_3_0_restores_with_every_object() {
     let release = Groups::unpack();
     let (repository, key) = (release.path("repository"), release.path("backup.key"));
     let restore = |name: &str, flags: &[&str]| {
-        let mesh = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let mesh = free_address();
         let node = ["--data", name, "--mesh", &mesh];
         release
             .run(&[&["restore", "--from", &repository, "--key-file", &key, "--name", name], &node[..], flags].concat());

@@ -56,7 +56,7 @@ async fn the_bodies_of_a_single_node_move_to_vaults() {
         fs::create_dir(&directory).unwrap();
         release.run(&[&["vault", "add", name, directory.to_str().unwrap(), "--region", name], &remote[..]].concat());
     }
-    let chunks = || crate::support::files(&release.place.path("data/vault")).len() - 1;
+    let chunks = || testkit::disk::files(&release.place.path("data/vault")).len() - 1;
     assert!(chunks() > 0);
     release.run(&[&["bucket", "placement", "s3://", "--vaults", "a,b,c", "--code", "2+1"], &remote[..]].concat());
     eventually(async || if chunks() == 0 { Ok(()) } else { Err(chunks()) }).await;
@@ -76,7 +76,7 @@ async fn the_bodies_of_a_single_node_are_recoded_and_survive_the_loss_of_a_disk(
         let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
         release.run(&[&["cluster", "upgrade"], &remote[..]].concat());
         release.run(&[&["bucket", "placement", "s3://", "--members", "--code", "3+1"], &remote[..]].concat());
-        let files = |directory: &str| crate::support::files(&release.place.path(directory).join("vault"));
+        let files = |directory: &str| testkit::disk::files(&release.place.path(directory).join("vault"));
         // A chunk's name ends in its digest.
         let is_chunk = |file: &PathBuf| file.file_name().is_some_and(|name| name.len() > 120);
         let chunks = || disks.iter().chain(&["data"]).flat_map(|directory| files(directory)).filter(is_chunk).count();

@@ -14,8 +14,8 @@ use crate::support::{Place, client};
 #[test]
 fn every_command_and_flag_still_exists() {
     let place = Place::new();
-    // A renamed flag may live on as a hidden alias, so the parser is asked, not the help text. The first `--help` may be
-    // taken as the flag's value; the second keeps the command from running.
+    // A renamed flag may live on as a hidden alias, so the parser is asked about those that the help does not list. The first
+    // `--help` may be taken as the flag's value; the second keeps the command from running.
     let is_known = |command: &[&str], flag: &str| {
         let ended = place.run(&[command, &[flag, "--help", "--help"]].concat());
         assert!(matches!(ended.code, 0 | 2), "{command:?} {flag}: {ended:?}");
@@ -26,8 +26,10 @@ fn every_command_and_flag_still_exists() {
         let help = place.run(&[&command[..], &["--help"]].concat());
         assert_eq!(help.code, 0, "{command:?}: {help:?}");
         assert!(!is_known(&command, "--never-a-flag"), "{command:?} accepts anything");
+        let options = help.out.lines().filter_map(|line| line.strip_prefix("      ")?.split(' ').next());
+        let listed: BTreeSet<&str> = options.collect();
         for flag in flags {
-            assert!(is_known(&command, &flag), "{command:?} has lost {flag}");
+            assert!(listed.contains(&*flag) || is_known(&command, &flag), "{command:?} has lost {flag}");
         }
     }
 }

@@ -3,9 +3,10 @@
 use client::{Client, Error, Request};
 use http::Method;
 use mesh::links::emulate::{Path, Sea};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
-use super::{Groups, free_address, refusal};
+use super::{Groups, refusal};
 
 async fn delete_bucket(client: &Client, bucket: &str) -> Result<(), Error> {
     client.send_ok(Request::new(Method::DELETE, format!("/{bucket}"))).await.map(drop)

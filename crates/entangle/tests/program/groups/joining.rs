@@ -5,9 +5,10 @@ use std::process::Command;
 
 use client::{Client, Request};
 use http::{HeaderName, HeaderValue, Method};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
-use super::{Groups, free_address, refusal, serve};
+use super::{Groups, refusal, serve};
 use crate::gateways::raw;
 use crate::support::{Ended, Serving, client};
 

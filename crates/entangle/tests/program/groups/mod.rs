@@ -15,12 +15,11 @@ pub(crate) mod routing;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use client::{Client, Credentials, Refused};
 use serde_json::Value;
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
 use crate::gateways::raw;
@@ -253,17 +252,4 @@ fn serve(place: &Place, name: &str, region: &str, mesh: &str) -> Command {
     let mut command = place.command(&["--json", "serve", "--data", name, "--name", name, "--region", region]);
     command.args(["--mesh", mesh, "--admin", "127.0.0.1:0"]).env("AWS_EC2_METADATA_DISABLED", "true");
     command
-}
-
-/// An address whose port is free for UDP and for TCP. It is below the range from which the system assigns ports, so no
-/// connection takes it while its node restarts.
-fn free_address() -> String {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let port = 20_000 + (std::process::id() % 40 * 300 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 12_000;
-        let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() && UdpSocket::bind(&address).is_ok() {
-            return address;
-        }
-    }
 }

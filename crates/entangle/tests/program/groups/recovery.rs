@@ -7,9 +7,10 @@ use std::fs;
 
 use client::{Client, Credentials};
 use serde_json::{Value, json};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
-use super::{Groups, free_address};
+use super::Groups;
 use crate::support::{Ended, Serving, client};
 
 const KEYS: usize = 24;

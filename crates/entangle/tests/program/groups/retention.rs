@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use testkit::disk::files;
 
 use super::Groups;
-use crate::support::files;
 
 const ROOT: &str = "repository";
 const EU: &str = "repository/groups/2";

@@ -6,10 +6,11 @@ use std::os::unix::fs::symlink;
 use http::Method;
 use ledger::snapshot::{Leaf, displaced_path};
 use serde_json::{Value, json};
+use testkit::disk::{copy_folder, files};
 
 use super::{Headers, User, elements, serve_with_tls};
 use crate::identity::three_members;
-use crate::support::{Place, copy_folder, files};
+use crate::support::Place;
 
 const ENCRYPTED: (&str, &str) = ("x-amz-server-side-encryption", "AES256");
 /// The key is 32 zero bytes.

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use client::{Client, Request};
 use http::Method;
 use serde_json::Value;
+use testkit::disk::files;
+use testkit::ports::free_address;
 use testkit::wait::{LIMIT, eventually};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
@@ -15,8 +17,8 @@ use tokio::time::timeout;
 use super::rejoin::run_at;
 use super::{back_up, check, client_of, done, fill, filled, restore, save_token, words};
 use crate::groups::routing::events::{object_of, webhook};
-use crate::groups::{Groups, free_address, refusal};
-use crate::support::{Serving, files};
+use crate::groups::{Groups, refusal};
+use crate::support::Serving;
 
 const BUCKETS: [&str; 2] = ["plain", "placed"];
 

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 
 use super::{back_up, check, client_of, done, fill, filled, restore, save_token, words};
-use crate::groups::{Groups, free_address, refusal};
+use crate::groups::{Groups, refusal};
 use crate::support::{Ended, Serving};
 
 pub(super) fn run_at(cluster: &Groups, node: &Serving, command: &str) -> Ended {

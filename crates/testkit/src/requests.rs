@@ -1,5 +1,5 @@
 //! A node in a temporary folder, and short words for what tests ask of it.
-#![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
+#![allow(missing_docs)]
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;

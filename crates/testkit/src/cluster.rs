@@ -1,5 +1,5 @@
 //! A group of nodes in one process: real folders, real journals, and links that tests delay and cut.
-#![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
+#![allow(missing_docs)]
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -309,33 +309,12 @@ impl Group {
 
     /// Waits until a member takes work.
     pub async fn is_ready(&self, replica: u32) {
-        let node = self.node(replica);
-        let ready = async {
-            while node.ready().is_err() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        if tokio::time::timeout(Duration::from_secs(30), ready).await.is_err() {
-            panic!("replica {replica} is not ready: {:?}", node.ready());
-        }
+        crate::wait::eventually(async || self.node(replica).ready()).await;
     }
 }
 
 pub fn cluster() -> ClusterId {
     ClusterId(*b"a test's cluster")
-}
-
-/// Asks again and again until there is an answer.
-pub async fn within<T>(patience: Duration, ask: impl AsyncFn() -> Option<T>) -> T {
-    let asked = async {
-        loop {
-            if let Some(found) = ask().await {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(patience, asked).await.expect("it comes in time")
 }
 
 impl Group {
@@ -355,7 +334,7 @@ impl Group {
     pub async fn have_one_ledger_of(&self, nodes: &[u32]) {
         let nodes: Vec<&Node> = nodes.iter().map(|replica| self.node(*replica)).collect();
         let node = nodes[0];
-        let order = crate::common::create_bucket_order(node, "the-last-one").await;
+        let order = crate::requests::create_bucket_order(node, "the-last-one").await;
         for node in &nodes {
             tokio::time::timeout(Duration::from_secs(20), node.included(order)).await.expect("it is sealed everywhere");
         }
