@@ -93,6 +93,21 @@ fn zeros_written_ahead_overwrite_no_record_and_do_not_lengthen_a_segment() {
 }
 
 #[test]
+fn only_a_journal_that_has_used_up_a_segment_fills_its_spare() {
+    const SEGMENT: u64 = 64 * 1024;
+    let disk = MemDisk::new();
+    let options = JournalOptions { fill_spare: true, ..support::options(SEGMENT) };
+    let (mut journal, _) = Journal::open(Arc::new(disk.clone()), options, Arc::new(support::FastSigner)).unwrap();
+    for zeros in [0, SEGMENT] {
+        let before = disk.counts().written_len;
+        assert!(journal.prepare());
+        assert_eq!(disk.counts().written_len - before, zeros);
+        support::append(&mut journal, 1, 40_000);
+        support::append(&mut journal, 1, 40_000);
+    }
+}
+
+#[test]
 fn zeros_are_written_once_from_the_end_of_a_small_frame_even_on_a_full_disk() {
     const SEGMENT: usize = 1_200 * 1024;
     const HEADER_LEN: usize = 512;

@@ -45,14 +45,15 @@ pub struct SpareTask {
 }
 
 /// What became of a [`SpareTask`].
-pub struct SpareMade(io::Result<Arc<dyn DiskFile>>);
+pub struct SpareMade(io::Result<SpareFile>);
 
 impl SpareTask {
     /// Makes the spare. Give the answer to [`Journal::spare_made`]. Once `goes_on` is false, it fills the spare no
     /// further: that only makes the first flushes faster.
     #[must_use]
     pub fn run(self, goes_on: &dyn Fn() -> bool) -> SpareMade {
-        SpareMade(make(self.disk.as_ref(), SPARE, self.len, &|| self.fill && goes_on()))
+        let made = make(self.disk.as_ref(), SPARE, self.len, &|| self.fill && goes_on());
+        SpareMade(made.map(|file| SpareFile { name: SPARE, file, is_filled: self.fill }))
     }
 }
 
@@ -63,16 +64,14 @@ impl Journal {
             return None;
         }
         self.spare = Spare::Making;
-        let (len, fill) = (self.options.segment_len, self.options.fill_spare);
+        // A new journal may never need its second segment, and filling that would slow down the node's first requests.
+        let (len, fill) = (self.options.segment_len, self.options.fill_spare && self.current.sequence > 1);
         Some(SpareTask { disk: Arc::clone(&self.disk), len, fill })
     }
 
     /// Takes the answer of a [`SpareTask`].
     pub fn spare_made(&mut self, made: SpareMade) {
-        self.spare = match made.0 {
-            Ok(file) => Spare::Ready(SpareFile { name: SPARE, file, is_filled: self.options.fill_spare }),
-            Err(_) => Spare::Failed,
-        };
+        self.spare = made.0.map_or(Spare::Failed, Spare::Ready);
     }
 
     /// Notes that a [`SpareTask`] could not be run.

@@ -9,6 +9,7 @@ use crate::disk::DiskFile;
 const PIECE_LEN: usize = 1024 * 1024;
 /// Bytes compared with zero in one go.
 const BLOCK_LEN: usize = 4096;
+static ZEROS: [u8; BLOCK_LEN] = [0; BLOCK_LEN];
 
 /// A piece of a file in memory.
 pub(super) struct Window {
@@ -49,7 +50,7 @@ impl Window {
                 break;
             }
             // By blocks first: this goes over all the slack of a journal at every start.
-            let block = piece.chunks(BLOCK_LEN).position(|block| block.iter().fold(0, |all, byte| all | byte) != 0);
+            let block = piece.chunks(BLOCK_LEN).position(|block| *block != ZEROS[..block.len()]);
             let start = block.map(|block| block * BLOCK_LEN);
             let found = start.and_then(|start| piece[start..].iter().position(|byte| *byte != 0).map(|at| start + at));
             if let Some(at) = found {
