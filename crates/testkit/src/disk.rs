@@ -35,6 +35,13 @@ pub fn copy_file(from: &Path, to: &Path) {
     visit_blocks(&source, |offset, block| target.write_all_at(block, offset).unwrap());
 }
 
+/// A hash that changes with the content of a file.
+pub fn hash(path: &Path) -> blake3::Hash {
+    let (file, mut hasher) = (File::open(path).unwrap(), blake3::Hasher::new());
+    visit_blocks(&file, |offset, block| _ = hasher.update(&offset.to_be_bytes()).update(block));
+    hasher.update(&file.metadata().unwrap().len().to_be_bytes()).finalize()
+}
+
 /// The files below a directory that have a needle in their name or content, each with that needle's index.
 pub fn find(directory: &Path, needles: &[impl AsRef<[u8]>]) -> Vec<(PathBuf, usize)> {
     let found_in = |path: PathBuf| find_in(&path, needles).into_iter().map(move |index| (path.clone(), index));
@@ -90,8 +97,8 @@ fn visit_blocks(file: &File, mut visit: impl FnMut(u64, &[u8])) {
     while let Some(start) = next(SeekFrom::Data(at))
         && let Some(end) = next(SeekFrom::Hole(start))
     {
-        ranges.push(start..end);
-        at = end;
+        at = end.next_multiple_of(BLOCK_LEN as u64);
+        ranges.push(start - start % BLOCK_LEN as u64..at);
     }
     let mut block = vec![0; BLOCK_LEN];
     for offset in ranges.into_iter().flat_map(|range| range.step_by(BLOCK_LEN)) {
@@ -119,6 +126,9 @@ mod tests {
         copy_folder(&from, &to);
         let copy = to.join("named/file");
         assert!(fs::read(&copy).unwrap() == fs::read(from.join("named/file")).unwrap());
+        assert_eq!(hash(&copy), hash(&from.join("named/file")));
+        file.write_all_at(b"!", 6 << 20).unwrap();
+        assert_ne!(hash(&copy), hash(&from.join("named/file")));
         let found = find(&to, &["named", "across", "\0late\0", "absent"]);
         assert_eq!(found, [(to.join("named"), 0), (copy.clone(), 1), (copy, 2)]);
     }

@@ -113,7 +113,7 @@ async fn a_node_that_is_killed_at_any_moment_goes_on_with_it() {
         let ended = tokio::time::timeout(Duration::from_secs(120), is_final).await;
         assert!(ended.is_ok(), "killed after {delay_ms} ms: {:?}\n{}", client.erasure(&erasure).await, serving.log());
         let left = find(&place.path("data"), &traces());
-        assert_eq!(left, Vec::<String>::new(), "killed after {delay_ms} ms");
+        assert_eq!(left, [], "killed after {delay_ms} ms");
         assert_eq!(client.read_object("box", "kept", 100).await.unwrap(), "kept");
     }
     serving.kill();

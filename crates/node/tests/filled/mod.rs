@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -18,7 +17,7 @@ use ledger::{Entry, SignedCheckpoint};
 use md5::{Digest as _, Md5};
 use node::{Node, NodeConfig, Secret, Wait, WriteRequest};
 use store::state::{FjallOptions, FjallState};
-use testkit::disk::files;
+use testkit::disk::{files, hash};
 use testkit::requests::{bytes, create_bucket, delete, put, put_encrypted, write};
 use types::command::{
     AbortUpload, CompleteUpload, CompletedPart, Condition, CopyObject, CreateUpload, PutObject, RequestToken,
@@ -284,7 +283,7 @@ pub fn check_receipts(policy: &str, receipts: &[Vec<u8>]) {
 
 /// All files below a folder with the hashes of their contents.
 pub fn fingerprint(folder: &Path) -> BTreeMap<PathBuf, blake3::Hash> {
-    let hashed = |path: PathBuf| (path.clone(), blake3::hash(&fs::read(&path).unwrap()));
+    let hashed = |path: PathBuf| (path.clone(), hash(&path));
     files(folder).into_iter().map(hashed).collect()
 }
 
