@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use criterion::Criterion;
 use futures::FutureExt as _;
 use node::{Change, Node};
 use testkit::cluster::Group;

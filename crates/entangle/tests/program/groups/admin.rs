@@ -1,9 +1,8 @@
 //! What administrators see of groups: the commands that span them, and residency.
 
-use std::process::Command;
-
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use testkit::disk::find;
 use testkit::wait::eventually;
 
 use super::Groups;
@@ -16,10 +15,7 @@ fn named<'a>(list: &'a Value, field: &str, name: &str) -> &'a Value {
 
 /// Whether a node's data directory or keys directory contains a text.
 fn holds(cluster: &Groups, node: &str, text: &str) -> bool {
-    let directories = [node.to_owned(), format!("{node}-keys")].map(|name| cluster.place.path(&name));
-    let status = Command::new("grep").args(["-r", "-q", "-a", "-F", text]).args(directories).status().unwrap();
-    assert!(matches!(status.code(), Some(0 | 1)), "{status}");
-    status.success()
+    [node.to_owned(), format!("{node}-keys")].iter().any(|name| !find(&cluster.place.path(name), &[text]).is_empty())
 }
 
 #[tokio::test]
