@@ -118,6 +118,16 @@ impl<'a> Draft<'a> {
         self.scan(table, prefix, &successor(prefix), visit)
     }
 
+    /// Counts rows whose key starts with `prefix`, up to `enough`. Only `*` commands may: the count spans slots.
+    pub(crate) fn count(&self, prefix: &[u8], enough: usize) -> Result<usize, ReadError> {
+        let mut count = 0;
+        self.scan_prefix(Table::Catalog, prefix, &mut |_, _| {
+            count += 1;
+            if count < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(count)
+    }
+
     /// Whether there is a row whose key starts with `prefix`.
     pub(crate) fn any(&self, table: Table, prefix: &[u8]) -> Result<bool, ReadError> {
         let mut found = false;

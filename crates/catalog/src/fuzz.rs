@@ -4,7 +4,8 @@ use types::command::{Command, Condition, CreateBucket, CreateUpload, Op, PutObje
 use types::object::{Body, Metadata};
 use types::{CommandId, GroupId, Timestamp};
 
-use crate::execute;
+use crate::execute::execute;
+use crate::logic::LOGIC_VERSION;
 use crate::rows::StandingRow;
 use crate::testing::{MemoryState, standing_write};
 
@@ -69,7 +70,7 @@ fn small_state() -> MemoryState {
             request: None,
             op,
             judged: Vec::new(),
-            logic: crate::LOGIC_VERSION,
+            logic: LOGIC_VERSION,
             forwarded: None,
         };
         let id = CommandId { counter, ..CommandId::default() };

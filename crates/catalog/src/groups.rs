@@ -1,37 +1,25 @@
 //! Queries about the groups of a cluster (`docs/formats/groups.md`). Unless a function says otherwise, it reads the root's state.
 
 pub mod exchange;
+mod lookup;
 pub(crate) mod subject;
+
+pub(crate) use lookup::{directory, generation};
+pub use lookup::{group, groups, is_enabled, orphans, route, standing};
 
 use core::ops::ControlFlow;
 
-use types::command::PutNode;
-use types::groups::{Generation, GroupInfo, GroupOp, GroupState, Location, Map, ORPHANS_MAX, Profile, Route, Subject};
+use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, Profile, Route, Subject};
 use types::identity::IdentityChange;
 use types::notify::Notify;
 use types::state::{ReadError, StateRead};
 use types::{GroupId, Op, OrderKey, Outcome, ReplicaId, Timestamp};
 
+use crate::check;
 use crate::query::{self, row};
-use crate::rows::key::{self, groups as place};
-use crate::rows::{
-    DirectoryRow, FormerOwnersRow, GroupRow, OutboxRow, RetainedRouteRow, Row, StandingRow, TaskKind, TaskRow,
-};
-
-/// What any group knows about itself; `None` in the root.
-pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError> {
-    row(state, place::STANDING)
-}
-
-/// The first [`ORPHANS_MAX`] orphaned buckets of any group, by name.
-pub fn orphans(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
-    let mut found = Vec::new();
-    query::visit_prefix(state, place::ALL_ORPHANS, |place, _| {
-        found.push(key::read_named(&place[1..])?);
-        Ok(if found.len() < ORPHANS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-    })?;
-    Ok(found)
-}
+use crate::rows::key::groups as place;
+use crate::rows::{FormerOwnersRow, GroupRow, OutboxRow, RetainedRouteRow, Row, TaskKind, TaskRow};
+use lookup::{members, rows};
 
 /// Whether only the root executes an operation. Other groups refuse it with `WrongGroup`.
 #[must_use]
@@ -44,21 +32,6 @@ pub fn is_root_only(op: &Op) -> bool {
         ),
         _ => subject::changed_by(op).is_some(),
     }
-}
-
-/// Whether a group or a location was ever added.
-pub fn is_enabled(state: &dyn StateRead) -> Result<bool, ReadError> {
-    Ok(directory(state)?.is_some())
-}
-
-/// All groups by number, including the root and removed ones. Empty unless [`is_enabled`].
-pub fn groups(state: &dyn StateRead) -> Result<Vec<GroupRow>, ReadError> {
-    rows(state, place::ALL_GROUPS)
-}
-
-/// A group, which may have been removed.
-pub fn group(state: &dyn StateRead, group: GroupId) -> Result<Option<GroupRow>, ReadError> {
-    row(state, &place::group(group))
 }
 
 /// Whether a restored root has given the number of the group that `added` began to another group.
@@ -97,11 +70,6 @@ pub fn retained_route(state: &dyn StateRead, bucket: &str) -> Result<Option<Rout
     Ok(row::<Location>(state, &place::location(&route.location))?.map(|_| route))
 }
 
-/// The route of a bucket; `None` if it has no location or does not exist.
-pub fn route(state: &dyn StateRead, bucket: &str) -> Result<Option<Route>, ReadError> {
-    Ok(query::bucket(state, bucket)?.and_then(|row| row.hosting).map(|hosting| hosting.route))
-}
-
 /// [`Map::version`], with one read; `None` unless [`is_enabled`].
 pub fn map_version(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
     Ok(directory(state)?.map(|directory| directory.changed))
@@ -133,7 +101,7 @@ pub fn erasure_groups(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId
     if let Some(row) = query::bucket(state, bucket)? {
         owners.extend(row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups));
     }
-    if crate::is_bucket_name(bucket) {
+    if check::is_bucket_name(bucket) {
         owners.extend(row::<FormerOwnersRow>(state, &place::former_owners(bucket))?.unwrap_or_default().0);
     }
     let present = groups(state)?.into_iter().filter(|row| row.state != GroupState::Removed);
@@ -232,14 +200,6 @@ pub fn pending_closes(state: &dyn StateRead) -> Result<Vec<OrderKey>, ReadError>
     Ok(closes)
 }
 
-pub(crate) fn directory(state: &dyn StateRead) -> Result<Option<DirectoryRow>, ReadError> {
-    row(state, place::DIRECTORY)
-}
-
-pub(crate) fn generation(state: &dyn StateRead) -> Result<Option<Generation>, ReadError> {
-    Ok(directory(state)?.and_then(|directory| directory.generation))
-}
-
 /// The root's own row, before it has buckets with a route.
 pub(crate) fn root_row() -> GroupRow {
     let profile = Profile { group: GroupId::ROOT, name: types::groups::ROOT_NAME.to_owned(), ..Profile::default() };
@@ -258,26 +218,4 @@ pub(crate) fn recipients(state: &dyn StateRead, subject: &Subject) -> Result<Vec
         rows.retain(|row| route.has(row.profile.group));
     }
     Ok(rows)
-}
-
-/// The directory entries of these replicas in any group. A founder that has none yet gets one without an address.
-pub(crate) fn members(state: &dyn StateRead, replicas: &[ReplicaId]) -> Result<Vec<PutNode>, ReadError> {
-    let founders = query::genesis(state)?.map(|row| row.genesis.members).unwrap_or_default();
-    let mut found = Vec::new();
-    for replica in replicas {
-        let known = row::<crate::rows::NodeRow>(state, &key::node(*replica))?.map(|row| row.node);
-        let founder = founders.iter().find(|member| member.replica == *replica).cloned();
-        let bare = |member| PutNode { member, region: String::new(), mesh: String::new(), label: String::new() };
-        found.extend(known.or_else(|| founder.map(bare)));
-    }
-    Ok(found)
-}
-
-pub(crate) fn rows<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<R>, ReadError> {
-    let mut found = Vec::new();
-    query::visit_prefix(state, prefix, |_, value| {
-        found.push(R::from_value(value)?);
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(found)
 }

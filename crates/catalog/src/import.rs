@@ -3,32 +3,17 @@
 //! An import changes a key only while its current version is imported and no client has removed an imported version of it. A
 //! removal leaves no version behind to show that, so it writes a tombstone. `docs/formats/import.md` has the layouts.
 
+pub use crate::logic::{LOGIC_WITH_IMPORTS, LOGIC_WITH_SOURCES};
+
 use core::ops::ControlFlow;
 
-use minicbor::{Decode, Encode};
-use types::attributes::{Attributes, ChangeObject, ObjectChange};
 use types::command::Versioning;
-use types::fact::{Effect, Fact, FactKind};
-use types::import::{ImportChange, Imported, Origin, SOURCE_NAME_LEN_MAX, SOURCE_VERSION_LEN_MAX};
-use types::limits::{COMMAND_ROWS_MAX, ETAG_LEN_MAX, RETAIN_UNTIL_MS_MAX};
 use types::state::{ReadError, StateRead, Table};
-use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
 
-use crate::check::{self, ensure};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
-use crate::history::record;
-use crate::lock::{self, Removal};
+use crate::query;
+use crate::rows::import::{TombstoneRow, tombstone_key};
 use crate::rows::{BucketRow, ObjectRow, Row, key};
-use crate::versions::{self, Name};
-use crate::{fact, ops};
-
-/// The cluster version that knows imports.
-pub const LOGIC_WITH_IMPORTS: u32 = 6;
-/// The cluster version that records which store a version came from.
-pub const LOGIC_WITH_SOURCES: u32 = 7;
-
-const TOMBSTONE: &[u8] = b"It";
 
 /// All that decides what an import may do to a key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -51,7 +36,7 @@ pub fn key_state(
     let draft = Draft::new(state);
     let tombstone: Option<TombstoneRow> = draft.row(&tombstone_key(bucket, object))?;
     let mut found = KeyState { removed_until_ms: tombstone.map(|row| row.modified_ms), ..KeyState::default() };
-    let Some(current) = crate::query::object(state, bucket_name, object, None)? else { return Ok(found) };
+    let Some(current) = query::object(state, bucket_name, object, None)? else { return Ok(found) };
     let mut rows = vec![Ok(current)];
     if bucket.versioning != Versioning::Off {
         draft.scan_prefix(Table::Catalog, &key::versions_of(bucket_name, object), &mut |_, value| {
@@ -65,251 +50,4 @@ pub fn key_state(
     }
     found.versions = rows.into_iter().collect::<Result<_, _>>()?;
     Ok(found)
-}
-
-/// The cluster version that an operation needs, if it is part of an import.
-pub(crate) fn logic_needed(op: &Op) -> Option<u32> {
-    let imported = match op {
-        Op::PutObject(put) => put.attributes.imported.as_deref()?,
-        Op::CreateUpload(create) => create.attributes.imported.as_deref()?,
-        Op::ChangeObject(ChangeObject { change: ObjectChange::Import(change), .. }) => match &**change {
-            ImportChange::Marker(imported) => imported,
-            ImportChange::Update { .. } | ImportChange::Remove(_) => return Some(LOGIC_WITH_IMPORTS),
-        },
-        _ => return None,
-    };
-    Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
-}
-
-/// Checks the attribute of a command.
-pub(crate) fn check_imported(imported: &Imported) -> Result<(), Refusal> {
-    // Both are returned in headers, and the ETag also in XML without escaping.
-    let is_plain = |text: &str, len_max| {
-        (1..=len_max).contains(&text.len())
-            && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"<>&".contains(&byte))
-    };
-    let version = imported.origin.version.as_deref();
-    ensure(version.is_none_or(|id| is_plain(id, SOURCE_VERSION_LEN_MAX)), "the source's version ID is malformed")?;
-    ensure(imported.etag.as_deref().is_none_or(|tag| is_plain(tag, ETAG_LEN_MAX)), "the source's ETag is malformed")?;
-    let source = imported.source.as_deref();
-    ensure(source.is_none_or(|name| is_plain(name, SOURCE_NAME_LEN_MAX)), "the source's name is malformed")?;
-    ensure(imported.origin.modified_ms <= RETAIN_UNTIL_MS_MAX, "the source's date is after the year 9999")?;
-    ensure(!imported.changed && !imported.restored, "a new version cannot be marked as changed")
-}
-
-/// Checks a change without the state.
-pub(crate) fn check_change(change: &ImportChange) -> Result<(), Refusal> {
-    match change {
-        ImportChange::Marker(imported) => {
-            ensure(imported.etag.is_none(), "a delete marker has no ETag")?;
-            check_imported(imported)
-        }
-        ImportChange::Update { tags, retention, .. } => check::tags(tags).and_then(|()| check::retention(*retention)),
-        ImportChange::Remove(_) => Ok(()),
-    }
-}
-
-/// The versioning under which `row` is written. An imported version is `null` exactly if it was in the source.
-pub(crate) fn versioning(bucket: &BucketRow, row: &ObjectRow) -> Versioning {
-    match &row.attributes.imported {
-        Some(imported) if imported.origin.version.is_some() => Versioning::Enabled,
-        Some(_) if bucket.versioning != Versioning::Off => Versioning::Suspended,
-        _ => bucket.versioning,
-    }
-}
-
-/// Decides whether `row` may be written over `current`, and brings it into its stored form. Other writes than imports pass.
-pub(crate) fn admit(
-    draft: &Draft<'_>,
-    (name, bucket): (Name<'_>, &BucketRow),
-    current: Option<&ObjectRow>,
-    row: &mut ObjectRow,
-    fact: &mut Fact,
-) -> Result<(), Stop> {
-    let Some(mut imported) = row.attributes.imported.take() else { return Ok(()) };
-    fact.detail.import = Some(imported.origin.clone());
-    let needs_versioning = row.marker || imported.origin.version.is_some();
-    ensure(!needs_versioning || bucket.versioning != Versioning::Off, "the bucket has never had versioning")?;
-    expect_untouched(draft, (name, bucket), current)?;
-    expect(current.map(|current| current.order) == imported.follows.take())?;
-    if imported.origin.version.is_none() {
-        let replaced = versions::named(draft, name, current, types::command::VersionSelector::Null)?;
-        expect(replaced.as_ref().is_none_or(is_unchanged))?;
-    }
-    let computed = row.etag();
-    imported.etag.take_if(|etag| *etag == computed);
-    if core::mem::take(&mut imported.verify_etag) && imported.etag.is_some() {
-        return Err(Refusal::BadDigest.into());
-    }
-    if imported.etag.is_some() {
-        fact.detail.etag.clone_from(&imported.etag);
-    }
-    row.attributes.imported = Some(imported);
-    Ok(())
-}
-
-/// Executes [`ObjectChange::Import`].
-pub(crate) fn change(
-    run: &mut Run<'_>,
-    (op, bucket): (&ChangeObject, &BucketRow),
-    change: &ImportChange,
-    fact: &mut Fact,
-) -> Result<Outcome, Stop> {
-    let name = Name::of(bucket, &op.bucket, &op.key, fact.order);
-    let current = versions::current(&run.draft, name)?;
-    fact.detail.predecessor = current.as_ref().map(|row| row.order);
-    match change {
-        ImportChange::Marker(imported) => {
-            as_deletion(fact);
-            let attributes = Attributes { imported: Some(Box::new(imported.clone())), ..Attributes::default() };
-            let mut row = ObjectRow { attributes, ..ops::marker(fact.order) };
-            admit(&run.draft, (name, bucket), current.as_ref(), &mut row, fact)?;
-            let versioning = versioning(bucket, &row);
-            fact.detail.marker = true;
-            fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
-            versions::write(&mut run.draft, name, versioning, current, row)?;
-        }
-        ImportChange::Update { version, tags, retention, legal_hold } => {
-            let (current, mut row) = unchanged_version(&run.draft, name, current, *version, fact)?;
-            if row.marker {
-                return Err(Refusal::DeleteMarker.into());
-            }
-            if bucket.lock.is_none() && (retention.is_some() || legal_hold.is_some()) {
-                return Err(Refusal::NoObjectLock.into());
-            }
-            // An administrator may shorten a governance retention, as someone did in the source. Nobody shortens compliance.
-            lock::may_replace(row.attributes.retention, *retention, true, run.timestamp)?;
-            if row.order == current.order {
-                record::change(&mut run.draft, name, &row)?;
-            }
-            row.attributes.tags.clone_from(tags);
-            (row.attributes.retention, row.attributes.legal_hold) = (*retention, *legal_hold);
-            fact::tell(fact, run.command, Effect { null: row.null, had_object: !current.marker, ..Effect::default() });
-            versions::replace(&mut run.draft, name, current.order, &row);
-        }
-        ImportChange::Remove(version) => {
-            as_deletion(fact);
-            expect_untouched(&run.draft, (name, bucket), current.as_ref())?;
-            let (current, row) = unchanged_version(&run.draft, name, current, *version, fact)?;
-            let removal = Removal { now: run.timestamp, bypass: false };
-            versions::remove(&mut run.draft, name, current.clone(), row.order, removal)?;
-            // The key had no tombstone, and the import's own removal must not leave one.
-            run.draft.delete(Table::Catalog, tombstone_key(bucket, name.key));
-            let left = versions::current(&run.draft, name)?;
-            let is_named = bucket.versioning != Versioning::Off;
-            fact::tell(fact, run.command, Effect { is_named, ..fact::removed(&row, &current, left.as_ref()) });
-        }
-    }
-    Ok(Outcome::Done)
-}
-
-/// The attribute for a copy of an imported version that a rollback or a restore writes at `now`. The copy is a local write: it keeps
-/// nothing of the source but an ETag that its bytes do not give.
-pub(crate) fn restored(mut imported: Box<Imported>, now: Timestamp) -> Option<Box<Imported>> {
-    imported.etag.as_ref()?;
-    imported.origin = Origin { version: None, modified_ms: now.unix_ms() };
-    (imported.changed, imported.restored, imported.source) = (true, true, None);
-    Some(imported)
-}
-
-impl ObjectRow {
-    /// Where the version came from, if an import wrote it.
-    pub(crate) fn origin(&self) -> Option<&Origin> {
-        self.attributes.imported.as_ref().filter(|imported| !imported.restored).map(|imported| &imported.origin)
-    }
-}
-
-/// Notes that a version is removed, so that no later import brings it back.
-pub(crate) fn note_removal(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Result<(), ReadError> {
-    let Some(origin) = row.origin() else { return Ok(()) };
-    let Some(bucket) = draft.row::<BucketRow>(&key::bucket(name.bucket))? else { return Ok(()) };
-    let place = tombstone_key(&bucket, name.key);
-    let before = draft.row::<TombstoneRow>(&place)?.map_or(0, |row| row.modified_ms);
-    draft.put_row(place, &TombstoneRow { modified_ms: before.max(origin.modified_ms) });
-    Ok(())
-}
-
-/// Drops as many tombstones of a deleted bucket as one command may. The rest do not apply to a new bucket of that name.
-pub(crate) fn forget_bucket(draft: &mut Draft<'_>, bucket: &BucketRow) -> Result<(), ReadError> {
-    let (mut places, max) = (Vec::new(), COMMAND_ROWS_MAX.saturating_sub(draft.changed()));
-    draft.scan_prefix(Table::Catalog, &tombstones(bucket), &mut |place, _| {
-        if places.len() >= max {
-            return ControlFlow::Break(());
-        }
-        places.push(place.to_vec());
-        ControlFlow::Continue(())
-    })?;
-    for place in places {
-        draft.delete(Table::Catalog, place);
-    }
-    Ok(())
-}
-
-/// A key from which a client has removed an imported version (`It`).
-#[derive(Encode, Decode)]
-struct TombstoneRow {
-    /// The latest `Last-Modified` among the removed versions.
-    #[n(0)]
-    modified_ms: u64,
-}
-
-impl Row for TombstoneRow {
-    const NAME: &'static str = "import tombstone";
-}
-
-fn tombstones(bucket: &BucketRow) -> Vec<u8> {
-    [TOMBSTONE, &bucket.created.to_bytes()].concat()
-}
-
-/// The object key is hashed, because a tombstone outlives the erasure of its object.
-fn tombstone_key(bucket: &BucketRow, object: &str) -> Vec<u8> {
-    let mut place = tombstones(bucket);
-    let mut hasher = blake3::Hasher::new();
-    let hash = hasher.update(b"entangle/import-tombstone/v1\n").update(&place).update(object.as_bytes()).finalize();
-    place.extend_from_slice(&hash.as_bytes()[..16]);
-    place
-}
-
-/// Followers of the ledger see a marker or a removal as the deletion that it is.
-fn as_deletion(fact: &mut Fact) {
-    (fact.kind, fact.detail.configuration) = (FactKind::Delete, None);
-}
-
-fn expect(holds: bool) -> Result<(), Stop> {
-    if holds { Ok(()) } else { Err(Stop::Condition(Refusal::PreconditionFailed)) }
-}
-
-fn is_unchanged(row: &ObjectRow) -> bool {
-    row.attributes.imported.as_ref().is_some_and(|imported| !imported.changed)
-}
-
-/// Refuses a key to which a client has written, or from which one has removed an imported version.
-fn expect_untouched(
-    draft: &Draft<'_>,
-    (name, bucket): (Name<'_>, &BucketRow),
-    current: Option<&ObjectRow>,
-) -> Result<(), Stop> {
-    expect(current.is_none_or(|current| current.origin().is_some()))?;
-    expect(draft.row::<TombstoneRow>(&tombstone_key(bucket, name.key))?.is_none())
-}
-
-/// The current row, and the version that `order` wrote. That version must be as an import left it.
-fn unchanged_version(
-    draft: &Draft<'_>,
-    name: Name<'_>,
-    current: Option<ObjectRow>,
-    order: OrderKey,
-    fact: &mut Fact,
-) -> Result<(ObjectRow, ObjectRow), Stop> {
-    let refused = || Stop::Condition(Refusal::PreconditionFailed);
-    let current = current.ok_or_else(refused)?;
-    let row = if current.order == order {
-        Some(current.clone())
-    } else {
-        draft.row(&key::version(name.bucket, name.key, order))?
-    };
-    let row = row.filter(is_unchanged).ok_or_else(refused)?;
-    fact.detail.version = Some(order);
-    fact.detail.import = row.attributes.imported.as_ref().map(|imported| imported.origin.clone());
-    Ok((current, row))
 }

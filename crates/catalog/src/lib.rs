@@ -4,17 +4,16 @@
 //!
 //! No IO, no clock, no randomness, no order of hash maps. Every row is *per key*, touched only through the
 //! key's slot, or *shared*, changed only by commands that touch every slot (`docs/determinism.md`).
-//! [`execute`] is the only way to change the state, [`query`] the way to read it.
+//! [`execute`] is the only way to change the state, [`query`] the way to read it. `ARCHITECTURE.md` lists the layers.
 
 pub mod autopilot;
 mod check;
 mod condition;
 mod content;
+mod context;
 pub mod digest;
 mod draft;
 mod execute;
-mod fact;
-mod forwarded;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod groups;
@@ -31,28 +30,17 @@ pub mod rows;
 #[doc(hidden)]
 pub mod testing;
 pub mod usage;
-mod versions;
 pub mod zone;
 
 pub use check::is_bucket_name;
 pub use condition::may_copy;
 pub use execute::{Execution, execute};
-pub use logic::LOGIC_WITH_DISKS;
-pub use logic::LOGIC_WITH_DRAINS;
-pub use logic::LOGIC_WITH_EVENTS_AND_WEBSITES;
-pub use logic::LOGIC_WITH_GROUPS;
-pub use logic::LOGIC_WITH_HISTORY;
-pub use logic::LOGIC_WITH_IDENTITIES;
-pub use logic::LOGIC_WITH_KEY_STATE;
-pub use logic::LOGIC_WITH_MEMBER_CODES;
-pub use logic::LOGIC_WITH_MORE_CHECKSUMS;
-pub use logic::LOGIC_WITH_ROUTE_CHOICE;
-pub use logic::LOGIC_WITH_SOURCE_READS;
-pub use logic::LOGIC_WITH_STORED_USAGE;
-pub use logic::LOGIC_WITH_VAULT_REPORTS;
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_BATCHES, LOGIC_WITH_COSIGNATURES,
-    LOGIC_WITH_ERASURE, LOGIC_WITH_EXTENDED_S3, LOGIC_WITH_FORWARD_IDS, LOGIC_WITH_PACKED_ROWS,
-    LOGIC_WITH_REUSED_NAMES, LOGIC_WITH_TOKENS, LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES, logic_needed, logic_told,
+    LOGIC_WITH_DISKS, LOGIC_WITH_DRAINS, LOGIC_WITH_ERASURE, LOGIC_WITH_EVENTS_AND_WEBSITES, LOGIC_WITH_EXTENDED_S3,
+    LOGIC_WITH_FORWARD_IDS, LOGIC_WITH_GROUPS, LOGIC_WITH_HISTORY, LOGIC_WITH_IDENTITIES, LOGIC_WITH_KEY_STATE,
+    LOGIC_WITH_MEMBER_CODES, LOGIC_WITH_MORE_CHECKSUMS, LOGIC_WITH_PACKED_ROWS, LOGIC_WITH_REUSED_NAMES,
+    LOGIC_WITH_ROUTE_CHOICE, LOGIC_WITH_SOURCE_READS, LOGIC_WITH_STORED_USAGE, LOGIC_WITH_TOKENS,
+    LOGIC_WITH_VAULT_REPORTS, LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES, logic_needed, logic_told,
 };
 pub use retry::{is_expired as retry_is_expired, transactions as retry_transactions};

@@ -1,6 +1,6 @@
 //! Object lock: which versions cannot be removed, and who may say otherwise. AccessVersion at execution, by the command's timestamp.
 //!
-//! Whatever removes a version does it through [`crate::versions`], which asks here.
+//! Whatever removes a version does it through [`crate::context::versions`], which asks here.
 
 use types::attributes::{Attributes, LockRule, Retention, RetentionMode};
 use types::{Refusal, Timestamp};

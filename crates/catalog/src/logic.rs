@@ -2,11 +2,13 @@
 
 use types::Op;
 use types::attributes::{
-    Attributes, BucketChange, CannedAcl, ConfigureBucket, DocumentKind, ObjectChange, Ownership, StorageClass,
+    Attributes, BucketChange, CannedAcl, ChangeObject, ConfigureBucket, DocumentKind, ObjectChange, Ownership,
+    StorageClass,
 };
 use types::command::{Command, Condition, PutObject};
 use types::groups::GroupOp;
 use types::identity::IdentityChange;
+use types::import::ImportChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
 use types::object::Checksum;
 use types::storage::ConfigureStorage;
@@ -25,6 +27,14 @@ use types::transaction::Operation;
 /// | 6 | the rules and messages of release 0.3.0 (docs/cluster.md lists them) |
 /// | 7 | the rules and messages of release 0.4.0 (docs/cluster.md lists them) |
 pub const LOGIC_VERSION: u32 = 7;
+/// The cluster version that knows [`Op::Autopilot`] commands and the autopilot's requests between nodes.
+pub const LOGIC_WITH_AUTOPILOT: u32 = 5;
+/// The cluster version in which members report measured latencies, and keep lessons for the next pilot.
+pub const LOGIC_WITH_LESSONS: u32 = 6;
+/// The cluster version that knows imports.
+pub const LOGIC_WITH_IMPORTS: u32 = 6;
+/// The cluster version that records which store a version came from.
+pub const LOGIC_WITH_SOURCES: u32 = 7;
 /// The version whose members drain before they are removed.
 pub const LOGIC_WITH_DRAINS: u32 = 6;
 /// The version that executes only one copy of a forwarded command ([`types::command::ForwardId`]).
@@ -105,7 +115,7 @@ pub(crate) fn principal_len_max(command: &Command) -> usize {
 /// The version that a group must go by before this may be proposed: older builds would execute it in another way, or not at all.
 #[must_use]
 pub fn logic_needed(op: &Op) -> u32 {
-    if let Some(needed) = crate::import::logic_needed(op) {
+    if let Some(needed) = needed_by_import(op) {
         return needed;
     }
     if matches!(op, Op::PutObject(put) if put.source.is_some()) {
@@ -172,7 +182,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::CreateUpload(create) => plain(&create.attributes) && !create.encrypted,
         Op::UploadPart(part) => part.sealed_key.is_none(),
-        Op::Autopilot(_) => return crate::autopilot::LOGIC_WITH_AUTOPILOT,
+        Op::Autopilot(_) => return LOGIC_WITH_AUTOPILOT,
         Op::CompleteUpload(complete) => unversioned(&complete.condition),
         Op::AbortUpload(abort) => !abort.expired,
         Op::Genesis(_)
@@ -231,4 +241,18 @@ fn is_extended(op: &Op) -> bool {
         }),
         _ => false,
     }
+}
+
+/// The cluster version that an operation needs, if it is part of an import.
+fn needed_by_import(op: &Op) -> Option<u32> {
+    let imported = match op {
+        Op::PutObject(put) => put.attributes.imported.as_deref()?,
+        Op::CreateUpload(create) => create.attributes.imported.as_deref()?,
+        Op::ChangeObject(ChangeObject { change: ObjectChange::Import(change), .. }) => match &**change {
+            ImportChange::Marker(imported) => imported,
+            ImportChange::Update { .. } | ImportChange::Remove(_) => return Some(LOGIC_WITH_IMPORTS),
+        },
+        _ => return None,
+    };
+    Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
 }

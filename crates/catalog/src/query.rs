@@ -2,18 +2,28 @@
 //! here takes a consistent view and changes nothing.
 
 mod body;
+mod buckets;
 pub(crate) mod cursor;
 mod list;
+pub(crate) mod objects;
+mod past;
+mod scan;
 mod storage;
 mod versions;
+pub(crate) mod view;
 mod walk;
 
 pub use crate::retry::Recollection;
 pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};
+pub use buckets::{bucket, buckets, document, lifecycle, lifecycles, retained_quota, retained_quotas};
 pub(crate) use list::visit_stored_objects;
 pub use list::{
     ListObjects, ListUploads, Listed, ObjectsPage, UploadEntry, UploadsPage, list_objects, list_uploads, visit_objects,
 };
+pub(crate) use objects::{Name, named_version, possible};
+pub use objects::{has_version_before, object, stored_object, visit_versions};
+pub(crate) use past::{first_after, inherited, is_marked, row_at};
+pub(crate) use scan::{row, visit_prefix, visit_range};
 pub use storage::{BodyOwner, body_of_reference, each_body, newest_reference, rule, rules, storage};
 pub(crate) use versions::list_stored_versions;
 pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_versions};
@@ -21,31 +31,17 @@ pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placem
 
 use core::ops::ControlFlow;
 
-use bytes::Bytes;
-use types::attributes::{DocumentKind, Quota};
-use types::command::VersionSelector;
 use types::identity::Rotation;
 use types::limits::{KEY_LEN_MAX, LIST_PAGE_MAX, ROLE_NAME_LEN_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
-use crate::draft::Draft;
 use crate::rows::{
-    AccessKeyRow, BucketRow, DocumentRow, EpochRow, ErasureRow, GenesisRow, LifecycleRow, NodeRow, ObjectRow, PartRow,
-    RetainedQuotaRow, RoleRow, RotationRow, Row, UploadRow, ZoneRow, key,
+    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
+    RotationRow, Row, TokenRow, UploadRow, ZoneRow, key,
 };
-use crate::versions::{Name, named};
 use crate::{check, retry};
-
-/// A row of the catalog, decoded.
-pub(crate) fn row<R: Row>(state: &dyn StateRead, place: &[u8]) -> Result<Option<R>, ReadError> {
-    state.get(Table::Catalog, place)?.map(|value| R::from_value(&value)).transpose()
-}
-
-/// Whether a row could be named so at all; what could not is not there.
-pub(crate) fn possible(bucket: &str, object: &str) -> bool {
-    check::is_bucket_name(bucket) && check::key(object).is_ok()
-}
+use scan::all;
 
 /// The first configuration, if the group has one.
 pub fn genesis(state: &dyn StateRead) -> Result<Option<GenesisRow>, ReadError> {
@@ -73,48 +69,23 @@ pub fn zones(state: &dyn StateRead) -> Result<Vec<ZoneRow>, ReadError> {
 }
 
 /// The QKD policies, if any was ever set.
-pub fn qkd(state: &dyn StateRead) -> Result<Option<crate::rows::QkdRow>, ReadError> {
+pub fn qkd(state: &dyn StateRead) -> Result<Option<QkdRow>, ReadError> {
     row(state, &key::qkd())
 }
 
 /// The maintenance permit. Its holder may have left the cluster since.
-pub fn maintenance(state: &dyn StateRead) -> Result<Option<crate::rows::MaintenanceRow>, ReadError> {
+pub fn maintenance(state: &dyn StateRead) -> Result<Option<MaintenanceRow>, ReadError> {
     row(state, &key::maintenance())
 }
 
 /// The use of the join token with this name. The row may be gone once the token has expired.
-pub fn token(state: &dyn StateRead, name: &[u8; 32]) -> Result<Option<crate::rows::TokenRow>, ReadError> {
+pub fn token(state: &dyn StateRead, name: &[u8; 32]) -> Result<Option<TokenRow>, ReadError> {
     row(state, &key::token(name))
 }
 
 /// Whether the gateway token with this ID is revoked.
 pub fn is_token_revoked(state: &dyn StateRead, id: u64) -> Result<bool, ReadError> {
-    Ok(row::<crate::rows::RevokedTokenRow>(state, &key::revoked_token(id))?.is_some())
-}
-
-/// A bucket.
-pub fn bucket(state: &dyn StateRead, name: &str) -> Result<Option<BucketRow>, ReadError> {
-    if check::is_bucket_name(name) { row(state, &key::bucket(name)) } else { Ok(None) }
-}
-
-/// A document of a bucket's configuration.
-pub fn document(state: &dyn StateRead, bucket: &str, kind: DocumentKind) -> Result<Option<DocumentRow>, ReadError> {
-    if check::is_bucket_name(bucket) { row(state, &key::document(bucket, kind)) } else { Ok(None) }
-}
-
-/// The lifecycle of a bucket, if it has one.
-pub fn lifecycle(state: &dyn StateRead, bucket: &str) -> Result<Option<LifecycleRow>, ReadError> {
-    if check::is_bucket_name(bucket) { row(state, &key::lifecycle(bucket)) } else { Ok(None) }
-}
-
-/// The buckets that have a lifecycle, in byte order, and the commands that set it.
-pub fn lifecycles(state: &dyn StateRead) -> Result<Vec<(String, OrderKey)>, ReadError> {
-    let mut found = Vec::new();
-    visit_prefix(state, &key::all_lifecycles(), |place, value| {
-        found.push((key::read_named(place)?, LifecycleRow::from_value(value)?.order));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(found)
+    Ok(row::<RevokedTokenRow>(state, &key::revoked_token(id))?.is_some())
 }
 
 /// An object that is being erased.
@@ -153,25 +124,6 @@ pub fn erasures(
         let row = ErasureRow::from_value(value)?;
         Ok(if row.order > after { visit(row) } else { ControlFlow::Continue(()) })
     })
-}
-
-/// All buckets by name, in byte order. There are at most [`types::limits::BUCKETS_MAX`].
-pub fn buckets(state: &dyn StateRead) -> Result<Vec<(String, BucketRow)>, ReadError> {
-    all(state, &key::all_buckets())
-}
-
-/// The quota that a bucket of this name gets when it is created again.
-pub fn retained_quota(state: &dyn StateRead, bucket: &str) -> Result<Option<Quota>, ReadError> {
-    if !check::is_bucket_name(bucket) {
-        return Ok(None);
-    }
-    Ok(row::<RetainedQuotaRow>(state, &key::retained_quota(bucket))?.map(|row| row.quota))
-}
-
-/// The quotas of deleted buckets, by name. There are at most [`types::limits::BUCKETS_MAX`].
-pub fn retained_quotas(state: &dyn StateRead) -> Result<Vec<(String, Quota)>, ReadError> {
-    let rows = all::<RetainedQuotaRow>(state, &key::all_retained_quotas())?;
-    Ok(rows.into_iter().map(|(bucket, row)| (bucket, row.quota)).collect())
 }
 
 /// An access key.
@@ -214,99 +166,6 @@ pub fn rotation(state: &dyn StateRead) -> Result<Option<Rotation>, ReadError> {
 /// The command that began the present stage of [`rotation`].
 pub fn rotation_order(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
     Ok(row::<RotationRow>(state, &key::rotation())?.map(|row| row.order))
-}
-
-fn all<R: Row>(state: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(String, R)>, ReadError> {
-    let mut found = Vec::new();
-    visit_prefix(state, prefix, |place, value| {
-        found.push((key::read_named(place)?, R::from_value(value)?));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(found)
-}
-
-/// Visits the catalog rows under a prefix until `visit` breaks or fails.
-pub(crate) fn visit_prefix(
-    state: &dyn StateRead,
-    prefix: &[u8],
-    visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, ReadError>,
-) -> Result<(), ReadError> {
-    visit_range(state, (prefix, &key::successor(prefix)), visit)
-}
-
-/// The same from one key on, up to another.
-pub(crate) fn visit_range(
-    state: &dyn StateRead,
-    (start, end): (&[u8], &[u8]),
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, ReadError>,
-) -> Result<(), ReadError> {
-    let mut failed = None;
-    state.scan(Table::Catalog, start, end, &mut |place, value| {
-        visit(place, value).unwrap_or_else(|error| {
-            failed = Some(error);
-            ControlFlow::Break(())
-        })
-    })?;
-    failed.map_or(Ok(()), Err)
-}
-
-/// A version of an object; without `version` the current one. It may be a delete marker
-/// ([`ObjectRow::marker`]); `None` when there is no such key or version. It reads through the base of a fork or a rollback.
-pub fn object(
-    state: &dyn StateRead,
-    bucket: &str,
-    key: &str,
-    version: Option<VersionSelector>,
-) -> Result<Option<ObjectRow>, ReadError> {
-    let Some(row) = self::bucket(state, bucket)? else { return Ok(None) };
-    Ok(crate::history::live_object(state, bucket, &row, key, version)?.map(|found| found.row))
-}
-
-/// Like [`object`], for a bucket that has no base. The current version takes one point read.
-pub fn stored_object(
-    state: &dyn StateRead,
-    bucket: &str,
-    key: &str,
-    version: Option<VersionSelector>,
-) -> Result<Option<ObjectRow>, ReadError> {
-    if !possible(bucket, key) {
-        return Ok(None);
-    }
-    let current = row(state, &key::object(bucket, key))?;
-    match version {
-        None => Ok(current),
-        Some(version) => named(&Draft::new(state), Name::stored(bucket, key), current.as_ref(), version),
-    }
-}
-
-/// Visits the stored versions and delete markers of a key, newest first.
-pub fn visit_versions(
-    state: &dyn StateRead,
-    bucket: &str,
-    key: &str,
-    mut visit: impl FnMut(&ObjectRow) -> ControlFlow<()>,
-) -> Result<(), ReadError> {
-    if stored_object(state, bucket, key, None)?.is_none_or(|current| visit(&current).is_break()) {
-        return Ok(());
-    }
-    let start = key::versions_of(bucket, key);
-    visit_range(state, (&start, &key::successor(&start)), |_, value| Ok(visit(&ObjectRow::from_value(value)?)))
-}
-
-/// Whether a version of the key, or a delete marker, is left that was written before an order key.
-pub fn has_version_before(state: &dyn StateRead, bucket: &str, key: &str, before: OrderKey) -> Result<bool, ReadError> {
-    if !possible(bucket, key) {
-        return Ok(false);
-    }
-    let current: Option<ObjectRow> = row(state, &key::object(bucket, key))?;
-    let mut has_one = current.is_some_and(|current| current.order < before);
-    // The newest come first.
-    let older = (&key::version(bucket, key, before)[..], &key::successor(&key::versions_of(bucket, key))[..]);
-    visit_range(state, older, |_, _| {
-        has_one = true;
-        Ok(ControlFlow::Break(()))
-    })?;
-    Ok(has_one)
 }
 
 /// What became of a request, as the retry window has it: see [`Recollection`]. An empty key asks for what was done with the bucket
@@ -380,9 +239,4 @@ pub fn list_parts(
     }
     page.next = page.parts.last().filter(|_| more).map(|(number, _)| *number);
     Ok(Some(page))
-}
-
-/// The bytes of a row in [`Table::Bodies`].
-fn body_bytes(state: &dyn StateRead, place: &[u8]) -> Result<Bytes, ReadError> {
-    state.get(Table::Bodies, place)?.ok_or_else(|| ReadError("an inline body is missing".to_owned()))
 }

@@ -6,6 +6,7 @@ use core::ops::ControlFlow;
 use minicbor::Decode;
 use types::state::{ReadError, StateRead, Table};
 
+use crate::query;
 use crate::rows::key;
 
 /// The fields of an [`ObjectRow`](crate::rows::ObjectRow) that count. Skipping the others allocates nothing.
@@ -64,7 +65,7 @@ pub fn each_retained(
     state: &dyn StateRead,
     mut visit: impl FnMut(&str, u64) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    crate::query::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
+    query::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
         Ok(retained_of_row(place, value).map_or(ControlFlow::Continue(()), |(bucket, len)| visit(bucket, len)))
     })
 }

@@ -15,7 +15,7 @@ use types::notify::Cursor;
 use types::state::{ReadError, StateRead};
 use types::{Epoch, GroupId, Op, ReplicaId};
 
-use super::subject;
+use super::{lookup, subject};
 use crate::logic::LOGIC_WITH_GENERATIONS;
 use crate::query;
 use crate::rows::key::groups as place;
@@ -36,7 +36,7 @@ pub struct Local<'a> {
 
 /// What a group tells the root; `None` in the root.
 pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>, ReadError> {
-    let Some(standing) = super::standing(state)? else { return Ok(None) };
+    let Some(standing) = lookup::standing(state)? else { return Ok(None) };
     let mut verdicts = Vec::new();
     query::visit_prefix(state, place::ALL_VERDICTS, |_, value| {
         verdicts.push(Verdict::from_value(value)?);
@@ -50,9 +50,9 @@ pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>
         step: standing.step,
         position: standing.position,
         verdicts,
-        orphans: super::orphans(state)?,
+        orphans: lookup::orphans(state)?,
         epoch: local.epoch,
-        members: super::members(state, local.members)?,
+        members: lookup::members(state, local.members)?,
         highest: known.chain(local.members.iter().copied()).fold(standing.founder, ReplicaId::max),
         logic: local.logic,
         rotation: local.rotation,
@@ -61,7 +61,7 @@ pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>
 
 /// The command that the root executes before it replies; `None` if the report has no news.
 pub fn confirmation(state: &dyn StateRead, report: &Report) -> Result<Option<Op>, ReadError> {
-    let Some(row) = super::group(state, report.group)?.filter(|row| row.recognizes(report)) else { return Ok(None) };
+    let Some(row) = lookup::group(state, report.group)?.filter(|row| row.recognizes(report)) else { return Ok(None) };
     let mut has_news = needs_term(&row, report) || updated(&row, report) != row;
     for verdict in report.verdicts.iter().take(TASKS_MAX) {
         has_news = has_news || waiting_task(state, report.group, verdict)?.is_some();
@@ -78,7 +78,7 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
     if is_replaced(state, report)? {
         return Ok(Reply::Superseded);
     }
-    let row = match super::group(state, report.group)? {
+    let row = match lookup::group(state, report.group)? {
         Some(row) if row.recognizes(report) => row,
         _ if logic.min(report.logic) >= LOGIC_WITH_GENERATIONS && is_adoptable(state, report)? => {
             return Ok(Reply::Unknown);
@@ -118,7 +118,7 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
 
 /// The command that a group executes for a reply, if any. `ledger_end` is the end of the group's own ledger.
 pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Result<Option<Op>, ReadError> {
-    let Some(standing) = super::standing(state)? else { return Ok(None) };
+    let Some(standing) = lookup::standing(state)? else { return Ok(None) };
     let is_suspended = standing.is_stale && standing.position.phase == Phase::Start;
     Ok(match reply {
         Reply::Deliver(delivery) if delivery.follows == standing.step => {
@@ -133,13 +133,13 @@ pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Resu
 pub fn adoption(state: &dyn StateRead, report: &Report, after: Option<&Subject>) -> Result<Adoption, ReadError> {
     let before_buckets = Subject::Bucket(String::new());
     let (_, buckets) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
-    let profile = super::standing(state)?.and_then(|standing| standing.profile);
+    let profile = lookup::standing(state)?.and_then(|standing| standing.profile);
     Ok(Adoption { report: Report { verdicts: Vec::new(), ..report.clone() }, profile, buckets })
 }
 
 /// Whether the root's backup predates the group's first node, and the root has given the group's number to no other.
 pub(crate) fn is_adoptable(state: &dyn StateRead, report: &Report) -> Result<bool, ReadError> {
-    let is_unknown = match super::group(state, report.group)? {
+    let is_unknown = match lookup::group(state, report.group)? {
         None => report.added.is_some(),
         Some(row) if row.state == GroupState::Waiting => report.added == Some(row.profile.added),
         Some(row) => row.is_following() && row.adoption.is_some() && report.founder >= row.fence,
@@ -149,7 +149,7 @@ pub(crate) fn is_adoptable(state: &dyn StateRead, report: &Report) -> Result<boo
 
 /// Whether the group follows a later generation than this root's.
 fn is_replaced(state: &dyn StateRead, report: &Report) -> Result<bool, ReadError> {
-    Ok(report.position.term.generation > super::generation(state)?)
+    Ok(report.position.term.generation > lookup::generation(state)?)
 }
 
 /// Whether the group is ahead of the root in a way that only a restore of this root explains. Any other root must not outbid a

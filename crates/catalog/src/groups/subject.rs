@@ -13,9 +13,10 @@ use types::notify::{Notify, is_target_name};
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Op, OrderKey, Refusal};
 
+use super::lookup;
 use crate::check::{ensure, is_access_key, is_bucket_name};
-use crate::notify::{self, RulesRow, TargetRow};
 use crate::query;
+use crate::rows::notify::{self, RulesRow, TargetRow};
 use crate::rows::{
     AccessKeyRow, BucketRow, DocumentRow, LifecycleRow, RevokedTokenRow, RoleRow, RotationRow, Row, key,
 };
@@ -73,7 +74,7 @@ pub(crate) fn absent(subject: Subject) -> Item {
 /// The root's rows of a subject, as a group gets them. A bucket of other groups is absent.
 pub(crate) fn read(state: &dyn StateRead, subject: Subject, group: GroupId) -> Result<Item, ReadError> {
     if let Subject::Bucket(name) = &subject
-        && !super::route(state, name)?.is_some_and(|route| route.has(group))
+        && !lookup::route(state, name)?.is_some_and(|route| route.has(group))
     {
         return Ok(absent(subject));
     }
@@ -82,7 +83,7 @@ pub(crate) fn read(state: &dyn StateRead, subject: Subject, group: GroupId) -> R
         rows.push(Value(state.get(Table::Catalog, &place)?.unwrap_or_default()));
     }
     if let (Subject::Bucket(name), Some(rules)) = (&subject, rows.last_mut()) {
-        let current = notify::rules(state, name)?.current().to_vec();
+        let current = crate::notify::rules(state, name)?.current().to_vec();
         let row = (!current.is_empty()).then(|| RulesRow(vec![(OrderKey::default(), current)]));
         rules.0 = row.map(|row| row.to_value()).unwrap_or_default();
     }

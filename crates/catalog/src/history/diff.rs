@@ -5,8 +5,8 @@ use types::OrderKey;
 use types::limits::{LIST_PAGE_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead};
 
-use super::view::{self, Pair, Pairs, View};
 use crate::query;
+use crate::query::view::{self, Pair, Pairs, View};
 use crate::rows::{ObjectRow, Row, key};
 
 /// What to compare.

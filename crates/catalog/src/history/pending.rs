@@ -3,16 +3,18 @@
 use core::ops::ControlFlow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::command::{Condition, PutObject, Versioning};
 use types::history::{Change, HISTORY_KEYS_MAX, Stale};
 use types::limits::LIST_VISITS_MAX;
 use types::state::{ReadError, StateRead, Table};
 use types::{Op, OrderKey, Timestamp};
 
 use super::diff::{self, Diff};
-use super::record;
-use super::view::View;
+use super::points;
 use crate::draft::Draft;
-use crate::query::{self, cursor::Cursor};
+use crate::query;
+use crate::query::cursor::Cursor;
+use crate::query::view::View;
 use crate::rows::{Base, BucketRow, MarkRow, ObjectRow, Row, SnapshotRow, key};
 
 /// The longest time between two rises of a horizon, in seconds.
@@ -28,12 +30,12 @@ pub fn settles_for(state: &dyn StateRead, op: &Op) -> Result<Vec<Op>, ReadError>
     for (bucket, named) in named {
         let Some(row) = query::bucket(state, bucket)? else { continue };
         let Some(base) = row.base() else { continue };
-        if matches!(op, Op::PutObject(put) if record::is_blind_overwrite(&row, put)) {
+        if matches!(op, Op::PutObject(put) if is_blind_overwrite(&row, put)) {
             continue;
         }
         let mut keys = Vec::new();
         for key in named {
-            if !record::is_marked(state, bucket, key, base)? {
+            if !query::is_marked(state, bucket, key, base)? {
                 keys.push(key.to_owned());
             }
         }
@@ -76,7 +78,7 @@ pub fn settle_candidates(
     let page = diff::between(&stored, &source, &Diff { bucket, after, max: HISTORY_KEYS_MAX, ..Diff::default() })?;
     let mut keys = Vec::new();
     for entry in page.entries {
-        if !record::is_marked(state, bucket, &entry.key, base)? {
+        if !query::is_marked(state, bucket, &entry.key, base)? {
             keys.push(entry.key);
         }
     }
@@ -101,7 +103,7 @@ pub fn pending_seals(state: &dyn StateRead) -> Result<Vec<(String, String, Snaps
     let mut found = Vec::new();
     query::visit_prefix(state, key::history::ALL_SEALING, |place, _| {
         let (bucket, name) = key::history::read_named(place)?;
-        if let Some(row) = super::snapshot(state, &bucket, &name)? {
+        if let Some(row) = points::snapshot(state, &bucket, &name)? {
             found.push((bucket, name, row));
         }
         Ok(ControlFlow::Continue(()))
@@ -170,7 +172,7 @@ pub(crate) struct Needs<'a> {
 impl<'a> Needs<'a> {
     pub(crate) fn of(state: &dyn StateRead, bucket: &'a str) -> Result<Self, ReadError> {
         let history = query::bucket(state, bucket)?.and_then(|row| row.history).unwrap_or_default();
-        let positions = super::snapshots(state, bucket)?.into_iter().map(|(_, row)| row.position).collect();
+        let positions = points::snapshots(state, bucket)?.into_iter().map(|(_, row)| row.position).collect();
         let (horizon, base) = (history.window.map(|window| window.horizon), history.base.map(|base| base.id));
         Ok(Self { bucket, positions, horizon, base })
     }
@@ -193,10 +195,16 @@ impl<'a> Needs<'a> {
         // If the last snapshot before the change reads an earlier row of the key, so do all snapshots before that one.
         let before = &self.positions[..self.positions.partition_point(|position| *position < until)];
         let Some(last) = before.last().filter(|last| row.order <= **last) else { return Ok(false) };
-        Ok(record::first_after(state, self.bucket, object, *last)?.is_some_and(|(first, _)| first == until))
+        Ok(query::first_after(state, self.bucket, object, *last)?.is_some_and(|(first, _)| first == until))
     }
 
     fn is_in_window(&self, until: OrderKey) -> bool {
         self.horizon.is_some_and(|horizon| until.timestamp > horizon)
     }
+}
+
+/// Whether a put neither depends on the inherited object nor keeps it as a version, so that it can settle its key itself.
+pub(crate) fn is_blind_overwrite(bucket: &BucketRow, put: &PutObject) -> bool {
+    let is_blind = || put.condition == Condition::default() && put.attributes.imported.is_none();
+    bucket.base().is_some() && bucket.versioning == Versioning::Off && is_blind()
 }

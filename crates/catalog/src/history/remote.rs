@@ -5,8 +5,8 @@ use types::history::{Change, HistoryRefusal, Origin, Point, Revert, SNAPSHOTS_MA
 use types::state::{ReadError, StateRead};
 use types::{Op, OrderKey, Refusal};
 
+use super::points;
 use super::settings::{NO_SETTINGS_AT_A_TIME, current_settings, snapshot_settings};
-use crate::ops::history::ensure_no_base;
 use crate::query;
 use crate::rows::Row;
 
@@ -31,8 +31,8 @@ pub fn remote_rollback(
     restores_settings: bool,
 ) -> Result<Result<RemoteRollback, Refusal>, ReadError> {
     let Some(row) = query::bucket(state, bucket)? else { return Ok(Err(Refusal::WrongGroup)) };
-    let undos = super::snapshots(state, bucket)?.iter().filter(|(_, row)| row.origin == Origin::Undo).count();
-    let resolved = super::resolve(state, bucket, &at)?;
+    let undos = points::snapshots(state, bucket)?.iter().filter(|(_, row)| row.origin == Origin::Undo).count();
+    let resolved = points::resolve(state, bucket, &at)?;
     let saved = match &at {
         Point::Snapshot(name) => snapshot_settings(state, bucket, name)?,
         Point::Time(_) => None,
@@ -40,7 +40,7 @@ pub fn remote_rollback(
     let now = current_settings(state, bucket)?;
     let plan = || {
         row.admits_history()?;
-        ensure_no_base(bucket, &row)?;
+        row.ensure_no_base(bucket)?;
         let position = resolved?;
         if undos >= SNAPSHOTS_MAX {
             return Err(HistoryRefusal::TooManySnapshots.into());

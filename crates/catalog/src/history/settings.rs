@@ -6,6 +6,7 @@ use types::history::Origin;
 use types::lifecycle::Lifecycle;
 use types::state::{ReadError, StateRead};
 
+use super::points;
 use crate::query;
 use crate::rows::{DocumentRow, LifecycleRow, SettingsRow, key};
 
@@ -40,7 +41,7 @@ pub fn current_settings(state: &dyn StateRead, bucket: &str) -> Result<SettingsR
 
 /// The settings of a bucket at a snapshot. `None` if there is no such snapshot, or if it pins a time.
 pub fn snapshot_settings(state: &dyn StateRead, bucket: &str, name: &str) -> Result<Option<SettingsRow>, ReadError> {
-    if super::snapshot(state, bucket, name)?.is_none_or(|row| row.origin == Origin::Pinned) {
+    if points::snapshot(state, bucket, name)?.is_none_or(|row| row.origin == Origin::Pinned) {
         return Ok(None);
     }
     Ok(Some(query::row::<SettingsRow>(state, &key::history::settings(bucket, name))?.unwrap_or_default()))

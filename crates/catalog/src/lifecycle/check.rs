@@ -9,7 +9,7 @@ use types::limits::{
     RETAIN_UNTIL_MS_MAX,
 };
 
-use super::{DAY_MS, speaks_of_all};
+use super::rules::{DAY_MS, speaks_of_all};
 use crate::check::{ensure, tags};
 
 pub(crate) fn check(lifecycle: &Lifecycle) -> Result<(), Refusal> {

@@ -7,7 +7,7 @@ use types::limits::{LIFECYCLE_KEEP_MAX, LIST_PAGE_MAX};
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
 
-use super::{Stage, expiry, subject, upload_expiry};
+use super::rules::{Stage, expiry, subject, upload_expiry};
 use crate::lock::Removal;
 use crate::query::{ListUploads, ListVersions, VersionEntry, VersionMarker, list_stored_versions, list_uploads};
 

@@ -1,67 +1,28 @@
-//! `*` Buckets.
+//! `*` Deleting a bucket, and setting its versioning.
 
 use core::ops::ControlFlow;
 
-use types::attributes::LockRule;
-use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
+use types::command::{DeleteBucket, SetVersioning, Versioning};
 use types::fact::{Fact, FactKind};
-use types::limits::{BUCKETS_MAX, COMMAND_ROWS_MAX};
+use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
 
-use super::groups::{routes, tasks};
-use super::{history, retained};
+use super::{configure, history, import, new_task, notify, retained, routes};
+use crate::context::{Run, Stop, bodies, bucket_row};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
+use crate::query;
 use crate::rows::{BucketRow, TaskKind, key};
-use crate::versions;
-
-/// Makes a bucket in the location that it asks for.
-pub(super) fn create(run: &mut Run<'_>, op: &CreateBucket, fact: &Fact) -> Result<Outcome, Stop> {
-    insert(run, op)?;
-    if let Some(route) = routes::choose(run, op)? {
-        routes::assign(run, &op.bucket, route, fact)?;
-    }
-    Ok(Outcome::Done)
-}
-
-/// Writes the row of a new bucket, with versioning off, unless its objects can be locked.
-pub(super) fn insert(run: &mut Run<'_>, op: &CreateBucket) -> Result<(), Stop> {
-    let place = key::bucket(&op.bucket);
-    let command = run.command;
-    let principal = &command.principal;
-    if let Some(row) = run.draft.row::<BucketRow>(&place)? {
-        let own = row.owner == *principal;
-        return Err(if own { Refusal::BucketAlreadyOwnedByYou } else { Refusal::BucketAlreadyExists }.into());
-    }
-    if super::cluster::count(&run.draft, &key::all_buckets(), BUCKETS_MAX)? >= BUCKETS_MAX {
-        return Err(Refusal::TooManyBuckets.into());
-    }
-    let row = BucketRow {
-        created: run.order(0),
-        owner: principal.clone(),
-        region: op.region.clone(),
-        versioning: if op.lock { Versioning::Enabled } else { Versioning::Off },
-        lock: op.lock.then(LockRule::default),
-        encrypted: false,
-        acl: op.acl,
-        ownership: op.ownership,
-        quota: retained::take_quota(run, &op.bucket)?,
-        ..BucketRow::default()
-    };
-    run.draft.put_row(place, &row);
-    Ok(())
-}
 
 /// Removes a bucket without objects, versions and delete markers. As in AWS, uploads in progress do not
 /// keep it: they go with it, unless they are more than one command can drop.
-pub(super) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let row = super::bucket_row(&run.draft, &op.bucket)?;
-    if !tasks::remote_groups(&row).is_empty() {
+pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> Result<Outcome, Stop> {
+    let row = bucket_row(&run.draft, &op.bucket)?;
+    if !new_task::remote_groups(&row).is_empty() {
         // The root may hold a shard too.
         ensure_deletable(&run.draft, &op.bucket, &row)?;
         let keeps_limits = retained::keeps_limits(run, &op.bucket, row.quota)?;
-        let pending = tasks::begin(run, &op.bucket, row, TaskKind::Close { keeps_limits })?;
+        let pending = new_task::begin(run, &op.bucket, row, TaskKind::Close { keeps_limits })?;
         // The deletion gets its ledger entry when the groups have accepted it.
         (fact.kind, fact.detail.configuration) = (FactKind::BucketConfigure, run.command.to_bytes().ok());
         return Ok(pending);
@@ -93,8 +54,8 @@ pub(super) fn remove_checked(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -
 /// Drops the upload whose row has this key, with its parts.
 pub(super) fn drop_upload(draft: &mut Draft<'_>, place: Vec<u8>) -> Result<(), ReadError> {
     let (_, _, upload) = key::read_upload(&place)?;
-    for (number, part) in versions::parts(draft, upload)? {
-        versions::remove_part(draft, upload, number, &part);
+    for (number, part) in query::part_rows(draft, upload)? {
+        bodies::remove_part(draft, upload, number, &part);
     }
     draft.delete(Table::Catalog, place);
     Ok(())
@@ -125,24 +86,24 @@ fn drop_uploads(draft: &mut Draft<'_>, bucket: &str, rows_max: usize) -> Result<
 }
 
 fn remove_rows(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
-    super::configure::forget(run, bucket);
-    crate::notify::set_rules(run, bucket, &[])?;
+    configure::forget(run, bucket);
+    notify::set_rules(run, bucket, &[])?;
     run.draft.delete(Table::Catalog, key::bucket(bucket));
-    Ok(crate::import::forget_bucket(&mut run.draft, row)?)
+    Ok(import::forget_bucket(&mut run.draft, row)?)
 }
 
 /// Turns versioning on or suspends it.
-pub(super) fn set_versioning(run: &mut Run<'_>, op: &SetVersioning) -> Result<Outcome, Stop> {
-    let mut row = super::bucket_row(&run.draft, &op.bucket)?;
+pub(crate) fn set_versioning(run: &mut Run<'_>, op: &SetVersioning) -> Result<Outcome, Stop> {
+    let mut row = bucket_row(&run.draft, &op.bucket)?;
     if row.lock.is_some() && op.versioning != Versioning::Enabled {
         return Err(Refusal::VersioningLocked.into());
     }
     // Only the bucket's group knows whether it has a base. A sharded bucket never has one.
-    let is_remote = row.ensure_unsharded().is_ok() && !tasks::remote_groups(&row).is_empty();
+    let is_remote = row.ensure_unsharded().is_ok() && !new_task::remote_groups(&row).is_empty();
     if is_remote && (row.versioning != op.versioning || row.task().is_some()) {
-        return tasks::begin(run, &op.bucket, row, TaskKind::Versioning(op.versioning));
+        return new_task::begin(run, &op.bucket, row, TaskKind::Versioning(op.versioning));
     }
-    history::ensure_no_base(&op.bucket, &row)?;
+    row.ensure_no_base(&op.bucket)?;
     row.versioning = op.versioning;
     run.draft.put_row(key::bucket(&op.bucket), &row);
     Ok(Outcome::Done)

@@ -8,36 +8,26 @@ use types::limits::{NODES_MAX, ZONES_MAX};
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal, ReplicaId};
 
-use super::{groups, identity};
+use super::{identity, standing};
+use crate::context::{Run, Stop};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
 use crate::logic::LOGIC_WITH_KEY_STATE;
 use crate::query;
 use crate::rows::{AccessKeyRow, EpochRow, GenesisRow, NodeRow, Row, TokenRow, ZoneRow, key};
 
-/// Counts rows whose key starts with `prefix`, up to `enough`. Only `*` commands may: the count spans slots.
-pub(crate) fn count(draft: &Draft<'_>, prefix: &[u8], enough: usize) -> Result<usize, ReadError> {
-    let mut count = 0;
-    draft.scan_prefix(Table::Catalog, prefix, &mut |_, _| {
-        count += 1;
-        if count < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(count)
-}
-
 /// Writes the first configuration, once.
-pub(super) fn genesis(run: &mut Run<'_>, op: &Genesis) -> Result<Outcome, Stop> {
+pub(crate) fn genesis(run: &mut Run<'_>, op: &Genesis) -> Result<Outcome, Stop> {
     let place = key::genesis();
     if run.draft.row::<GenesisRow>(&place)?.is_some() {
         return Err(Refusal::Invalid("the group has its first configuration".to_owned()).into());
     }
     run.draft.put_row(place, &GenesisRow { order: run.order(0), genesis: op.clone() });
-    groups::begin(run, op);
+    standing::begin(run, op);
     Ok(Outcome::Done)
 }
 
 /// Adds or replaces an access key, as an administrator.
-pub(super) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Outcome, Stop> {
+pub(crate) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Outcome, Stop> {
     let before = query::access_key(&run.draft, &op.access_key)?;
     match &before {
         None if identity::is_full(&run.draft)? => return Err(Refusal::TooManyAccessKeys.into()),
@@ -54,14 +44,14 @@ pub(super) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Out
 }
 
 /// Removes an access key.
-pub(super) fn delete_access_key(run: &mut Run<'_>, op: &DeleteAccessKey) -> Result<Outcome, Stop> {
+pub(crate) fn delete_access_key(run: &mut Run<'_>, op: &DeleteAccessKey) -> Result<Outcome, Stop> {
     identity::remove_key(&mut run.draft, &op.access_key)?;
     Ok(Outcome::Done)
 }
 
 /// Adds a node to the directory, or replaces what stands there. A replica keeps its key for ever: what it signed is verified
 /// with it.
-pub(super) fn put_node(run: &mut Run<'_>, op: &PutNode) -> Result<Outcome, Stop> {
+pub(crate) fn put_node(run: &mut Run<'_>, op: &PutNode) -> Result<Outcome, Stop> {
     let place = key::node(op.member.replica);
     let known = run.draft.row::<NodeRow>(&place)?;
     let founding = run.draft.row::<GenesisRow>(&key::genesis())?;
@@ -73,24 +63,24 @@ pub(super) fn put_node(run: &mut Run<'_>, op: &PutNode) -> Result<Outcome, Stop>
             Refusal::Invalid("a node of this number has another key: a new node gets a new number".to_owned()).into()
         );
     }
-    if known.is_none() && count(&run.draft, &key::all_nodes(), NODES_MAX)? >= NODES_MAX {
+    if known.is_none() && run.draft.count(&key::all_nodes(), NODES_MAX)? >= NODES_MAX {
         return Err(Refusal::Invalid(format!("a cluster has at most {NODES_MAX} nodes")).into());
     }
-    groups::ensure_node(run, op.member.replica, &op.region)?;
+    standing::ensure_node(run, op.member.replica, &op.region)?;
     run.draft.put_row(place, &NodeRow { order: run.order(0), node: op.clone() });
-    groups::touch_map(run)?;
+    standing::touch_map(run)?;
     Ok(Outcome::Done)
 }
 
 /// Says something of a zone, or takes back what was said.
-pub(super) fn put_zone(run: &mut Run<'_>, op: &PutZone) -> Result<Outcome, Stop> {
+pub(crate) fn put_zone(run: &mut Run<'_>, op: &PutZone) -> Result<Outcome, Stop> {
     let place = key::zone(&op.zone);
     if op.is_default() {
         run.draft.delete(Table::Catalog, place);
         return Ok(Outcome::Done);
     }
     let is_new = run.draft.row::<ZoneRow>(&place)?.is_none();
-    if is_new && count(&run.draft, &key::all_zones(), ZONES_MAX)? >= ZONES_MAX {
+    if is_new && run.draft.count(&key::all_zones(), ZONES_MAX)? >= ZONES_MAX {
         return Err(Refusal::Invalid(format!("something is said of at most {ZONES_MAX} zones")).into());
     }
     run.draft.put_row(place, &ZoneRow { order: run.order(0), zone: op.clone() });
@@ -99,7 +89,7 @@ pub(super) fn put_zone(run: &mut Run<'_>, op: &PutZone) -> Result<Outcome, Stop>
 
 /// Takes a node in for its token: once, and for who comes again with the same key (its answer was lost), as before. Numbers
 /// rise, and none is given twice: members count what a number has said.
-pub(super) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> Result<Outcome, Stop> {
+pub(crate) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> Result<Outcome, Stop> {
     if let Some(replica) = token_user(run, &op.token, op.expires_s, &op.identity)? {
         fact.key = replica.to_string();
         return Ok(Outcome::Admitted(replica));
@@ -121,8 +111,8 @@ pub(super) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> 
     let highest = known.chain(founders).chain(ever).max().unwrap_or_default();
     let replica =
         ReplicaId(highest.0.checked_add(1).ok_or_else(|| Refusal::Invalid("numbers are used up".to_owned()))?);
-    groups::ensure_region(run, &op.region)?;
-    groups::ensure_node(run, replica, &op.region)?;
+    standing::ensure_region(run, &op.region)?;
+    standing::ensure_node(run, replica, &op.region)?;
     let order = run.order(0);
     let member = Member { replica, name: Member::name_of(founding.genesis.cluster, replica), key: op.key };
     let node = PutNode { member, region: op.region.clone(), mesh: op.mesh.clone(), label: op.label.clone() };
@@ -177,7 +167,7 @@ fn rows<R: Row>(draft: &Draft<'_>, prefix: &[u8]) -> Result<Vec<(Vec<u8>, R)>, R
 }
 
 /// The next epoch stands in the state.
-pub(super) fn begin_epoch(run: &mut Run<'_>, op: &BeginEpoch) -> Result<Outcome, Stop> {
+pub(crate) fn begin_epoch(run: &mut Run<'_>, op: &BeginEpoch) -> Result<Outcome, Stop> {
     let mut ever = match run.draft.row::<EpochRow>(&key::epoch())? {
         Some(before) => before.ever,
         None => {
@@ -189,6 +179,6 @@ pub(super) fn begin_epoch(run: &mut Run<'_>, op: &BeginEpoch) -> Result<Outcome,
     ever.sort_unstable();
     ever.dedup();
     run.draft.put_row(key::epoch(), &EpochRow { order: run.order(0), membership: op.membership.clone(), ever });
-    groups::touch_map(run)?;
+    standing::touch_map(run)?;
     Ok(Outcome::Done)
 }

@@ -8,30 +8,31 @@ use types::object::{Checksum, Chunk};
 use types::state::Table;
 use types::{Outcome, Refusal};
 
-use crate::execute::{Run, Stop};
+use super::{attributes, import, object, upload};
+use crate::context::{Run, Stop, bodies, fact, serving_row, versions};
+use crate::query::{self, Name};
 use crate::retry::{self, WindowItem};
 use crate::rows::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow, key};
-use crate::versions::{self, Name};
-use crate::{check, condition, content, fact, import};
+use crate::{check, condition, content};
 
 /// Operation number of a completion, as in the encoding of `Op`.
 const OPERATION: u8 = 9;
 
 /// Makes an object of the parts.
-pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
+pub(crate) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
+    let bucket = serving_row(&run.draft, &op.bucket, &op.key)?;
     let completed = key::completed(&op.bucket, &op.key, op.upload);
     let asked = digest_of(&op.parts);
-    let upload = match super::upload::row(&run.draft, &op.bucket, &op.key, op.upload) {
+    let upload = match upload::row(&run.draft, &op.bucket, &op.key, op.upload) {
         Err(Stop::Refused(Refusal::NoSuchUpload)) => {
             let before = retry::recall_completion(&run.draft, &completed, &asked, run.timestamp)?;
             return Err(before.map_or(Stop::Refused(Refusal::NoSuchUpload), |item| Stop::Replay(Box::new(item))));
         }
         upload => upload?,
     };
-    let stored = versions::parts(&run.draft, op.upload)?;
+    let stored = query::part_rows(&run.draft, op.upload)?;
     let chosen = choose(&op.parts, &stored)?;
-    let attributes = super::attributes(&bucket, &upload.attributes, run.timestamp)?;
+    let attributes = attributes::of_new(&bucket, &upload.attributes, run.timestamp)?;
     let mut row = ObjectRow { attributes, ..assemble(run, op, &upload, &chosen)? };
     fact::of_content(fact, &row);
     let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
@@ -49,11 +50,11 @@ pub(super) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) 
     run.draft.put_row(key::part_index(op.upload), &PartIndexRow { parts: chosen.iter().map(indexed).collect() });
     for (number, part) in &stored {
         if chosen.binary_search_by_key(number, |(chosen, _)| *chosen).is_err() {
-            versions::remove_part(&mut run.draft, op.upload, *number, part);
+            bodies::remove_part(&mut run.draft, op.upload, *number, part);
         }
     }
     run.draft.delete(Table::Catalog, key::upload(&op.bucket, &op.key, op.upload));
-    let outcome = Outcome::Written(super::object::written(&bucket, &row));
+    let outcome = Outcome::Written(object::written(&bucket, &row));
     let marker = WindowItem {
         order: row.order,
         principal: run.command.principal.clone(),

@@ -1,26 +1,27 @@
 //! What is said of buckets and objects beside their contents: `*` configuration, and attributes.
 
-use types::attributes::{BucketChange, CannedAcl, ChangeObject, ConfigureBucket, DocumentKind, LockRule, ObjectChange};
+use types::attributes::{BucketChange, ChangeObject, ConfigureBucket, DocumentKind, LockRule, ObjectChange};
 use types::command::Versioning;
 use types::fact::{Effect, Fact};
 use types::groups::GroupRefusal;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
-use crate::execute::{Run, Stop};
-use crate::history::record;
+use super::attributes::object_acl;
+use super::{import, notify, retained};
+use crate::context::{Run, Stop, bucket_row, fact, record, serving_row, versions};
+use crate::lock;
+use crate::query::{self, Name};
 use crate::rows::{BucketRow, DocumentRow, LifecycleRow, TaskKind, key};
-use crate::versions::{self, Name};
-use crate::{fact, import, lock};
 
 /// Changes a part of a bucket's configuration.
-pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome, Stop> {
+pub(crate) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome, Stop> {
     if let BucketChange::Quota(quota) = op.change
-        && super::retained::change_quota(run, &op.bucket, quota)?
+        && retained::change_quota(run, &op.bucket, quota)?
     {
         return Ok(Outcome::Done);
     }
-    let mut row = super::bucket_row(&run.draft, &op.bucket)?;
+    let mut row = bucket_row(&run.draft, &op.bucket)?;
     match &op.change {
         BucketChange::Document(kind, document) => {
             let place = key::document(&op.bucket, *kind);
@@ -42,7 +43,7 @@ pub(super) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
                 None => run.draft.delete(Table::Catalog, place),
             }
         }
-        BucketChange::Notifications(rules) => crate::notify::set_rules(run, &op.bucket, rules)?,
+        BucketChange::Notifications(rules) => notify::set_rules(run, &op.bucket, rules)?,
         BucketChange::Encrypted(encrypted) => row.encrypted = *encrypted,
         BucketChange::Lock(rule) => turn_lock_on(&mut row, *rule)?,
         BucketChange::Quota(quota) => row.quota = *quota,
@@ -85,8 +86,8 @@ pub(super) fn forget(run: &mut Run<'_>, bucket: &str) {
 }
 
 /// Changes attributes of a version in its place.
-pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> Result<Outcome, Stop> {
-    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
+pub(crate) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> Result<Outcome, Stop> {
+    let bucket = serving_row(&run.draft, &op.bucket, &op.key)?;
     if let ObjectChange::Import(change) = &op.change {
         return import::change(run, (op, &bucket), change, fact);
     }
@@ -94,7 +95,9 @@ pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> R
     let current = versions::current(&run.draft, name)?;
     let mut row = match op.version {
         None => current.clone().filter(|row| !row.marker).ok_or(Refusal::NoSuchKey)?,
-        Some(version) => versions::named(&run.draft, name, current.as_ref(), version)?.ok_or(Refusal::NoSuchVersion)?,
+        Some(version) => {
+            query::named_version(&run.draft, name, current.as_ref(), version)?.ok_or(Refusal::NoSuchVersion)?
+        }
     };
     if row.marker {
         return Err(Refusal::DeleteMarker.into());
@@ -127,12 +130,4 @@ pub(super) fn object(run: &mut Run<'_>, op: &ChangeObject, fact: &mut Fact) -> R
     let effect = Effect { null: row.null, had_object: current.is_some_and(|row| !row.marker), ..Effect::default() };
     fact::tell(fact, run.command, effect);
     Ok(Outcome::Changed(row.selector()))
-}
-
-/// Nobody writes to an object itself.
-pub(super) fn object_acl(acl: CannedAcl) -> CannedAcl {
-    match acl {
-        CannedAcl::PublicReadWrite => CannedAcl::PublicRead,
-        other => other,
-    }
 }

@@ -2,7 +2,7 @@
 //! has a reference row of its own. Inline bytes are copied. Only a copy that has to be encrypted, of a source that is
 //! not, brings a body of its own.
 
-use types::command::{CopyObject, PutObject, Source, SourceRead};
+use types::command::{CopyObject, Source};
 use types::fact::Fact;
 use types::limits::PUT_LEN_MAX;
 use types::object::EncryptedBody;
@@ -10,16 +10,19 @@ use types::outcome::Written;
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Refusal};
 
+use super::attributes::named_attributes;
+use super::object;
+use crate::context::{Run, Stop, bodies, fact, serving_row, versions};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
-use crate::rows::{BodyAt, ObjectRow, PartIndexRow, body_key, key};
-use crate::versions::{self, Name};
-use crate::{check, condition, fact};
+use crate::query::{self, Name};
+use crate::rows::key::{self, body_key};
+use crate::rows::{BodyAt, ObjectRow, PartIndexRow};
+use crate::{check, condition};
 
 /// Writes an object from another one, at the place of its fact.
-pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Result<Written, Stop> {
-    let from = super::serving_row(&run.draft, &op.source.bucket, &op.source.key)?;
-    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
+pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Result<Written, Stop> {
+    let from = serving_row(&run.draft, &op.source.bucket, &op.source.key)?;
+    let bucket = serving_row(&run.draft, &op.bucket, &op.key)?;
     let source = source(&run.draft, Name::of(&from, &op.source.bucket, &op.source.key, fact.order), &op.source)?;
     fact.detail.version = Some(source.order);
     fact::of_content(fact, &source);
@@ -47,7 +50,7 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     }
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
 
-    let mut attributes = super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    let mut attributes = named_attributes(&bucket, &op.attributes, run.timestamp)?;
     if !op.replaces_tags {
         attributes.tags.clone_from(&source.attributes.tags);
     }
@@ -68,26 +71,11 @@ pub(super) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
         ..content
     };
     fact::of_content(fact, &row);
-    let mut written = super::object::written(&bucket, &row);
+    let mut written = object::written(&bucket, &row);
     written.source_version = source.version_id();
     fact::tell(fact, run.command, fact::written(bucket.versioning, current.as_ref()));
     versions::write(&mut run.draft, name, bucket.versioning, current, row)?;
     Ok(written)
-}
-
-/// Refuses a put that stands for a copy as [`copy`] would. Returns the version ID of its source.
-pub(super) fn check_source_read(op: &PutObject, current: Option<&ObjectRow>) -> Result<Option<OrderKey>, Stop> {
-    let Some(read) = op.source.as_deref() else { return Ok(None) };
-    // Only a copy onto itself has this condition. The retry window would keep a failed one, and no retry could succeed.
-    let is_replaced = op.condition.if_version.is_some_and(|version| current.is_none_or(|row| row.order != version));
-    match *read {
-        SourceRead::Found(version) if !is_replaced => Ok(version),
-        SourceRead::Found(_) | SourceRead::Skipped => Err(Refusal::SourceChanged.into()),
-        SourceRead::NoSuchKey => Err(Refusal::NoSuchKey.into()),
-        SourceRead::NoSuchVersion => Err(Refusal::NoSuchVersion.into()),
-        SourceRead::DeleteMarker => Err(Refusal::DeleteMarker.into()),
-        SourceRead::PreconditionFailed => Err(Stop::Condition(Refusal::SourcePreconditionFailed)),
-    }
 }
 
 /// The source with its own body.
@@ -108,14 +96,14 @@ fn written_anew(
     anew: &EncryptedBody,
     source: &ObjectRow,
 ) -> Result<ObjectRow, Refusal> {
-    super::check_age(&anew.body, run.timestamp)?;
+    bodies::check_age(&anew.body, run.timestamp)?;
     check::ensure(anew.body.len() == source.len, "the body of a copy is not as long as its source")?;
     Ok(ObjectRow {
         digest: anew.digest,
         md5: anew.md5,
         parts: 0,
         checksum: op.checksum.clone(),
-        body: super::attach(&mut run.draft, &anew.body, order, 0),
+        body: bodies::attach(&mut run.draft, &anew.body, order, 0),
         encrypted: true,
         sealed_key: Some(anew.sealed_key.clone()),
         ..source.clone()
@@ -126,7 +114,7 @@ fn source(draft: &Draft<'_>, name: Name<'_>, source: &Source) -> Result<ObjectRo
     let current = versions::current(draft, name)?;
     let row = match source.version {
         None => current.filter(|row| !row.marker).ok_or(Refusal::NoSuchKey)?,
-        Some(version) => versions::named(draft, name, current.as_ref(), version)?.ok_or(Refusal::NoSuchVersion)?,
+        Some(version) => query::named_version(draft, name, current.as_ref(), version)?.ok_or(Refusal::NoSuchVersion)?,
     };
     if row.marker { Err(Refusal::DeleteMarker.into()) } else { Ok(row) }
 }
@@ -136,7 +124,7 @@ pub(super) fn share(draft: &mut Draft<'_>, source: &ObjectRow, order: OrderKey) 
     let BodyAt::Parts(holder) = source.body else {
         return share_one(draft, &source.body, (source.order, 0), (order, 0));
     };
-    for (number, mut part) in versions::parts(draft, holder)? {
+    for (number, mut part) in query::part_rows(draft, holder)? {
         part.body = share_one(draft, &part.body, (part.order, number), (order, number))?;
         part.order = order;
         draft.put_row(key::part(order, number), &part);

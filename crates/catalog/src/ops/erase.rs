@@ -11,13 +11,14 @@ use types::object::PlacementId;
 use types::state::{ReadError, Table};
 use types::{OrderKey, Outcome, Refusal};
 
-use crate::execute::{Run, Stop};
+use super::history;
+use crate::context::{Run, Stop, bodies, fact, versions};
 use crate::lock::Removal;
+use crate::query::{self, Name};
+use crate::retry;
 use crate::rows::{ErasingRow, ErasureRow, ObjectRow, key};
-use crate::versions::{self, Name};
-use crate::{fact, retry};
 
-pub(super) fn erase(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
+pub(crate) fn erase(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
     let name = Name::stored(&op.bucket, &op.key);
     match &op.told {
         None => begin(run, name, whole),
@@ -28,7 +29,7 @@ pub(super) fn erase(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outco
 /// Removes history rows, versions, uploads and kept outcomes. A key that has none may be in the ledger, so that is no reason to refuse.
 /// Each version that goes is told of, for whoever follows the changes: those entries are forgotten like the others.
 fn begin(run: &mut Run<'_>, name: Name<'_>, whole: &Fact) -> Result<Outcome, Stop> {
-    super::history::erase(run, name)?;
+    history::erase(run, name)?;
     let mut told = vec![whole.clone()];
     while let Some(current) = versions::current(&run.draft, name)? {
         if told.len() >= DELETE_ITEMS_MAX || run.draft.changed() >= COMMAND_ROWS_MAX {
@@ -84,8 +85,8 @@ fn drop_uploads(run: &mut Run<'_>, name: Name<'_>) -> Result<(), Stop> {
         if run.draft.changed() >= COMMAND_ROWS_MAX {
             return Err(Refusal::TooManyRows.into());
         }
-        for (number, part) in versions::parts(&run.draft, upload)? {
-            versions::remove_part(&mut run.draft, upload, number, &part);
+        for (number, part) in query::part_rows(&run.draft, upload)? {
+            bodies::remove_part(&mut run.draft, upload, number, &part);
         }
         run.draft.delete(Table::Catalog, key::upload(name.bucket, name.key, upload));
     }

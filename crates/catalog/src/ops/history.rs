@@ -5,23 +5,23 @@ mod keys;
 mod seal;
 mod settings;
 mod snapshot;
+mod timeline;
 
-pub(crate) use base::ensure_no_base;
-pub(super) use base::{attach_fork, before_bucket_deletion, discard, ensure_forkable, ensure_unconfigured};
-pub(super) use keys::erase;
+pub(crate) use base::{attach_fork, before_bucket_deletion, discard, ensure_forkable, ensure_unconfigured};
+pub(crate) use keys::erase;
 
 use types::fact::Fact;
 use types::history::{
-    Change, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, Point, SNAPSHOTS_MAX, is_snapshot_name,
+    Change, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, SNAPSHOTS_MAX, is_snapshot_name,
 };
 use types::limits::{MEMBERS_MAX, RETAIN_UNTIL_MS_MAX};
-use types::state::Table;
-use types::{OrderKey, Outcome, Refusal};
+use types::{Outcome, Refusal};
 
 use crate::check::{self, ensure, is_bucket_name};
-use crate::execute::{Run, Stop};
-use crate::rows::{History, ShardState, Window, key};
-use crate::{history, query};
+use crate::context::{Run, Stop, bucket_row};
+use crate::query;
+use crate::rows::{ShardState, Window};
+use timeline::update;
 
 /// Checks what needs no state.
 pub(crate) fn check(op: &HistoryOp) -> Result<(), Refusal> {
@@ -63,7 +63,7 @@ pub(crate) fn check(op: &HistoryOp) -> Result<(), Refusal> {
     }
 }
 
-pub(super) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Result<Outcome, Stop> {
+pub(crate) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Result<Outcome, Stop> {
     let bucket = op.bucket.as_str();
     ensure_served(run, op)?;
     match &op.change {
@@ -113,7 +113,7 @@ fn ensure_served(run: &Run<'_>, op: &HistoryOp) -> Result<(), Stop> {
 }
 
 fn set_window(run: &mut Run<'_>, bucket: &str, keep_s: Option<u64>, may_shorten: bool) -> Result<(), Stop> {
-    let old = super::bucket_row(&run.draft, bucket)?.history.and_then(|history| history.window);
+    let old = bucket_row(&run.draft, bucket)?.history.and_then(|history| history.window);
     if !may_shorten && keep_s < old.as_ref().map(|old| old.keep_s) {
         return Err(HistoryRefusal::WindowShortened.into());
     }
@@ -125,39 +125,10 @@ fn set_window(run: &mut Run<'_>, bucket: &str, keep_s: Option<u64>, may_shorten:
 }
 
 fn tick(run: &mut Run<'_>, bucket: &str) -> Result<Outcome, Stop> {
-    let (history, now) = (super::bucket_row(&run.draft, bucket)?.history.unwrap_or_default(), run.timestamp);
+    let (history, now) = (bucket_row(&run.draft, bucket)?.history.unwrap_or_default(), run.timestamp);
     let Some(schedule) = history.schedule.filter(|_| history.is_snapshot_due(now)) else {
         return update(run, bucket, |_| {}).map(|()| Outcome::Done);
     };
     update(run, bucket, |history| history.scheduled_at = now)?;
     snapshot::take_scheduled(run, bucket, schedule.keep).map(Outcome::Snapshot)
-}
-
-/// Changes the history in a bucket's row, and raises its horizon. The row loses its history when writes no longer need to look at it.
-fn update(run: &mut Run<'_>, bucket: &str, change: impl FnOnce(&mut History)) -> Result<(), Stop> {
-    let mut row = super::bucket_row(&run.draft, bucket)?;
-    let had_history = row.history.is_some();
-    let mut history = row.history.take().unwrap_or_default();
-    change(&mut history);
-    if let Some(window) = &mut history.window {
-        let horizon = window.horizon.max(window.start(run.timestamp));
-        window.horizon = horizon;
-        window.gaps.retain(|(_, end)| *end > horizon);
-    }
-    let is_needed = history.is_configured()
-        || history.base.is_some()
-        || (had_history && run.draft.any(Table::Catalog, &key::history::past_in(bucket))?);
-    if is_needed && !had_history {
-        // Only administrators may erase from now on, so an erasure that was allowed before has to be checked again.
-        row.access_changed = Some(run.order(0));
-    }
-    row.history = is_needed.then_some(history);
-    run.draft.put_row(key::bucket(bucket), &row);
-    Ok(())
-}
-
-/// The position of a point. A time must be before the command, or later writes could still change what it shows.
-fn position(run: &Run<'_>, bucket: &str, point: &Point) -> Result<OrderKey, Stop> {
-    let position = history::resolve(&run.draft, bucket, point)??;
-    if position < run.order(0) { Ok(position) } else { Err(HistoryRefusal::TimeUnavailable.into()) }
 }

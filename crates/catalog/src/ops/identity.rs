@@ -12,15 +12,14 @@ use types::limits::{
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
 
-use super::cluster::count;
 use crate::check::{ensure, is_access_key, is_bucket_name};
+use crate::context::{Run, Stop};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
 use crate::query;
 use crate::rows::{AccessKeyRow, RoleRow, RotationRow, key};
 
 /// Checks and applies a change.
-pub(super) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outcome, Stop> {
+pub(crate) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outcome, Stop> {
     match change {
         IdentityChange::PutKey(put) => put_key(run, put)?,
         IdentityChange::PutRole(role) => put_role(run, role)?,
@@ -35,15 +34,15 @@ pub(super) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outco
 
 /// Whether there are as many access keys, of all kinds, as a cluster may have.
 pub(super) fn is_full(draft: &Draft<'_>) -> Result<bool, ReadError> {
-    let administrators = count(draft, &key::all_access_keys(), ACCESS_KEYS_MAX)?;
-    let limited = count(draft, &key::all_limited_keys(), ACCESS_KEYS_MAX)?;
-    Ok(administrators + limited + count(draft, &key::all_disabled_keys(), ACCESS_KEYS_MAX)? >= ACCESS_KEYS_MAX)
+    let administrators = draft.count(&key::all_access_keys(), ACCESS_KEYS_MAX)?;
+    let limited = draft.count(&key::all_limited_keys(), ACCESS_KEYS_MAX)?;
+    Ok(administrators + limited + draft.count(&key::all_disabled_keys(), ACCESS_KEYS_MAX)? >= ACCESS_KEYS_MAX)
 }
 
 /// Removes an access key of any kind, but never the last administrator without an expiry.
 pub(super) fn remove_key(draft: &mut Draft<'_>, id: &str) -> Result<(), Stop> {
     let row = query::access_key(draft, id)?.ok_or(Refusal::NoSuchAccessKey)?;
-    if row.is_permanent_administrator() && count(draft, &key::all_access_keys(), 2)? < 2 {
+    if row.is_permanent_administrator() && draft.count(&key::all_access_keys(), 2)? < 2 {
         return Err(Refusal::LastAccessKey.into());
     }
     draft.delete(Table::Catalog, row_key(id, &row));
@@ -101,7 +100,7 @@ fn put_role(run: &mut Run<'_>, role: &Role) -> Result<(), Stop> {
     check_role(role)?;
     let (order, before) = (run.order(0), query::role(&run.draft, &role.name)?);
     ensure(
-        before.is_some() || count(&run.draft, &key::all_roles(), ROLES_MAX)? < ROLES_MAX,
+        before.is_some() || run.draft.count(&key::all_roles(), ROLES_MAX)? < ROLES_MAX,
         "a cluster has at most 1,000 roles",
     )?;
     let created = before.map_or(order, |before| before.created);

@@ -1,35 +1,35 @@
 //! Writing and deleting objects.
 
-use types::attributes::Attributes;
-use types::command::{DeleteItem, DeleteObjects, PutObject, Versioning};
+use types::command::{DeleteItem, DeleteObjects, PutObject, SourceRead, Versioning};
 use types::fact::{Effect, Fact};
 use types::limits::COMMAND_ROWS_MAX;
 use types::object::SealedKey;
 use types::outcome::{DeleteResult, Written};
 use types::{OrderKey, Outcome, Refusal};
 
-use crate::execute::{Run, Stop};
-use crate::history::record;
+use super::attributes::named_attributes;
+use super::{import, lifecycle};
+use crate::context::{Run, Stop, bodies, bucket_row, fact, record, versions};
 use crate::lock::Removal;
-use crate::rows::{BodyAt, BucketRow, ObjectRow};
-use crate::versions::{self, Name};
-use crate::{check, condition, fact, import, lifecycle};
+use crate::query::{self, Name};
+use crate::rows::{BucketRow, ObjectRow, marker};
+use crate::{check, condition, history};
 
 /// Writes an object, at the place of its fact.
-pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
+pub(crate) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<Written, Stop> {
     let bucket = run.bucket(&op.bucket)?.ok_or(Refusal::NoSuchBucket)?;
     bucket.admits(Some(&op.key))?;
-    super::check_age(&op.body, run.timestamp)?;
+    bodies::check_age(&op.body, run.timestamp)?;
     let name = Name::of(&bucket, &op.bucket, &op.key, fact.order);
-    if record::is_blind_overwrite(&bucket, op) {
+    if history::is_blind_overwrite(&bucket, op) {
         record::mark_settled(&mut run.draft, name);
     }
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
-    let source_version = super::copy::check_source_read(op, current.as_ref())?;
+    let source_version = check_source_read(op, current.as_ref())?;
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
     encrypted(bucket.encrypted, op.sealed_key.as_ref())?;
-    let attributes = super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    let attributes = named_attributes(&bucket, &op.attributes, run.timestamp)?;
     let order = fact.order;
     let mut row = ObjectRow {
         order,
@@ -41,7 +41,7 @@ pub(super) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
         parts: 0,
         checksum: op.checksum.clone(),
         metadata: op.metadata.clone(),
-        body: super::attach(&mut run.draft, &op.body, order, 0),
+        body: bodies::attach(&mut run.draft, &op.body, order, 0),
         null_below: None,
         attributes,
         encrypted: op.sealed_key.is_some(),
@@ -78,8 +78,8 @@ pub(super) fn written(bucket: &BucketRow, row: &ObjectRow) -> Written {
 }
 
 /// Deletes objects or versions: items are independent, and each sees what those before it did.
-pub(super) fn delete(run: &mut Run<'_>, op: &DeleteObjects, whole: &Fact) -> Result<Outcome, Stop> {
-    let bucket = super::bucket_row(&run.draft, &op.bucket)?;
+pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteObjects, whole: &Fact) -> Result<Outcome, Stop> {
+    let bucket = bucket_row(&run.draft, &op.bucket)?;
     op.items.iter().try_for_each(|item| bucket.admits(Some(&item.key)))?;
     let is_expiry = op.items.iter().any(|item| item.expired.is_some());
     let rules = if is_expiry { lifecycle::of_bucket(&run.draft, &op.bucket)? } else { None };
@@ -131,7 +131,7 @@ pub(super) fn delete_one(
     let Some(selector) = item.version else {
         return delete_current(run, bucket, name, current, told, result);
     };
-    let version = versions::named(&run.draft, name, current.as_ref(), selector)?;
+    let version = query::named_version(&run.draft, name, current.as_ref(), selector)?;
     // Deleting what is not there succeeds, as in S3.
     let (Some(current), Some(version)) = (current, version) else { return Ok(result) };
     told.detail.version = Some(version.order);
@@ -174,22 +174,17 @@ fn delete_current(
     Ok(DeleteResult { marker: Some(result.order), null_version, ..result })
 }
 
-/// A delete marker.
-pub(crate) fn marker(order: OrderKey) -> ObjectRow {
-    ObjectRow {
-        order,
-        null: false,
-        marker: true,
-        len: 0,
-        digest: [0; 32],
-        md5: [0; 16],
-        parts: 0,
-        checksum: None,
-        metadata: types::object::Metadata::default(),
-        body: BodyAt::Nothing,
-        null_below: None,
-        attributes: Attributes::default(),
-        encrypted: false,
-        sealed_key: None,
+/// Refuses a put that stands for a copy as [`super::copy::copy`] would. Returns the version ID of its source.
+fn check_source_read(op: &PutObject, current: Option<&ObjectRow>) -> Result<Option<OrderKey>, Stop> {
+    let Some(read) = op.source.as_deref() else { return Ok(None) };
+    // Only a copy onto itself has this condition. The retry window would keep a failed one, and no retry could succeed.
+    let is_replaced = op.condition.if_version.is_some_and(|version| current.is_none_or(|row| row.order != version));
+    match *read {
+        SourceRead::Found(version) if !is_replaced => Ok(version),
+        SourceRead::Found(_) | SourceRead::Skipped => Err(Refusal::SourceChanged.into()),
+        SourceRead::NoSuchKey => Err(Refusal::NoSuchKey.into()),
+        SourceRead::NoSuchVersion => Err(Refusal::NoSuchVersion.into()),
+        SourceRead::DeleteMarker => Err(Refusal::DeleteMarker.into()),
+        SourceRead::PreconditionFailed => Err(Stop::Condition(Refusal::SourcePreconditionFailed)),
     }
 }

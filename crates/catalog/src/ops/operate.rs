@@ -5,14 +5,13 @@ use types::groups::GroupState;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
-use super::cluster::count;
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
 use crate::groups;
 use crate::rows::{MaintenanceRow, QkdRow, RevokedTokenRow, key};
 
 /// Repeating any of these commands changes nothing, so a client may retry after an unknown outcome.
-pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
+pub(crate) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
     let holder = run.draft.row::<MaintenanceRow>(&key::maintenance())?.map(|row| row.member);
     let order = run.order(0);
     match op {
@@ -30,7 +29,7 @@ pub(super) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
         Operate::SetQkdPolicy(scope, policy) => set_qkd_policy(run, scope, policy)?,
         Operate::RevokeGatewayToken(id) if run.draft.row::<RevokedTokenRow>(&key::revoked_token(id))?.is_some() => {}
         Operate::RevokeGatewayToken(id) => {
-            if count(&run.draft, &key::all_revoked_tokens(), REVOKED_TOKENS_MAX)? >= REVOKED_TOKENS_MAX {
+            if run.draft.count(&key::all_revoked_tokens(), REVOKED_TOKENS_MAX)? >= REVOKED_TOKENS_MAX {
                 let limit =
                     format!("{REVOKED_TOKENS_MAX} tokens are revoked already; rotate the cluster's keys instead");
                 return Err(Refusal::Invalid(limit).into());

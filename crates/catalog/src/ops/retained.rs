@@ -10,9 +10,8 @@ use types::groups::{GroupRefusal, Route};
 use types::limits::BUCKETS_MAX;
 use types::state::{ReadError, Table};
 
-use super::cluster::count;
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
 use crate::logic::{LOGIC_WITH_RETAINED_LIMITS, LOGIC_WITH_ROUTE_CHOICE};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, RetainedQuotaRow, RetainedRouteRow, Row, TaskKind};
@@ -76,7 +75,7 @@ pub(super) fn retain_route(run: &mut Run<'_>, bucket: &str, row: &BucketRow, kee
     let place = place::retained_route(bucket);
     let exists = run.draft.row::<RetainedRouteRow>(&place)?.is_some();
     if let Some(route) = row.route().filter(|_| keeps) {
-        if !exists && count(&run.draft, place::ALL_RETAINED_ROUTES, BUCKETS_MAX)? >= BUCKETS_MAX {
+        if !exists && run.draft.count(place::ALL_RETAINED_ROUTES, BUCKETS_MAX)? >= BUCKETS_MAX {
             evict_route(run)?;
         }
         run.draft.put_row(place, &RetainedRouteRow { route: route.clone(), deleted: run.timestamp });
@@ -123,8 +122,8 @@ fn has_limits(run: &Run<'_>, bucket: &str, quota: Quota) -> Result<bool, ReadErr
 
 fn has_space(run: &Run<'_>) -> Result<bool, ReadError> {
     // Existing buckets account for at most half of the placement rules that are allowed here.
-    Ok(count(&run.draft, &key::all_retained_quotas(), BUCKETS_MAX)? < BUCKETS_MAX
-        && count(&run.draft, &key::all_rules(), 2 * BUCKETS_MAX)? < 2 * BUCKETS_MAX)
+    Ok(run.draft.count(&key::all_retained_quotas(), BUCKETS_MAX)? < BUCKETS_MAX
+        && run.draft.count(&key::all_rules(), 2 * BUCKETS_MAX)? < 2 * BUCKETS_MAX)
 }
 
 /// The node itself has no principal. The principal of a session is not an access key ID.

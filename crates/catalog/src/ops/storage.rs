@@ -7,11 +7,12 @@ use types::storage::{
 };
 use types::{Outcome, Refusal};
 
+use super::standing;
 use crate::check::{ensure, is_bucket_name};
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop, bucket_row};
 use crate::logic::LOGIC_WITH_MEMBER_CODES;
-use crate::query;
 use crate::rows::{RuleRow, StorageRow, VaultRow, key};
+use crate::{groups, query};
 
 /// Checks what needs no state.
 pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
@@ -48,12 +49,12 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
     }
 }
 
-pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
+pub(crate) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
     let mut storage = query::storage(&run.draft)?;
     match op {
         ConfigureStorage::AddVault { vault, sealed_key } => {
-            super::groups::ensure_region(run, &vault.region)?;
-            let profile = crate::groups::standing(&run.draft)?.and_then(|standing| standing.profile);
+            standing::ensure_region(run, &vault.region)?;
+            let profile = groups::standing(&run.draft)?.and_then(|standing| standing.profile);
             if let (0, Some(profile)) = (storage.lineage, profile) {
                 // A restored root can give this number to another group. With one folder, each would delete the other's pieces.
                 storage.lineage = profile.added.timestamp.0;
@@ -82,7 +83,7 @@ pub(super) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
                 (Some(bucket), rule) => {
                     // A rule may have outlived its bucket.
                     if query::rule(&run.draft, bucket)?.is_none() {
-                        super::bucket_row(&run.draft, bucket)?.admits(None)?;
+                        bucket_row(&run.draft, bucket)?.admits(None)?;
                     }
                     match rule {
                         Some(rule) => run.draft.put_row(key::rule(bucket), &RuleRow { rule: rule.clone() }),

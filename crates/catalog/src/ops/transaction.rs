@@ -6,12 +6,13 @@ use types::outcome::{Aborted, Changed, Part};
 use types::transaction::{Compare, Operation, Transact};
 use types::{Outcome, Refusal};
 
-use crate::execute::{Run, Stop};
-use crate::versions::{self, Name};
-use crate::{condition, fact};
+use super::{copy, object};
+use crate::condition;
+use crate::context::{Run, Stop, fact, serving_row, versions};
+use crate::query::Name;
 
 /// Does all operations of a transaction, each with a fact of its own; or says what stands against it.
-pub(super) fn transact(run: &mut Run<'_>, op: &Transact, whole: &mut Fact) -> Result<Outcome, Stop> {
+pub(crate) fn transact(run: &mut Run<'_>, op: &Transact, whole: &mut Fact) -> Result<Outcome, Stop> {
     for (index, compare) in (0..).zip(&op.compares) {
         judge(run, compare, whole).map_err(|stop| aborted(stop, Part::Compare(index)))?;
     }
@@ -33,7 +34,7 @@ pub(super) fn transact(run: &mut Run<'_>, op: &Transact, whole: &mut Fact) -> Re
 /// Whether a compare holds. Nothing of the transaction is done yet. `whole` tells of the last one that was judged.
 fn judge(run: &Run<'_>, compare: &Compare, whole: &mut Fact) -> Result<(), Stop> {
     fact::compare(whole, compare);
-    let bucket = super::serving_row(&run.draft, &compare.bucket, &compare.key)?;
+    let bucket = serving_row(&run.draft, &compare.bucket, &compare.key)?;
     let current = versions::current(&run.draft, Name::of(&bucket, &compare.bucket, &compare.key, whole.order))?;
     condition::judge(&compare.condition, current.as_ref()).map_err(Stop::Condition)
 }
@@ -43,11 +44,11 @@ fn operate(run: &mut Run<'_>, operation: &Operation, told: &mut Fact) -> Result<
         return Err(Refusal::TooManyRows.into());
     }
     match operation {
-        Operation::Put(put) => super::object::put(run, put, told).map(Changed::Written),
-        Operation::Copy(copy) => super::copy::copy(run, copy, told).map(Changed::Written),
+        Operation::Put(put) => object::put(run, put, told).map(Changed::Written),
+        Operation::Copy(copy) => copy::copy(run, copy, told).map(Changed::Written),
         Operation::Delete { bucket, item } => {
-            let row = super::serving_row(&run.draft, bucket, &item.key)?;
-            super::object::delete_one(run, &row, bucket, item, told).map(Changed::Deleted)
+            let row = serving_row(&run.draft, bucket, &item.key)?;
+            object::delete_one(run, &row, bucket, item, told).map(Changed::Deleted)
         }
     }
 }

@@ -3,20 +3,21 @@
 
 use types::command::{AbortUpload, CreateUpload, UploadPart};
 use types::fact::Fact;
+use types::state::Table;
 use types::{OrderKey, Outcome, Refusal};
 
-use types::state::Table;
-
+use super::attributes::named_attributes;
+use super::{lifecycle, object};
+use crate::context::{Run, Stop, bodies, serving_row};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
 use crate::rows::{PartRow, UploadRow, hex, key};
-use crate::{check, lifecycle, versions};
+use crate::{check, query};
 
 /// Starts an upload. Its id is the order key of the command.
-pub(super) fn create(run: &mut Run<'_>, op: &CreateUpload) -> Result<Outcome, Stop> {
-    let bucket = super::serving_row(&run.draft, &op.bucket, &op.key)?;
+pub(crate) fn create(run: &mut Run<'_>, op: &CreateUpload) -> Result<Outcome, Stop> {
+    let bucket = serving_row(&run.draft, &op.bucket, &op.key)?;
     // Refused now rather than when all is uploaded.
-    super::named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    named_attributes(&bucket, &op.attributes, run.timestamp)?;
     let upload = run.order(0);
     let row = UploadRow {
         principal: run.command.principal.clone(),
@@ -35,17 +36,17 @@ pub(super) fn row(draft: &Draft<'_>, bucket: &str, object: &str, upload: OrderKe
 }
 
 /// Adds or replaces a part.
-pub(super) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Result<Outcome, Stop> {
-    super::serving_row(&run.draft, &op.bucket, &op.key)?;
-    super::check_age(&op.body, run.timestamp)?;
+pub(crate) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Result<Outcome, Stop> {
+    serving_row(&run.draft, &op.bucket, &op.key)?;
+    bodies::check_age(&op.body, run.timestamp)?;
     let upload = row(&run.draft, &op.bucket, &op.key, op.upload)?;
-    super::object::encrypted(upload.encrypted, op.sealed_key.as_ref())?;
+    object::encrypted(upload.encrypted, op.sealed_key.as_ref())?;
     let matches = op.salt.is_some() == upload.attributes.customer_key.is_some();
     check::ensure(matches, "a part is encrypted with a customer's key if and only if its upload is")?;
     let place = key::part(op.upload, op.number);
     if let Some(replaced) = run.draft.row::<PartRow>(&place)? {
         fact.detail.predecessor = Some(replaced.order);
-        versions::remove_part(&mut run.draft, op.upload, op.number, &replaced);
+        bodies::remove_part(&mut run.draft, op.upload, op.number, &replaced);
     }
     let order = run.order(0);
     let part = PartRow {
@@ -54,7 +55,7 @@ pub(super) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Resul
         digest: op.digest,
         md5: op.md5,
         checksum: op.checksum.clone(),
-        body: super::attach(&mut run.draft, &op.body, order, op.number),
+        body: bodies::attach(&mut run.draft, &op.body, order, op.number),
         sealed_key: op.sealed_key.clone(),
         salt: op.salt,
     };
@@ -63,15 +64,15 @@ pub(super) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Resul
 }
 
 /// Drops an upload and its parts.
-pub(super) fn abort(run: &mut Run<'_>, op: &AbortUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
-    super::serving_row(&run.draft, &op.bucket, &op.key)?;
+pub(crate) fn abort(run: &mut Run<'_>, op: &AbortUpload, fact: &mut Fact) -> Result<Outcome, Stop> {
+    serving_row(&run.draft, &op.bucket, &op.key)?;
     row(&run.draft, &op.bucket, &op.key, op.upload)?;
     if op.expired {
         let rules = lifecycle::of_bucket(&run.draft, &op.bucket)?;
         lifecycle::judge_upload(rules.as_ref(), op, run.timestamp, fact)?;
     }
-    for (number, part) in versions::parts(&run.draft, op.upload)? {
-        versions::remove_part(&mut run.draft, op.upload, number, &part);
+    for (number, part) in query::part_rows(&run.draft, op.upload)? {
+        bodies::remove_part(&mut run.draft, op.upload, number, &part);
     }
     run.draft.delete(Table::Catalog, key::upload(&op.bucket, &op.key, op.upload));
     Ok(Outcome::Done)

@@ -1,14 +1,15 @@
 //! Where the bytes of an object are.
 
-use core::ops::Range;
+use core::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use types::OrderKey;
 use types::object::{Placement, SealedKey};
-use types::state::{ReadError, StateRead};
+use types::state::{ReadError, StateRead, Table};
 
-use crate::draft::Draft;
-use crate::rows::{BODY_KEY_LEN, BodyAt, ObjectRow, PartIndexRow, PartRow, body_key, key};
+use super::scan;
+use crate::rows::key::{self, BODY_KEY_LEN, body_key};
+use crate::rows::{BodyAt, ObjectRow, PartIndexRow, PartRow, Row};
 
 /// A run of an object's bytes that lies in one place.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +29,7 @@ pub struct Segment {
 /// Where a segment is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SegmentAt {
-    /// In [`types::state::Table::Bodies`], under this key.
+    /// In [`Table::Bodies`], under this key.
     Inline([u8; BODY_KEY_LEN]),
     /// In the vaults.
     Placed(Placement),
@@ -37,12 +38,17 @@ pub enum SegmentAt {
 /// The parts of an object that was uploaded in parts; `None` for others.
 pub fn parts(state: &dyn StateRead, object: &ObjectRow) -> Result<Option<PartIndexRow>, ReadError> {
     let BodyAt::Parts(holder) = object.body else { return Ok(None) };
-    super::row(state, &key::part_index(holder))?.map(Some).ok_or_else(|| missing("part index"))
+    scan::row(state, &key::part_index(holder))?.map(Some).ok_or_else(|| missing("part index"))
 }
 
 /// The rows of the parts under a holder ([`BodyAt::Parts`]) with their numbers, in order.
 pub fn part_rows(state: &dyn StateRead, holder: OrderKey) -> Result<Vec<(u16, PartRow)>, ReadError> {
-    crate::versions::parts(&Draft::new(state), holder)
+    let mut found = Vec::new();
+    scan::visit_prefix(state, &key::parts(holder), |place, value| {
+        found.push((key::read_part(place)?.1, PartRow::from_value(value)?));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
 }
 
 /// The segments that a range of an object's bytes touches, in order. Each is whole: the first and the last may
@@ -67,7 +73,7 @@ pub fn layout(state: &dyn StateRead, object: &ObjectRow, range: Range<u64>) -> R
                 let end = offset + part.len;
                 if part.len > 0 && offset < range.end && end > range.start {
                     let row: PartRow =
-                        super::row(state, &key::part(*holder, part.number))?.ok_or_else(|| missing("part"))?;
+                        scan::row(state, &key::part(*holder, part.number))?.ok_or_else(|| missing("part"))?;
                     let at = match row.body {
                         BodyAt::Inline => SegmentAt::Inline(body_key(row.order, part.number)),
                         BodyAt::Placed(placement) => SegmentAt::Placed(placement),
@@ -85,7 +91,7 @@ pub fn layout(state: &dyn StateRead, object: &ObjectRow, range: Range<u64>) -> R
 
 /// The inline bytes of a segment or object: the row of this key ([`ObjectRow::body_key`], [`SegmentAt::Inline`]).
 pub fn inline_body(state: &dyn StateRead, body_key: &[u8; BODY_KEY_LEN]) -> Result<Bytes, ReadError> {
-    super::body_bytes(state, body_key)
+    state.get(Table::Bodies, body_key)?.ok_or_else(|| ReadError("an inline body is missing".to_owned()))
 }
 
 fn missing(what: &str) -> ReadError {

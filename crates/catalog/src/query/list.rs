@@ -7,9 +7,10 @@ use types::OrderKey;
 use types::limits::{LIST_PAGE_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead, Table};
 
+use super::buckets;
 use super::cursor::Cursor;
+use super::view::View;
 use crate::check;
-use crate::history::view::View;
 use crate::rows::{BucketRow, ObjectRow, Row, UploadRow, key};
 
 /// What to list.
@@ -74,7 +75,7 @@ pub fn visit_objects(
     list: &ListObjects<'_>,
     visit: &mut dyn FnMut(Listed<'_>),
 ) -> Result<Option<String>, ReadError> {
-    let bucket = super::bucket(state, list.bucket)?;
+    let bucket = buckets::bucket(state, list.bucket)?;
     visit_stored_objects(&View::live(state, list.bucket, bucket.as_ref().and_then(BucketRow::base)), list, visit)
 }
 

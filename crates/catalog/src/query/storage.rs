@@ -7,27 +7,29 @@ use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
+use super::scan;
+use super::walk::{self, ObjectPlace};
 use crate::rows::{BodyAt, PartRow, Row, RuleRow, StorageRow, key};
 
 /// The external vaults and the default rule; empty if none was ever configured.
 pub fn storage(state: &dyn StateRead) -> Result<StorageRow, ReadError> {
-    Ok(super::row(state, &key::storage())?.unwrap_or_default())
+    Ok(scan::row(state, &key::storage())?.unwrap_or_default())
 }
 
 /// The rule of a bucket, unless it follows the default.
 pub fn rule(state: &dyn StateRead, bucket: &str) -> Result<Option<Rule>, ReadError> {
-    Ok(super::row::<RuleRow>(state, &key::rule(bucket))?.map(|row| row.rule))
+    Ok(scan::row::<RuleRow>(state, &key::rule(bucket))?.map(|row| row.rule))
 }
 
 /// The buckets that have a rule of their own, in byte order.
 pub fn rules(state: &dyn StateRead) -> Result<Vec<(String, Rule)>, ReadError> {
-    Ok(super::all::<RuleRow>(state, &key::all_rules())?.into_iter().map(|(bucket, row)| (bucket, row.rule)).collect())
+    Ok(scan::all::<RuleRow>(state, &key::all_rules())?.into_iter().map(|(bucket, row)| (bucket, row.rule)).collect())
 }
 
 /// The newest write that refers to a placement; `None` if nothing does.
 pub fn newest_reference(state: &dyn StateRead, placement: PlacementId) -> Result<Option<OrderKey>, ReadError> {
     let mut newest = None;
-    super::visit_prefix(state, &key::references(placement), |place, _| {
+    scan::visit_prefix(state, &key::references(placement), |place, _| {
         newest = Some(key::read_reference(place)?.1);
         Ok(ControlFlow::Continue(()))
     })?;
@@ -63,8 +65,8 @@ pub fn each_body(
     mut visit: impl FnMut(&BodyOwner, Placement) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
     let mut flow = Ok(ControlFlow::Continue(()));
-    super::each_object(state, |place, row| {
-        let super::ObjectPlace { bucket, key, is_history, .. } = place;
+    walk::each_object(state, |place, row| {
+        let ObjectPlace { bucket, key, is_history, .. } = place;
         let owner = BodyOwner { bucket, key, order: row.order, is_null: row.null, is_upload: false, is_history };
         flow = match row.body {
             BodyAt::Placed(placement) => Ok(visit(&owner, placement)),
@@ -76,7 +78,7 @@ pub fn each_body(
     if flow?.is_break() {
         return Ok(());
     }
-    super::visit_prefix(state, &key::all_uploads(), |place, _| {
+    scan::visit_prefix(state, &key::all_uploads(), |place, _| {
         let (bucket, key, order) = key::read_upload(place)?;
         let owner = BodyOwner { bucket, key, order, is_null: false, is_upload: true, is_history: false };
         parts(state, order, &owner, &mut visit)
@@ -90,7 +92,7 @@ fn parts(
     visit: &mut impl FnMut(&BodyOwner, Placement) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, ReadError> {
     let mut flow = ControlFlow::Continue(());
-    super::visit_prefix(state, &key::parts(holder), |_, value| {
+    scan::visit_prefix(state, &key::parts(holder), |_, value| {
         if let BodyAt::Placed(placement) = PartRow::from_value(value)?.body {
             flow = visit(owner, placement);
         }

@@ -6,7 +6,8 @@ use types::limits::LIST_PAGE_MAX;
 use types::state::{ReadError, StateRead};
 
 use super::cursor::Cursor;
-use super::list::{ListObjects, ObjectsPage, common_prefix};
+use super::list::{self, ListObjects, ObjectsPage, common_prefix};
+use super::{buckets, objects};
 use crate::check;
 use crate::rows::{ObjectRow, Row, key};
 
@@ -120,9 +121,9 @@ impl Merge<'_> {
 
 /// Lists versions and delete markers. While a versioned bucket is rolled back, a restored version appears once its key is settled.
 pub fn list_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
-    let bucket = super::bucket(state, list.bucket)?;
+    let bucket = buckets::bucket(state, list.bucket)?;
     if bucket.is_some_and(|bucket| bucket.base().is_some() && bucket.versioning == Versioning::Off) {
-        return Ok(super::list_objects(state, &list.of_objects())?.into());
+        return Ok(list::list_objects(state, &list.of_objects())?.into());
     }
     list_stored_versions(state, list)
 }
@@ -195,9 +196,9 @@ fn start(merge: &mut Merge<'_>, state: &dyn StateRead, list: &ListVersions<'_>, 
     };
     let order = match version {
         VersionSelector::Id(order) => Some(order),
-        VersionSelector::Null => super::stored_object(state, list.bucket, after, Some(version))?.map(|row| row.order),
+        VersionSelector::Null => objects::stored_object(state, list.bucket, after, Some(version))?.map(|row| row.order),
     };
-    let current = super::stored_object(state, list.bucket, after, None)?;
+    let current = objects::stored_object(state, list.bucket, after, None)?;
     match (order, current) {
         // The version `null` has gone since: better to list the key again than to leave versions out.
         (None, _) => merge.seek_key(after),

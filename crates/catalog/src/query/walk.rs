@@ -7,6 +7,7 @@ use types::OrderKey;
 use types::object::PlacementId;
 use types::state::{ReadError, StateRead, Table};
 
+use super::scan;
 use crate::rows::{HoldRow, ObjectRow, PartRow, Row, key};
 
 /// Whether anything refers to a placement: an object, a version, or a part of an upload. What nothing refers
@@ -28,7 +29,7 @@ pub fn each_placement(
     state: &dyn StateRead,
     mut visit: impl FnMut(PlacementId, OrderKey, u16) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    super::visit_prefix(state, &key::all_references(), |place, _| {
+    scan::visit_prefix(state, &key::all_references(), |place, _| {
         let (placement, order, number) = key::read_reference(place)?;
         Ok(visit(placement, order, number))
     })
@@ -54,7 +55,7 @@ pub fn each_object(
     mut visit: impl FnMut(ObjectPlace, ObjectRow) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
     let mut ended = false;
-    super::visit_prefix(state, &key::all_objects(), |place, value| {
+    scan::visit_prefix(state, &key::all_objects(), |place, value| {
         let (bucket, key) = key::read_object(place)?;
         let flow =
             visit(ObjectPlace { bucket, key, is_latest: true, is_history: false }, ObjectRow::from_value(value)?);
@@ -64,7 +65,7 @@ pub fn each_object(
     if ended {
         return Ok(());
     }
-    super::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
+    scan::visit_prefix(state, key::history::ALL_HOLDS, |place, value| {
         let Some(row) = HoldRow::from_value(value)?.retired else { return Ok(ControlFlow::Continue(())) };
         let (bucket, key, _) = key::history::read(place)?;
         let flow = visit(ObjectPlace { bucket, key, is_latest: false, is_history: true }, row);
@@ -74,7 +75,7 @@ pub fn each_object(
     if ended {
         return Ok(());
     }
-    super::visit_prefix(state, &key::all_versions(), |place, value| {
+    scan::visit_prefix(state, &key::all_versions(), |place, value| {
         let (bucket, key, _) = key::read_version(place)?;
         Ok(visit(ObjectPlace { bucket, key, is_latest: false, is_history: false }, ObjectRow::from_value(value)?))
     })
@@ -85,7 +86,7 @@ pub fn each_part(
     state: &dyn StateRead,
     mut visit: impl FnMut(OrderKey, u16, PartRow) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    super::visit_prefix(state, &key::all_parts(), |place, value| {
+    scan::visit_prefix(state, &key::all_parts(), |place, value| {
         let (holder, number) = key::read_part(place)?;
         Ok(visit(holder, number, PartRow::from_value(value)?))
     })

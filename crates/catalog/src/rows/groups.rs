@@ -10,7 +10,7 @@ use types::history::Point;
 use types::identity::Rotation;
 use types::{Epoch, GroupId, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
-use super::{BucketRow, Row};
+use super::codec::Row;
 
 /// What the root knows about a group (`Xg`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -148,7 +148,7 @@ pub struct Hosting {
     /// The root's unfinished task.
     #[n(4)]
     pub task: Option<Task>,
-    /// Outside the root: [`BucketRow::access`] of the root's row. The history of a bucket changes the local one.
+    /// Outside the root: [`super::BucketRow::access`] of the root's row. The history of a bucket changes the local one.
     #[n(5)]
     pub root_access: OrderKey,
 }
@@ -211,40 +211,8 @@ pub enum TaskKind {
     Versioning(#[n(0)] Versioning),
 }
 
-impl BucketRow {
-    /// Its route; `None` for a bucket of the root without a location.
-    #[must_use]
-    pub fn route(&self) -> Option<&Route> {
-        self.hosting.as_ref().map(|hosting| &hosting.route)
-    }
-
-    /// Whether the group that stores this row serves a key of the bucket, or with `None` any part of the bucket.
-    #[inline]
-    pub fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
-        self.hosting.as_ref().map_or(Ok(()), |hosting| hosting.admits(key))
-    }
-
-    /// Whether that group serves the snapshots and the history of the bucket.
-    pub fn admits_history(&self) -> Result<(), Refusal> {
-        self.ensure_unsharded()?;
-        self.admits(None)
-    }
-
-    pub(crate) fn ensure_unsharded(&self) -> Result<(), Refusal> {
-        if self.route().is_some_and(Route::is_sharded) { Err(GroupRefusal::Sharded.into()) } else { Ok(()) }
-    }
-
-    pub(crate) fn task(&self) -> Option<&Task> {
-        self.hosting.as_ref()?.task.as_ref()
-    }
-
-    pub(crate) fn shard_state(&self) -> ShardState {
-        self.hosting.as_ref().map_or(ShardState::Open, |hosting| hosting.state)
-    }
-}
-
 impl Hosting {
-    fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
+    pub(super) fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
         let is_owner = || key.map_or_else(|| self.route.has(self.here), |key| self.route.owner(key) == self.here);
         match self.state {
             // The route of an orphan is obsolete.

@@ -1,12 +1,11 @@
 //! The rows for the history of a bucket (`docs/formats/history.md`).
 
 use minicbor::{Decode, Encode};
-use types::attributes::{CannedAcl, DocumentKind, LockRule, Ownership};
-use types::command::Versioning;
 use types::history::{Contents, Origin, Schedule};
 use types::{OrderKey, ReplicaId, Timestamp};
 
-use super::{BucketRow, DocumentRow, LifecycleRow, ObjectRow, Row};
+use super::codec::Row;
+use super::object::ObjectRow;
 
 /// What a write needs to know about the history of its bucket. Part of the bucket's row.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -88,35 +87,6 @@ pub struct SnapshotRow {
     pub seal: Option<Seal>,
 }
 
-/// The settings that the owner of a bucket can change, as they were at a snapshot (`G`). There is no row for the defaults.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct SettingsRow {
-    /// The documents, in the order of their kinds.
-    #[n(0)]
-    pub documents: Vec<(DocumentKind, DocumentRow)>,
-    /// The lifecycle rules.
-    #[n(1)]
-    pub lifecycle: Option<LifecycleRow>,
-    /// See [`BucketRow::acl`].
-    #[n(2)]
-    pub acl: CannedAcl,
-    /// See [`BucketRow::ownership`].
-    #[n(3)]
-    pub ownership: Ownership,
-    /// See [`BucketRow::encrypted`].
-    #[n(4)]
-    pub encrypted: bool,
-    /// See [`BucketRow::versioning`].
-    #[n(5)]
-    pub versioning: Versioning,
-    /// See [`BucketRow::lock`].
-    #[n(6)]
-    pub lock: Option<LockRule>,
-    /// See [`BucketRow::inert`].
-    #[n(7)]
-    pub inert: u8,
-}
-
 /// The seal of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Seal {
@@ -164,29 +134,9 @@ pub(crate) struct MarkRow {
     pub(crate) base: OrderKey,
 }
 
-impl Row for SnapshotRow {
-    const NAME: &'static str = "snapshot";
-}
-
-impl Row for SettingsRow {
-    const NAME: &'static str = "snapshot settings";
-}
-
-impl Row for HoldRow {
-    const NAME: &'static str = "hold";
-}
-
-impl Row for MarkRow {
-    const NAME: &'static str = "settle mark";
-}
-
-impl BucketRow {
-    /// Its base, if it is a fork or is being rolled back.
-    #[must_use]
-    pub fn base(&self) -> Option<&Base> {
-        self.history.as_ref()?.base.as_ref()
-    }
-}
+row!(SnapshotRow, "snapshot");
+row!(HoldRow, "hold");
+row!(MarkRow, "settle mark");
 
 impl History {
     /// Whether the bucket can be read as of a time that has passed.

@@ -6,7 +6,7 @@ use types::OrderKey;
 use types::identity::{PreviousSecret, Rights, Role, Rotation};
 use types::object::cbor_bytes;
 
-use super::is_default;
+use super::codec::is_default;
 
 /// An access key: a disabled one (`d`), an administrator without an expiry (`k`), or any other (`K`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

@@ -5,11 +5,16 @@
 
 pub(crate) mod groups;
 pub(crate) mod history;
+mod names;
+
+pub(crate) use names::{foreign, read_object, read_upload};
 
 use types::attributes::DocumentKind;
 use types::object::PlacementId;
 use types::state::ReadError;
 use types::{OrderKey, ReplicaId};
+
+use names::{escape_onto, escaped, in_bucket, read_escaped, text};
 
 const GENESIS: u8 = b'g';
 const NODE: u8 = b'n';
@@ -60,32 +65,6 @@ fn named(tag: u8, name: &str) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + name.len());
     key.push(tag);
     key.extend_from_slice(name.as_bytes());
-    key
-}
-
-/// `tag bucket 00`
-fn in_bucket(tag: u8, bucket: &str, spare: usize) -> Vec<u8> {
-    let mut key = Vec::with_capacity(2 + bucket.len() + spare);
-    key.push(tag);
-    key.extend_from_slice(bucket.as_bytes());
-    key.push(0);
-    key
-}
-
-fn escape_onto(out: &mut Vec<u8>, text: &str) {
-    for &byte in text.as_bytes() {
-        out.push(byte);
-        if byte == 0 {
-            out.push(0xff);
-        }
-    }
-}
-
-/// `tag bucket 00 escaped(key) 00 00`
-fn escaped(tag: u8, bucket: &str, object: &str) -> Vec<u8> {
-    let mut key = in_bucket(tag, bucket, object.len() + 2 + OrderKey::LEN);
-    escape_onto(&mut key, object);
-    key.extend_from_slice(&[0, 0]);
     key
 }
 
@@ -386,35 +365,15 @@ pub(crate) fn successor(prefix: &[u8]) -> Vec<u8> {
     end
 }
 
-pub(crate) fn foreign(key: &[u8]) -> ReadError {
-    ReadError(format!("a catalog row has a key that no row has: {key:02x?}"))
-}
-
-fn text(bytes: Vec<u8>, key: &[u8]) -> Result<String, ReadError> {
-    String::from_utf8(bytes).map_err(|_| foreign(key))
-}
-
 /// The name in the key of a bucket row or of an access key row.
 pub(crate) fn read_named(key: &[u8]) -> Result<String, ReadError> {
     text(key.get(1..).ok_or_else(|| foreign(key))?.to_vec(), key)
-}
-
-/// Bucket and object key in the key of a current row.
-pub(crate) fn read_object(key: &[u8]) -> Result<(String, String), ReadError> {
-    let (bucket, object) = split_bucket(key)?;
-    Ok((text(bucket.to_vec(), key)?, text(object.to_vec(), key)?))
 }
 
 /// Bucket, object key and order in the key of a noncurrent row.
 pub(crate) fn read_version(key: &[u8]) -> Result<(String, String, OrderKey), ReadError> {
     let (bucket, object, order) = read_escaped(key)?;
     Ok((bucket, object, OrderKey::from_bytes(&order.map(|byte| !byte))))
-}
-
-/// Bucket, object key and upload in the key of an upload row.
-pub(crate) fn read_upload(key: &[u8]) -> Result<(String, String, OrderKey), ReadError> {
-    let (bucket, object, order) = read_escaped(key)?;
-    Ok((bucket, object, OrderKey::from_bytes(&order)))
 }
 
 /// Bucket, object key and erasure in the key of an object that is being erased.
@@ -441,32 +400,6 @@ pub(crate) fn read_reference(key: &[u8]) -> Result<(PlacementId, OrderKey, u16),
     let holder: &[u8; BODY_KEY_LEN] = key.get(17..).and_then(|id| id.try_into().ok()).ok_or_else(|| foreign(key))?;
     let (order, number) = read_body_key(holder);
     Ok((PlacementId(placement), order, number))
-}
-
-fn split_bucket(key: &[u8]) -> Result<(&[u8], &[u8]), ReadError> {
-    let rest = key.get(1..).ok_or_else(|| foreign(key))?;
-    let end = rest.iter().position(|&byte| byte == 0).ok_or_else(|| foreign(key))?;
-    Ok((&rest[..end], &rest[end + 1..]))
-}
-
-fn read_escaped(key: &[u8]) -> Result<(String, String, [u8; OrderKey::LEN]), ReadError> {
-    let (bucket, rest) = split_bucket(key)?;
-    let cut = rest.len().checked_sub(OrderKey::LEN + 2).ok_or_else(|| foreign(key))?;
-    let (escaped, tail) = rest.split_at(cut);
-    let (end, order) = tail.split_at(2);
-    let mut object = Vec::with_capacity(escaped.len());
-    let mut bytes = escaped.iter();
-    while let Some(&byte) = bytes.next() {
-        if byte == 0 && bytes.next() != Some(&0xff) {
-            return Err(foreign(key));
-        }
-        object.push(byte);
-    }
-    let order = order.try_into().map_err(|_| foreign(key))?;
-    if end != [0, 0] {
-        return Err(foreign(key));
-    }
-    Ok((text(bucket.to_vec(), key)?, text(object, key)?, order))
 }
 
 #[cfg(test)]

@@ -1,45 +1,21 @@
 //! `*` A restored root and the running groups: learning where they are, and adopting those that its backup predates.
 
-use types::groups::{
-    Adoption, DELIVERY_ITEMS_MAX, GROUP_ID_MAX, GROUPS_MAX, GroupInfo, GroupRefusal, GroupState, Item, Profile, Subject,
-};
-use types::limits::{BUCKETS_MAX, MEMBERS_MAX};
+use types::groups::{Adoption, GROUP_ID_MAX, GroupInfo, GroupRefusal, GroupState, Item, Profile, Subject};
+use types::limits::BUCKETS_MAX;
 use types::state::ReadError;
-use types::{GroupId, Refusal, ReplicaId};
+use types::{GroupId, ReplicaId};
 
-use super::deliver::store;
-use super::{check_name, check_regions, check_report, directory, ensure_in_range, outbox, touch_map};
-use crate::check::{self, ensure};
-use crate::execute::{Run, Stop};
+use super::shard::store;
+use super::{directory, outbox};
+use crate::context::{Run, Stop};
 use crate::groups::{self, exchange, subject};
-use crate::notify::{self, RulesRow};
-use crate::ops::cluster::count;
+use crate::ops::notify::copy_rules;
 use crate::ops::retained;
-use crate::query;
+use crate::ops::standing::touch_map;
 use crate::rows::key::{self, groups as place};
+use crate::rows::notify::RulesRow;
 use crate::rows::{BucketRow, GroupRow, Hosting, Row, ShardState};
-
-pub(super) fn check_running(running: &[GroupInfo]) -> Result<(), Refusal> {
-    ensure(running.len() < GROUPS_MAX, "a cluster has at most 64 groups")?;
-    for info in running {
-        check_group(info.id, &info.name, &info.regions)?;
-        ensure(info.members.len() <= MEMBERS_MAX, "a group has at most 32 members")?;
-        for node in &info.members {
-            check::node(node)?;
-            ensure_in_range(info.id, node.member.replica)?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn check_page(Adoption { report, profile, buckets }: &Adoption) -> Result<(), Refusal> {
-    check_report(report)?;
-    let is_same = profile.as_ref().map(|own| (own.group, own.added)) == report.added.map(|added| (report.group, added));
-    ensure(is_same, "the profile and the report are of different groups")?;
-    profile.iter().try_for_each(|own| check_group(own.group, &own.name, &own.regions))?;
-    ensure(buckets.len() <= DELIVERY_ITEMS_MAX, "a page has at most 256 buckets")?;
-    buckets.iter().try_for_each(|item| subject::check(item, report.group))
-}
+use crate::{notify, query};
 
 /// An expected group gets an outbox at once, so no revocation is acknowledged without it, and no new group gets its number.
 pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo]) -> Result<(), Stop> {
@@ -78,7 +54,7 @@ pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &A
     }
     (row.fence, row.highest) = (report.founder, row.highest.max(report.highest));
     row.members.clone_from(&report.members);
-    let mut total = count(&run.draft, &key::all_buckets(), BUCKETS_MAX)?;
+    let mut total = run.draft.count(&key::all_buckets(), BUCKETS_MAX)?;
     for item in buckets {
         if total < BUCKETS_MAX && adopt_bucket(run, item)? {
             (total, row.buckets) = (total + 1, row.buckets + 1);
@@ -113,7 +89,7 @@ fn adopt_bucket(run: &mut Run<'_>, item: &Item) -> Result<bool, Stop> {
     if !rules.0.is_empty() {
         let (mut rules, targets) = (RulesRow::from_value(&rules.0)?.current().to_vec(), notify::targets(&run.draft)?);
         rules.retain(|rule| targets.iter().any(|known| known.target.name == rule.target));
-        notify::copy_rules(run, name, &rules)?;
+        copy_rules(run, name, &rules)?;
     }
     Ok(true)
 }
@@ -131,10 +107,4 @@ fn free_name(run: &Run<'_>, group: GroupId, wanted: &str) -> Result<String, Read
     let mut names =
         [wanted.to_owned()].into_iter().chain((group.0..=2 * GROUP_ID_MAX).map(|number| format!("group-{number}")));
     Ok(names.find(|name| others.iter().all(|row| row.profile.name != *name)).unwrap_or_default())
-}
-
-fn check_group(group: GroupId, name: &str, regions: &[String]) -> Result<(), Refusal> {
-    ensure((2..=GROUP_ID_MAX).contains(&group.0), "groups other than the root have the numbers 2 to 1,024")?;
-    check_name(name)?;
-    check_regions(regions)
 }

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject, Value};
+use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject};
 use types::limits::COMMAND_ROWS_MAX;
 use types::notify::Cursor;
-use types::state::{ReadError, StateRead, Table};
+use types::state::ReadError;
 use types::{GroupId, Refusal};
 
-use super::shard;
-use crate::draft::Draft;
-use crate::execute::{Run, Stop};
+use super::shard::{self, store};
+use crate::context::{Run, Stop};
 use crate::groups::subject;
+use crate::ops::notify;
+use crate::query;
 use crate::rows::StandingRow;
 use crate::rows::key::{self, groups as place};
-use crate::{notify, query};
 
 /// The most local subjects that one page is compared with. The next page continues after them.
 const COMPARED_MAX: usize = 1024;
@@ -60,19 +60,6 @@ pub(super) fn suspend(run: &mut Run<'_>, standing: StandingRow) -> Result<(), Re
 pub(super) fn copy_again(run: &mut Run<'_>, mut standing: StandingRow) {
     (standing.position.phase, standing.step) = (Phase::Start, run.order(0));
     run.draft.put_row(place::STANDING.to_vec(), &standing);
-}
-
-/// Stores the value of a copied row, or deletes the row. An unchanged row is not written.
-pub(super) fn store(draft: &mut Draft<'_>, place: Vec<u8>, Value(value): &Value) -> Result<(), ReadError> {
-    if draft.get(Table::Catalog, &place)?.unwrap_or_default() == value {
-        return Ok(());
-    }
-    if value.is_empty() {
-        draft.delete(Table::Catalog, place);
-    } else {
-        draft.put(Table::Catalog, place, value.clone());
-    }
-    Ok(())
 }
 
 fn continues(position: &Position, delivery: &Delivery) -> bool {

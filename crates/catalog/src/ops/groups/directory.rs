@@ -9,12 +9,13 @@ use types::groups::{
 use types::state::{ReadError, Table};
 use types::{GroupId, Refusal, ReplicaId};
 
-use super::{outbox, routes, tasks, touch_map};
+use super::{outbox, tasks};
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
 use crate::logic::LOGIC_WITH_GENERATIONS;
-use crate::ops::cluster::count;
+use crate::ops::routes;
+use crate::ops::standing::{ensure_in_profile, load_group, touch_map};
 use crate::query;
 use crate::rows::key::groups as place;
 use crate::rows::{DirectoryRow, GroupRow};
@@ -40,7 +41,7 @@ pub(super) fn add(run: &mut Run<'_>, name: &str, regions: &[String], size: u32) 
 
 pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> {
     ensure(founding.group != GroupId::ROOT, "the root has no founder to record")?;
-    let mut row = load(run, founding.group)?;
+    let mut row = load_group(run, founding.group)?;
     let member = &founding.founder.member;
     if row.founded.as_ref().is_some_and(|(_, last)| last.founder.member == *member && last.epoch == founding.epoch) {
         return Ok(());
@@ -63,7 +64,7 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
     if !is_next {
         return Err(GroupRefusal::Replaced.into());
     }
-    ensure_region(&row.profile, &founding.founder.region)?;
+    ensure_in_profile(&row.profile, &founding.founder.region)?;
     if row.state == GroupState::Waiting {
         row.state = GroupState::Forming;
     }
@@ -76,7 +77,7 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
 
 pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(), Stop> {
     ensure(group != GroupId::ROOT, "the root group cannot be removed")?;
-    let mut row = load(run, group)?;
+    let mut row = load_group(run, group)?;
     let name = &row.profile.name;
     if row.buckets > 0 {
         return Err(invalid(format!("the group {name} holds buckets ({}); delete them first", row.buckets)));
@@ -102,14 +103,14 @@ pub(super) fn put_location(
 ) -> Result<(), Stop> {
     let mut directory = enable(run)?;
     for group in &location.groups {
-        let Profile { name, regions, .. } = load(run, *group)?.profile;
+        let Profile { name, regions, .. } = load_group(run, *group)?.profile;
         if location.strict && regions.is_empty() {
             return Err(invalid(format!("a strict location needs groups with regions, and {name} has none")));
         }
     }
     let place = place::location(&location.name);
     if run.draft.row::<Location>(&place)?.is_none() {
-        let has_space = count(&run.draft, place::ALL_LOCATIONS, LOCATIONS_MAX)? < LOCATIONS_MAX;
+        let has_space = run.draft.count(place::ALL_LOCATIONS, LOCATIONS_MAX)? < LOCATIONS_MAX;
         ensure(has_space, "a cluster has at most 256 locations")?;
     } else if !replaces {
         return Err(GroupRefusal::Exists.into());
@@ -144,7 +145,7 @@ pub(super) fn remove_location(run: &mut Run<'_>, name: &str) -> Result<(), Stop>
 }
 
 pub(super) fn resync(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
-    let mut row = load(run, group)?;
+    let mut row = load_group(run, group)?;
     ensure(row.is_following(), "only a group with a node, other than the root, copies rows")?;
     row.outbox.may_outbid = true;
     restart(run, row, Term::default())
@@ -164,7 +165,7 @@ pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<
 }
 
 pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result<(), Stop> {
-    let row = load(run, report.group)?;
+    let row = load_group(run, report.group)?;
     if !row.recognizes(report) {
         return Err(GroupRefusal::Replaced.into());
     }
@@ -185,20 +186,6 @@ pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result
         run.draft.put_row(place::group(report.group), &next);
     }
     tasks::record(run, report.group, &report.verdicts, fact)
-}
-
-pub(super) fn ensure_region(profile: &Profile, region: &str) -> Result<(), Refusal> {
-    if profile.regions.is_empty() || profile.regions.iter().any(|allowed| allowed == region) {
-        return Ok(());
-    }
-    let allowed = profile.regions.join(", ");
-    Err(Refusal::Invalid(format!("the group {} is limited to the regions {allowed}, not \"{region}\"", profile.name)))
-}
-
-/// A group that was not removed.
-pub(super) fn load(run: &Run<'_>, group: GroupId) -> Result<GroupRow, Stop> {
-    let row = groups::group(&run.draft, group)?.filter(|row| row.state != GroupState::Removed);
-    Ok(row.ok_or(GroupRefusal::NoSuchGroup)?)
 }
 
 /// Stores the row with a new term. One side may have gone back in time, so a shard that was reported as closed may have objects.

@@ -5,11 +5,11 @@ use types::history::Progress;
 use types::{GroupId, Outcome};
 
 use super::directory::{self, invalid};
+use super::outbox;
 use super::tasks::{self, DELETIONS_MAX};
-use super::{outbox, touch_map};
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
-use crate::ops::bucket_row;
+use crate::context::{Run, Stop, bucket_row};
+use crate::ops::standing::{self, touch_map};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, GroupRow};
 use crate::{groups, query};
@@ -25,7 +25,7 @@ pub(super) fn remove(
     whole: &Fact,
 ) -> Result<Outcome, Stop> {
     ensure(group != GroupId::ROOT, "the root group cannot be removed")?;
-    let lost = directory::load(run, group)?;
+    let lost = standing::load_group(run, group)?;
     ensure_silent(run, &lost, silent_s)?;
     let mut held = query::buckets(&run.draft)?;
     held.retain(|(_, row)| row.route().is_some_and(|route| route.has(group)));
@@ -94,7 +94,7 @@ fn drop_shards(run: &mut Run<'_>, bucket: &str, lost: GroupId, heir: GroupId) ->
         hosting.route.shards.iter_mut().filter(|shard| shard.group == lost).for_each(|shard| shard.group = heir);
     }
     run.draft.put_row(key::bucket(bucket), &row);
-    let mut counted = directory::load(run, lost)?;
+    let mut counted = standing::load_group(run, lost)?;
     counted.buckets = counted.buckets.saturating_sub(1);
     run.draft.put_row(place::group(lost), &counted);
     Ok(())

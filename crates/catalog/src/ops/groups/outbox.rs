@@ -5,13 +5,13 @@ use types::state::{ReadError, Table};
 use types::{GroupId, Timestamp};
 
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
 use crate::groups::{self, subject};
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow};
 
 /// Tells the groups that copy a subject that a client has changed it.
-pub(in crate::ops) fn publish(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> {
+pub(crate) fn publish(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> {
     let recipients = groups::recipients(&run.draft, subject)?;
     if let (Subject::Bucket(_), Some(first)) = (subject, recipients.first()) {
         // An item that fits no command would block the outbox for good.

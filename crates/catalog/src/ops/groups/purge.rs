@@ -8,13 +8,12 @@ use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
 
 use super::{deliver, shard};
+use crate::context::{Run, Stop, bucket_row, versions};
 use crate::draft::Draft;
-use crate::execute::{Run, Stop};
 use crate::lock::Removal;
-use crate::ops::{bucket, bucket_row, history};
-use crate::query;
+use crate::ops::{bucket, history};
+use crate::query::{self, Name};
 use crate::rows::{ShardState, StandingRow, key};
-use crate::versions::{self, Name};
 
 pub(super) fn purge(run: &mut Run<'_>, standing: StandingRow, name: &str) -> Result<Outcome, Stop> {
     let state = query::bucket(&run.draft, name)?.map(|row| row.shard_state());

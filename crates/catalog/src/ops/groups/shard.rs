@@ -3,18 +3,18 @@
 use bytes::Bytes;
 use types::attributes::Quota;
 use types::command::Versioning;
-use types::groups::{GroupRefusal, Item, Verdict};
+use types::groups::{GroupRefusal, Item, Value, Verdict};
 use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
 
-use super::deliver::store;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
+use crate::draft::Draft;
 use crate::groups::subject;
-use crate::notify::{self, RulesRow};
-use crate::ops::{bucket, configure, history, retained};
+use crate::ops::{bucket, configure, history, notify, retained};
 use crate::query;
 use crate::rows::key::{self, groups as place};
+use crate::rows::notify::RulesRow;
 use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
 
 /// Applies the checked item of a bucket.
@@ -96,7 +96,7 @@ fn decide(
         (TaskKind::Versioning(Versioning::Suspended), Some(row)) if row.lock.is_some() => {
             Err(Refusal::VersioningLocked.into())
         }
-        (TaskKind::Versioning(_), Some(row)) => history::ensure_no_base(name, row).map_err(Stop::from),
+        (TaskKind::Versioning(_), Some(row)) => row.ensure_no_base(name).map_err(Stop::from),
         (TaskKind::Close { .. } | TaskKind::Versioning(_), None) => Ok(()),
         // A restored root asks for a fork that was made before.
         (TaskKind::Fork { .. }, Some(row)) => {
@@ -160,4 +160,17 @@ fn refusal(checked: Result<(), Stop>) -> Result<Option<Refusal>, ReadError> {
         Err(Stop::Refused(refusal)) => Ok(Some(refusal)),
         Err(_) => Err(ReadError("the check of a task has no result".to_owned())),
     }
+}
+
+/// Stores the value of a copied row, or deletes the row. An unchanged row is not written.
+pub(super) fn store(draft: &mut Draft<'_>, place: Vec<u8>, Value(value): &Value) -> Result<(), ReadError> {
+    if draft.get(Table::Catalog, &place)?.unwrap_or_default() == value {
+        return Ok(());
+    }
+    if value.is_empty() {
+        draft.delete(Table::Catalog, place);
+    } else {
+        draft.put(Table::Catalog, place, value.clone());
+    }
+    Ok(())
 }

@@ -1,58 +1,21 @@
 //! `*` Tasks at the root: changes to a bucket that depend on rows which only its groups have.
 
-use core::ops::ControlFlow;
-
 use types::fact::{Fact, FactDetail, FactKind};
-use types::groups::{GroupRefusal, TASKS_MAX, Verdict};
+use types::groups::Verdict;
 use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, Table};
 use types::{GroupId, OrderKey, Outcome};
 
-use super::{outbox, routes};
-use crate::execute::{Run, Stop};
+use super::outbox;
+use crate::context::{Run, Stop, bucket_row};
 use crate::groups::exchange;
-use crate::ops::{bucket, bucket_row, retained};
-use crate::query;
+use crate::ops::new_task::{all_tasks, remote_groups};
+use crate::ops::{bucket, retained, routes};
 use crate::rows::key::{self, groups as place};
-use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind, TaskRow};
+use crate::rows::{BucketRow, ShardState, Task, TaskKind, TaskRow};
 
 /// The most buckets that one command deletes. Each has a ledger entry.
 pub(super) const DELETIONS_MAX: usize = 256;
-
-/// The groups other than the root that hold a bucket.
-pub(in crate::ops) fn remote_groups(row: &BucketRow) -> Vec<GroupId> {
-    let mut groups = row.route().map(|route| route.groups()).unwrap_or_default();
-    groups.retain(|group| *group != GroupId::ROOT);
-    groups
-}
-
-/// Begins a task for a bucket with [`remote_groups`], or returns the same task if it is pending. The caller publishes the bucket.
-pub(in crate::ops) fn begin(
-    run: &mut Run<'_>,
-    bucket: &str,
-    mut row: BucketRow,
-    kind: TaskKind,
-) -> Result<Outcome, Stop> {
-    if let Some(task) = row.task() {
-        return if task.kind == kind { Ok(Outcome::Pending(task.order)) } else { Err(GroupRefusal::Busy.into()) };
-    }
-    let tasks = all(run)?;
-    if tasks.len() >= TASKS_MAX {
-        let (oldest, _) = tasks.iter().find(|(_, task)| task.outcome.is_some()).ok_or(GroupRefusal::Busy)?;
-        run.draft.delete(Table::Catalog, place::task(*oldest));
-    }
-    let order = run.order(0);
-    let task = TaskRow { bucket: bucket.to_owned(), waiting: remote_groups(&row), outcome: None };
-    run.draft.put_row(place::task(order), &task);
-    if let Some(hosting) = &mut row.hosting {
-        if matches!(kind, TaskKind::Close { .. }) {
-            hosting.state = ShardState::Closed;
-        }
-        hosting.task = Some(Task { order, kind });
-    }
-    run.draft.put_row(key::bucket(bucket), &row);
-    Ok(Outcome::Pending(order))
-}
 
 /// Counts the verdicts of a group. Those that exceed the limits of one command are reported again.
 pub(super) fn record(run: &mut Run<'_>, group: GroupId, verdicts: &[Verdict], whole: &Fact) -> Result<(), Stop> {
@@ -87,7 +50,7 @@ pub(super) fn cancel(run: &mut Run<'_>, task: OrderKey) -> Result<(), Stop> {
 
 /// Gives up the closes of all buckets that have a shard in a group.
 pub(super) fn cancel_closes(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
-    for (order, task) in all(run)?.into_iter().filter(|(_, task)| task.outcome.is_none()) {
+    for (order, task) in all_tasks(run)?.into_iter().filter(|(_, task)| task.outcome.is_none()) {
         if remote_groups(&bucket_row(&run.draft, &task.bucket)?).contains(&group) {
             cancel(run, order)?;
         }
@@ -135,15 +98,4 @@ fn delete(run: &mut Run<'_>, name: &str, row: &BucketRow, keeps_limits: bool, wh
     let detail = FactDetail::default();
     run.facts.push(Fact { order, kind: FactKind::BucketDelete, bucket, key, detail, ..whole.clone() });
     Ok(())
-}
-
-/// All tasks, oldest first.
-fn all(run: &Run<'_>) -> Result<Vec<(OrderKey, TaskRow)>, ReadError> {
-    let mut found = Vec::new();
-    query::visit_prefix(&run.draft, place::ALL_TASKS, |place, value| {
-        let order = place.last_chunk().map(OrderKey::from_bytes).ok_or_else(|| key::foreign(place))?;
-        found.push((order, TaskRow::from_value(value)?));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(found)
 }

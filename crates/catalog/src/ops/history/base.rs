@@ -5,19 +5,20 @@ use types::fact::Fact;
 use types::history::{HistoryRefusal, Origin, Point, Taken, is_snapshot_name};
 use types::{OrderKey, Outcome};
 
-use super::{snapshot, update};
-use crate::execute::{Run, Stop};
-use crate::ops::bucket_row;
-use crate::ops::groups::{routes, tasks};
+use super::snapshot;
+use super::timeline::{self, update};
+use crate::context::{Run, Stop, bucket_row};
+use crate::history;
+use crate::ops::{new_bucket, new_task, routes};
+use crate::query;
 use crate::rows::{Base, BucketRow, RuleRow, TaskKind, key};
-use crate::{history, query};
 
 /// The most gaps in a window. Beyond that the two oldest are merged, and the time between them is no longer readable.
 const GAPS_MAX: usize = 16;
 
 /// Returns the snapshot that undoes the rollback.
 pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point) -> Result<Taken, Stop> {
-    ensure_no_base(bucket, &bucket_row(&run.draft, bucket)?)?;
+    bucket_row(&run.draft, bucket)?.ensure_no_base(bucket)?;
     let base = Base { is_settling: true, ..acquire(run, bucket, to)? };
     snapshot::ensure_below_limit(run, bucket, Origin::Undo)?;
     let undo = snapshot::take_unnamed(run, bucket, ("undo", Origin::Undo), base.id)?;
@@ -40,7 +41,7 @@ pub(super) fn fork(
         ownership: from.ownership,
         ..CreateBucket::default()
     };
-    crate::ops::bucket::insert(run, &create)?;
+    new_bucket::insert(run, &create)?;
     routes::ensure_fork_stays(run, bucket, from.route())?;
     if let Some(route) = from.route() {
         routes::assign(run, bucket, route.clone(), fact)?;
@@ -50,7 +51,7 @@ pub(super) fn fork(
         ignores_leading_slash: from.ignores_leading_slash,
         ..bucket_row(&run.draft, bucket)?
     };
-    if tasks::remote_groups(&row).is_empty() {
+    if new_task::remote_groups(&row).is_empty() {
         run.draft.put_row(key::bucket(bucket), &row);
         return attach_fork(run, bucket, source, at).map(Outcome::Snapshot);
     }
@@ -58,19 +59,19 @@ pub(super) fn fork(
         return Err(HistoryRefusal::NoSuchSnapshot.into());
     }
     let kind = TaskKind::Fork { source: source.to_owned(), source_created: from.created, at: at.clone() };
-    tasks::begin(run, bucket, row, kind)
+    new_task::begin(run, bucket, row, kind)
 }
 
 /// Checks whether [`attach_fork`] would succeed, and changes nothing.
-pub(in crate::ops) fn ensure_forkable(run: &Run<'_>, source: &str, at: &Point) -> Result<(), Stop> {
+pub(crate) fn ensure_forkable(run: &Run<'_>, source: &str, at: &Point) -> Result<(), Stop> {
     if matches!(at, Point::Time(_)) {
         snapshot::ensure_below_limit(run, source, Origin::Pinned)?;
     }
-    super::position(run, source, at).map(drop)
+    timeline::position(run, source, at).map(drop)
 }
 
 /// Gives a new bucket its base. Returns the snapshot that the fork starts from.
-pub(in crate::ops) fn attach_fork(run: &mut Run<'_>, bucket: &str, source: &str, at: &Point) -> Result<Taken, Stop> {
+pub(crate) fn attach_fork(run: &mut Run<'_>, bucket: &str, source: &str, at: &Point) -> Result<Taken, Stop> {
     ensure_forkable(run, source, at)?;
     // Without the source's rule, repair would copy the shared bodies to the default placement.
     if let (Some(rule), None) = (query::rule(&run.draft, source)?, query::rule(&run.draft, bucket)?) {
@@ -103,34 +104,25 @@ pub(super) fn finish(run: &mut Run<'_>, bucket: &str, id: OrderKey) -> Result<()
 
 /// Refuses to delete a bucket that has snapshots, a window or a schedule. A fork gives up its base: what it inherits stays in the
 /// source. History rows and marks that are left over are pruned later.
-pub(in crate::ops) fn before_bucket_deletion(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+pub(crate) fn before_bucket_deletion(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
     ensure_unconfigured(row)?;
     row.base().map_or(Ok(()), |base| end(run, bucket, base))
 }
 
 /// Refuses a bucket that has snapshots, a window or a schedule.
-pub(in crate::ops) fn ensure_unconfigured(row: &BucketRow) -> Result<(), HistoryRefusal> {
+pub(crate) fn ensure_unconfigured(row: &BucketRow) -> Result<(), HistoryRefusal> {
     let is_configured = row.history.as_ref().is_some_and(|history| history.is_configured());
     if is_configured { Err(HistoryRefusal::HasHistory) } else { Ok(()) }
 }
 
 /// Removes the base, the window, the schedule and the snapshots of a bucket, unless a snapshot is retained or in use.
-pub(in crate::ops) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+pub(crate) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
     let row = bucket_row(&run.draft, bucket)?;
     row.base().map_or(Ok(()), |base| end(run, bucket, base))?;
     for (name, snapshot) in history::snapshots(&run.draft, bucket)? {
         snapshot::remove(run, bucket, &name, &snapshot)?;
     }
     update(run, bucket, |history| (history.newest, history.window, history.schedule) = (None, None, None))
-}
-
-/// Refuses a command that needs the stored rows of a bucket to be its contents.
-pub(crate) fn ensure_no_base(bucket: &str, row: &BucketRow) -> Result<(), HistoryRefusal> {
-    match row.base() {
-        None => Ok(()),
-        Some(base) if base.source == bucket => Err(HistoryRefusal::RollingBack),
-        Some(_) => Err(HistoryRefusal::IsFork),
-    }
 }
 
 fn of_fork(run: &Run<'_>, bucket: &str) -> Result<Base, Stop> {
@@ -140,7 +132,7 @@ fn of_fork(run: &Run<'_>, bucket: &str) -> Result<Base, Stop> {
 
 /// Adds a user to the snapshot at a point. A time is pinned as a snapshot first, unless it already is.
 fn acquire(run: &mut Run<'_>, source: &str, at: &Point) -> Result<Base, Stop> {
-    let position = super::position(run, source, at)?;
+    let position = timeline::position(run, source, at)?;
     let name = match at {
         Point::Snapshot(name) => name.clone(),
         Point::Time(_) => {

@@ -9,12 +9,13 @@ use types::limits::{COMMAND_ROWS_MAX, INLINE_BODY_LEN_MAX};
 use types::state::Table;
 use types::{OrderKey, Refusal};
 
-use crate::execute::{Run, Stop};
-use crate::history::{self, Needs, record};
-use crate::ops::{bucket_row, copy, object};
+use super::timeline;
+use crate::context::{Run, Stop, bucket_row, fact, record, versions};
+use crate::history::{self, Needs};
+use crate::lock;
+use crate::ops::{copy, import, object};
+use crate::query::{self, Name};
 use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Row, key};
-use crate::versions::{self, Name};
-use crate::{fact, import, lock, query};
 
 /// A command takes no further key once it has changed this many rows. One key can add 40,000.
 const ROWS_MAX: usize = COMMAND_ROWS_MAX / 2;
@@ -44,8 +45,8 @@ pub(super) fn restore(
     whole: &Fact,
 ) -> Result<Progress, Stop> {
     let row = bucket_row(&run.draft, bucket)?;
-    super::ensure_no_base(bucket, &row)?;
-    let position = super::position(run, bucket, at)?;
+    row.ensure_no_base(bucket)?;
+    let position = timeline::position(run, bucket, at)?;
     Copier::new((bucket, &row), (bucket, position), whole).run(run, keys)
 }
 
@@ -77,13 +78,13 @@ pub(super) fn prune(run: &mut Run<'_>, bucket: &str, rows: &[Stale]) -> Result<P
 }
 
 /// Removes a key from the history of its bucket, which may be deleted. The caller removes the stored versions afterwards.
-pub(in crate::ops) fn erase(run: &mut Run<'_>, name: Name<'_>) -> Result<(), Stop> {
+pub(crate) fn erase(run: &mut Run<'_>, name: Name<'_>) -> Result<(), Stop> {
     if let Some(row) = query::bucket(&run.draft, name.bucket)? {
-        super::ensure_no_base(name.bucket, &row)?;
+        row.ensure_no_base(name.bucket)?;
     }
     for (_, snapshot) in history::snapshots(&run.draft, name.bucket)? {
         if snapshot.is_preserved(run.timestamp)
-            && history::row_at(&run.draft, name.bucket, name.key, snapshot.position)?.is_some()
+            && query::row_at(&run.draft, name.bucket, name.key, snapshot.position)?.is_some()
         {
             return Err(HistoryRefusal::KeyPreserved.into());
         }
@@ -140,8 +141,8 @@ impl<'a> Copier<'a> {
             return Ok(());
         }
         record::mark_settled(&mut run.draft, name);
-        let old = history::row_at(&run.draft, self.source, key, self.position)?;
-        let old = old.map(|old| history::inherited(old, self.source != self.bucket));
+        let old = query::row_at(&run.draft, self.source, key, self.position)?;
+        let old = old.map(|old| query::inherited(old, self.source != self.bucket));
         let current = versions::current(&run.draft, name)?;
         if history::is_same(current.as_ref().filter(|row| !row.marker), old.as_ref()) {
             return Ok(());

@@ -5,7 +5,7 @@ use types::history::{Attest, HistoryRefusal, seal_statement};
 use types::state::Table;
 
 use super::snapshot;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop};
 use crate::rows::{Proof, Seal, key};
 
 pub(super) fn start(run: &mut Run<'_>, bucket: &str, name: &str, salt: [u8; 32]) -> Result<(), Stop> {

@@ -6,10 +6,9 @@ use types::history::{Point, Revert, Taken};
 use types::state::Table;
 use types::{OrderKey, Refusal};
 
-use super::{base, snapshot};
+use super::{base, snapshot, timeline};
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
-use crate::ops::bucket_row;
+use crate::context::{Run, Stop, bucket_row};
 use crate::rows::{Row, SettingsRow, key};
 use crate::{groups, history, query};
 
@@ -17,7 +16,7 @@ use crate::{groups, history, query};
 pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_settings: bool) -> Result<Taken, Stop> {
     let is_root = groups::standing(&run.draft)?.is_none();
     ensure(is_root, "only the root group changes the settings of a bucket")?;
-    let position = super::position(run, bucket, at)?;
+    let position = timeline::position(run, bucket, at)?;
     let undo = base::roll_back(run, bucket, at)?;
     if restores_settings {
         let saved = match at {

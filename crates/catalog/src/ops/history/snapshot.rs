@@ -4,14 +4,14 @@ use types::history::{HistoryRefusal, Origin, SNAPSHOTS_MAX, Taken};
 use types::state::Table;
 use types::{OrderKey, Timestamp};
 
+use super::timeline;
 use crate::check::ensure;
-use crate::execute::{Run, Stop};
+use crate::context::{Run, Stop, bucket_row};
 use crate::history;
-use crate::ops::bucket_row;
 use crate::rows::{SettingsRow, SnapshotRow, key};
 
 pub(super) fn create(run: &mut Run<'_>, bucket: &str, name: &str, retain_until_ms: Option<u64>) -> Result<Taken, Stop> {
-    super::ensure_no_base(bucket, &bucket_row(&run.draft, bucket)?)?;
+    bucket_row(&run.draft, bucket)?.ensure_no_base(bucket)?;
     if history::snapshot(&run.draft, bucket, name)?.is_some() {
         return Err(HistoryRefusal::SnapshotExists.into());
     }
@@ -37,7 +37,7 @@ pub(super) fn delete(run: &mut Run<'_>, bucket: &str, name: &str) -> Result<(), 
     let row = load(run, bucket, name)?;
     remove(run, bucket, name, &row)?;
     let newest = history::snapshots(&run.draft, bucket)?.last().map(|(_, row)| row.position);
-    super::update(run, bucket, |history| history.newest = newest)
+    timeline::update(run, bucket, |history| history.newest = newest)
 }
 
 /// Deletes the rows of a snapshot. The caller updates the bucket's history.
@@ -119,7 +119,7 @@ fn insert(run: &mut Run<'_>, bucket: &str, name: String, origin: Origin, positio
     if origin != Origin::Pinned && settings != SettingsRow::default() {
         store_settings(run, bucket, &name, &settings);
     }
-    super::update(run, bucket, |history| history.newest = history.newest.max(Some(position)))?;
+    timeline::update(run, bucket, |history| history.newest = history.newest.max(Some(position)))?;
     Ok(Taken { name, position })
 }
 

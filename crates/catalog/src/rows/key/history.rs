@@ -3,7 +3,7 @@
 use types::OrderKey;
 use types::state::ReadError;
 
-use super::{escaped, in_bucket};
+use super::names::{self, escaped, in_bucket};
 
 const ALL_SNAPSHOTS: &[u8] = b"S";
 const ALL_SETTINGS: &[u8] = b"G";
@@ -58,12 +58,12 @@ pub(crate) fn hold(bucket: &str, object: &str, version: OrderKey) -> Vec<u8> {
 
 /// Bucket, object key and order key in the key of a history row or a hold.
 pub(crate) fn read(key: &[u8]) -> Result<(String, String, OrderKey), ReadError> {
-    super::read_upload(key)
+    names::read_upload(key)
 }
 
 /// Bucket and name in the key of a snapshot, or bucket and object key in the key of a mark.
 pub(crate) fn read_named(key: &[u8]) -> Result<(String, String), ReadError> {
-    super::read_object(key)
+    names::read_object(key)
 }
 
 fn unescaped(tag: &[u8], bucket: &str, name: &str) -> Vec<u8> {

@@ -6,17 +6,16 @@ use types::lifecycle::{Expired, Lifecycle};
 use types::state::ReadError;
 use types::{Refusal, Timestamp};
 
-use super::{Expiry, Stage, expiry, subject, upload_expiry};
 use crate::check;
 use crate::condition::quoted;
+use crate::context::{Stop, record, versions};
 use crate::draft::Draft;
-use crate::execute::Stop;
-use crate::history::record;
+use crate::lifecycle::{Expiry, Stage, expiry, subject, upload_expiry};
+use crate::query::{self, Name};
 use crate::rows::{LifecycleRow, ObjectRow, key};
-use crate::versions::{self, Name};
 
 /// The rules of a bucket, if it has any.
-pub(crate) fn of_bucket(draft: &Draft<'_>, bucket: &str) -> Result<Option<Lifecycle>, ReadError> {
+pub(super) fn of_bucket(draft: &Draft<'_>, bucket: &str) -> Result<Option<Lifecycle>, ReadError> {
     Ok(draft.row::<LifecycleRow>(&key::lifecycle(bucket))?.map(|row| row.lifecycle))
 }
 
@@ -33,7 +32,7 @@ fn tell(expiry: Option<Expiry<'_>>, now: Timestamp, told: &mut Fact) -> Result<(
 }
 
 /// Refuses to delete what the lifecycle asks for and its rules do not. What others ask for passes.
-pub(crate) fn judge(
+pub(super) fn judge(
     draft: &Draft<'_>,
     lifecycle: Option<&Lifecycle>,
     (name, item): (Name<'_>, &DeleteItem),
@@ -51,7 +50,7 @@ pub(crate) fn judge(
     told.detail.predecessor = Some(current.order);
     let target = match item.version {
         None => current.clone(),
-        Some(version) => versions::named(draft, name, Some(&current), version)?.ok_or_else(refused)?,
+        Some(version) => query::named_version(draft, name, Some(&current), version)?.ok_or_else(refused)?,
     };
     let stage = stage(draft, name, (item, expired), (&current, &target))?;
     tell(expiry(lifecycle.ok_or_else(refused)?, &subject(name.key, &target, stage)), now, told)
@@ -105,7 +104,7 @@ fn noncurrent(
 }
 
 /// Refuses to drop an upload that the rules let be.
-pub(crate) fn judge_upload(
+pub(super) fn judge_upload(
     lifecycle: Option<&Lifecycle>,
     op: &AbortUpload,
     now: Timestamp,

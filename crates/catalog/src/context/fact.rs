@@ -14,9 +14,9 @@ use types::storage::ConfigureStorage;
 use types::transaction::{Compare, Operation};
 use types::{OrderKey, Refusal};
 
+use crate::condition;
 use crate::logic::{LOGIC_WITH_EFFECTS, principal_len_max};
-use crate::rows::ObjectRow;
-use crate::{condition, rows};
+use crate::rows::{self, ObjectRow};
 
 /// The fact of a whole command, as if it were applied; execution adds what it finds. For a multi-delete it
 /// speaks of the first key, and counts only when nothing is deleted ([`of_item`] makes the others).

@@ -7,15 +7,15 @@ use types::groups::{GroupRefusal, GroupState, Location, Route, is_name};
 use types::limits::BUCKETS_MAX;
 use types::state::Table;
 
-use super::{directory, touch_map};
-use crate::execute::{Run, Stop};
+use super::retained;
+use super::standing::{self, touch_map};
+use crate::context::{Run, Stop, bucket_row};
 use crate::groups;
-use crate::ops::{bucket_row, retained};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, FormerOwnersRow, Hosting};
 
 /// The route of a new bucket; `None` for the root.
-pub(in crate::ops) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, Stop> {
+pub(super) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, Stop> {
     let Some(directory) = groups::directory(&run.draft)? else { return Ok(None) };
     let find = |name: Option<&str>| match name.filter(|name| is_name(name)) {
         Some(name) => run.draft.row::<Location>(&place::location(name)),
@@ -55,7 +55,7 @@ pub(in crate::ops) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<
 }
 
 /// A fork gets the route of its source, which must not take its name out of a retained one.
-pub(in crate::ops) fn ensure_fork_stays(run: &Run<'_>, bucket: &str, source: Option<&Route>) -> Result<(), Stop> {
+pub(super) fn ensure_fork_stays(run: &Run<'_>, bucket: &str, source: Option<&Route>) -> Result<(), Stop> {
     match retained::route(run, bucket)? {
         Some(route) if route != source.cloned().unwrap_or_default() => retained::ensure_may_move(run),
         _ => Ok(()),
@@ -63,9 +63,9 @@ pub(in crate::ops) fn ensure_fork_stays(run: &Run<'_>, bucket: &str, source: Opt
 }
 
 /// Gives a new bucket its route, and records the route in a ledger entry after the command's own.
-pub(in crate::ops) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact: &Fact) -> Result<(), Stop> {
+pub(super) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact: &Fact) -> Result<(), Stop> {
     for group in route.groups() {
-        let mut row = directory::load(run, group)?;
+        let mut row = standing::load_group(run, group)?;
         row.buckets += 1;
         run.draft.put_row(place::group(group), &row);
     }
@@ -86,13 +86,13 @@ pub(in crate::ops) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact
 }
 
 /// Notes that a bucket is deleted. The ledgers of its groups still name its objects, so an erasure must find those groups.
-pub(in crate::ops) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow, keeps_route: bool) -> Result<(), Stop> {
+pub(super) fn release(run: &mut Run<'_>, bucket: &str, row: &BucketRow, keeps_route: bool) -> Result<(), Stop> {
     retained::retain_route(run, bucket, row, keeps_route)?;
     let owners = row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups);
     if row.hosting.is_some() {
         touch_map(run)?;
         for group in &owners {
-            let mut row = directory::load(run, *group)?;
+            let mut row = standing::load_group(run, *group)?;
             row.buckets = row.buckets.saturating_sub(1);
             run.draft.put_row(place::group(*group), &row);
         }

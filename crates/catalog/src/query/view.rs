@@ -9,11 +9,12 @@ use bytes::Bytes;
 use types::OrderKey;
 use types::state::{ReadError, StateRead, Table, Visit};
 
-use crate::query::{self, cursor::Cursor};
-use crate::rows::{Base, MarkRow, ObjectRow, Row, key};
+use super::cursor::Cursor;
+use super::{past, scan};
+use crate::rows::{self, Base, MarkRow, ObjectRow, Row, key};
 
 /// Stands for a key that has rows but no object in the view. It is a delete marker, so a listing counts it as work and skips it.
-static ABSENT: LazyLock<Bytes> = LazyLock::new(|| crate::ops::object::marker(OrderKey::default()).to_value());
+static ABSENT: LazyLock<Bytes> = LazyLock::new(|| rows::marker(OrderKey::default()).to_value());
 
 /// A state whose scans show one bucket. They must start among that bucket's current rows.
 pub(crate) struct View<'a> {
@@ -49,7 +50,7 @@ impl<'a> View<'a> {
             })
         };
         let mut flow = ControlFlow::Continue(());
-        query::visit_range(self.state, range, |place, value| {
+        scan::visit_range(self.state, range, |place, value| {
             while changed.place().is_some_and(|next| next < place) {
                 flow = show(&changed.place, changed.value.as_deref())?;
                 if flow.is_break() {
@@ -85,7 +86,7 @@ impl<'a> View<'a> {
                 left
             } else {
                 let row = right.map(|value| ObjectRow::from_value(&value)).transpose()?;
-                row.map(|row| super::inherited(row, base.source != self.bucket).to_value())
+                row.map(|row| past::inherited(row, base.source != self.bucket).to_value())
             };
             place.truncate(name_at);
             place.extend_from_slice(&name);
@@ -113,7 +114,7 @@ impl StateRead for View<'_> {
 }
 
 /// The range of the current rows whose object keys start with `prefix` and are above `after`.
-pub(super) fn bounds(bucket: &str, prefix: &str, after: Option<&str>) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn bounds(bucket: &str, prefix: &str, after: Option<&str>) -> (Vec<u8>, Vec<u8>) {
     let first = key::objects(bucket, prefix);
     let end = key::successor(&first);
     let above = after.map(|after| [key::object(bucket, after), vec![0]].concat());
@@ -203,21 +204,21 @@ fn order_of(value: &[u8]) -> Result<OrderKey, ReadError> {
 }
 
 /// The rows of two views side by side, by object key.
-pub(super) struct Pairs<'a> {
+pub(crate) struct Pairs<'a> {
     /// The cursor of each view, and where the object key begins in its rows.
     sides: [(Cursor<'a>, usize); 2],
 }
 
 /// An object key, and its row in each view.
-pub(super) struct Pair {
-    pub(super) name: Bytes,
-    pub(super) left: Option<Bytes>,
-    pub(super) right: Option<Bytes>,
+pub(crate) struct Pair {
+    pub(crate) name: Bytes,
+    pub(crate) left: Option<Bytes>,
+    pub(crate) right: Option<Bytes>,
 }
 
 impl<'a> Pairs<'a> {
     /// The range is one of the left view. The right view may show another bucket.
-    pub(super) fn new(left: &'a View<'a>, right: &'a View<'a>, (start, end): (&[u8], &[u8])) -> Self {
+    pub(crate) fn new(left: &'a View<'a>, right: &'a View<'a>, (start, end): (&[u8], &[u8])) -> Self {
         let given = key::objects(left.bucket, "");
         let side = |view: &'a View<'a>| {
             let prefix = key::objects(view.bucket, "");
@@ -230,7 +231,7 @@ impl<'a> Pairs<'a> {
         Self { sides: [side(left), side(right)] }
     }
 
-    pub(super) fn pop(&mut self) -> Result<Option<Pair>, ReadError> {
+    pub(crate) fn pop(&mut self) -> Result<Option<Pair>, ReadError> {
         let [(left, left_at), (right, right_at)] = &mut self.sides;
         let left_name = left.peek()?.map(|(place, _)| place.slice(*left_at..));
         let right_name = right.peek()?.map(|(place, _)| place.slice(*right_at..));

@@ -25,7 +25,7 @@ pub(crate) enum Arrival {
     OutOfTime,
 }
 
-pub(crate) fn arrival(draft: &Draft<'_>, id: ForwardId, now: Timestamp) -> Result<Arrival, ReadError> {
+pub(super) fn arrival(draft: &Draft<'_>, id: ForwardId, now: Timestamp) -> Result<Arrival, ReadError> {
     if now.0.abs_diff(id.sent.0) >= DISTANCE_NS_MAX {
         return Ok(Arrival::OutOfTime);
     }
@@ -33,7 +33,7 @@ pub(crate) fn arrival(draft: &Draft<'_>, id: ForwardId, now: Timestamp) -> Resul
     Ok(marker.items.iter().find(|item| item.visible(now)).map_or(Arrival::First, |item| Arrival::After(item.order)))
 }
 
-pub(crate) fn remember(draft: &mut Draft<'_>, id: ForwardId, order: OrderKey) {
+pub(super) fn remember(draft: &mut Draft<'_>, id: ForwardId, order: OrderKey) {
     let (principal, request, outcome) = (String::new(), String::new(), Outcome::Done);
     let item = WindowItem { order, principal, operation: 0, id: request, digest: [0; 32], outcome };
     draft.put(Table::Retry, key::forwarded(&id.nonce), WindowRow { items: vec![item], dropped: None }.to_value());

@@ -9,36 +9,17 @@
 use core::ops::ControlFlow;
 
 use types::OrderKey;
-use types::command::{VersionSelector, Versioning};
+use types::command::Versioning;
 use types::state::{ReadError, Table};
 
+use super::bodies::remove_bytes;
+use super::record;
+use super::stop::Stop;
 use crate::draft::Draft;
-use crate::execute::Stop;
-use crate::history::record;
-use crate::import;
 use crate::lock::Removal;
-use crate::rows::{BodyAt, BucketRow, History, ObjectRow, PartRow, Row, body_key, key};
-
-/// A key of a bucket.
-#[derive(Clone, Copy)]
-pub(crate) struct Name<'a> {
-    pub(crate) bucket: &'a str,
-    pub(crate) key: &'a str,
-    /// The history of the bucket, if it has one, and the order key under which a change of the key is recorded there.
-    pub(crate) history: Option<(&'a History, OrderKey)>,
-}
-
-impl<'a> Name<'a> {
-    /// A key as the write `order` reads and changes it.
-    pub(crate) fn of(row: &'a BucketRow, bucket: &'a str, key: &'a str, order: OrderKey) -> Self {
-        Self { bucket, key, history: row.history.as_deref().map(|history| (history, order)) }
-    }
-
-    /// The stored versions of a key, without regard to a base. Changes are not recorded.
-    pub(crate) fn stored(bucket: &'a str, key: &'a str) -> Self {
-        Self { bucket, key, history: None }
-    }
-}
+use crate::query::Name;
+use crate::rows::import::{TombstoneRow, tombstone_key};
+use crate::rows::{BucketRow, ObjectRow, Row, key};
 
 /// The current row, which may be a delete marker. A key that still reads from the bucket's base is refused.
 pub(crate) fn current(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, Stop> {
@@ -46,28 +27,6 @@ pub(crate) fn current(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<Object
         return Err(Stop::Unsettled);
     }
     Ok(draft.row(&key::object(name.bucket, name.key))?)
-}
-
-/// The version that a client names, given the current row.
-pub(crate) fn named(
-    draft: &Draft<'_>,
-    name: Name<'_>,
-    current: Option<&ObjectRow>,
-    version: VersionSelector,
-) -> Result<Option<ObjectRow>, ReadError> {
-    let Some(current) = current else { return Ok(None) };
-    if current.selector() == version {
-        return Ok(Some(current.clone()));
-    }
-    let order = match version {
-        VersionSelector::Id(order) => order,
-        VersionSelector::Null => match current.null_below {
-            Some(order) => order,
-            None => return Ok(None),
-        },
-    };
-    let row: Option<ObjectRow> = draft.row(&key::version(name.bucket, name.key, order))?;
-    Ok(row.filter(|row| row.selector() == version))
 }
 
 /// Makes `new` the current version, over `current`, as the versioning of the bucket has it.
@@ -100,13 +59,13 @@ pub(crate) fn write(
         }
     }
     if let Some(replaced) = replaced.filter(|_| new.origin().is_none()) {
-        import::note_removal(draft, name, &replaced)?;
+        note_removal(draft, name, &replaced)?;
     }
     draft.put_row(key::object(name.bucket, name.key), &new);
     Ok(())
 }
 
-/// Removes a version for good, unless it is locked. `version` is one that [`named`] gave, or the current row.
+/// Removes a version for good, unless it is locked. `version` is one that [`crate::query::named_version`] gave, or the current row.
 pub(crate) fn remove(
     draft: &mut Draft<'_>,
     name: Name<'_>,
@@ -116,7 +75,7 @@ pub(crate) fn remove(
 ) -> Result<(), Stop> {
     if version != current.order {
         if let Some(removed) = remove_below(draft, name, version, removal)? {
-            import::note_removal(draft, name, &removed)?;
+            note_removal(draft, name, &removed)?;
         }
         if current.null_below == Some(version) {
             current.null_below = None;
@@ -125,7 +84,7 @@ pub(crate) fn remove(
         return Ok(());
     }
     removal.check(&current.attributes)?;
-    import::note_removal(draft, name, &current)?;
+    note_removal(draft, name, &current)?;
     record::change(draft, name, &current)?;
     retire(draft, name, &current)?;
     match newest_below(draft, name)? {
@@ -187,45 +146,12 @@ fn retire(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Result<(), 
     if record::take_over(draft, name, row)? { Ok(()) } else { remove_bytes(draft, row) }
 }
 
-/// Removes what holds, or refers to, the bytes of a version.
-pub(crate) fn remove_bytes(draft: &mut Draft<'_>, row: &ObjectRow) -> Result<(), ReadError> {
-    if let BodyAt::Parts(holder) = row.body {
-        for (number, part) in parts(draft, holder)? {
-            remove_part(draft, holder, number, &part);
-        }
-        draft.delete(Table::Catalog, key::part_index(holder));
-    } else {
-        detach(draft, &row.body, row.order, 0);
-    }
+/// Notes that a version is removed, so that no later import brings it back.
+fn note_removal(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Result<(), ReadError> {
+    let Some(origin) = row.origin() else { return Ok(()) };
+    let Some(bucket) = draft.row::<BucketRow>(&key::bucket(name.bucket))? else { return Ok(()) };
+    let place = tombstone_key(&bucket, name.key);
+    let before = draft.row::<TombstoneRow>(&place)?.map_or(0, |row| row.modified_ms);
+    draft.put_row(place, &TombstoneRow { modified_ms: before.max(origin.modified_ms) });
     Ok(())
-}
-
-/// All parts under a holder, in rising order of number.
-pub(crate) fn parts(draft: &Draft<'_>, holder: OrderKey) -> Result<Vec<(u16, PartRow)>, ReadError> {
-    let mut found: Result<Vec<(u16, PartRow)>, ReadError> = Ok(Vec::new());
-    draft.scan_prefix(Table::Catalog, &key::parts(holder), &mut |place, value| {
-        let part = key::read_part(place).and_then(|(_, number)| Ok((number, PartRow::from_value(value)?)));
-        match (&mut found, part) {
-            (Ok(parts), Ok(part)) => parts.push(part),
-            (_, Err(error)) => found = Err(error),
-            (Err(_), Ok(_)) => {}
-        }
-        if found.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    found
-}
-
-/// Removes a part row and its bytes.
-pub(crate) fn remove_part(draft: &mut Draft<'_>, holder: OrderKey, number: u16, part: &PartRow) {
-    detach(draft, &part.body, part.order, number);
-    draft.delete(Table::Catalog, key::part(holder, number));
-}
-
-/// Removes the inline bytes, or the reference to the placement, of a body that `order` wrote.
-fn detach(draft: &mut Draft<'_>, body: &BodyAt, order: OrderKey, number: u16) {
-    match body {
-        BodyAt::Inline => draft.delete(Table::Bodies, body_key(order, number).to_vec()),
-        BodyAt::Placed(placement) => draft.delete(Table::Catalog, key::reference(placement.id, order, number)),
-        BodyAt::Nothing | BodyAt::Parts(_) => {}
-    }
 }

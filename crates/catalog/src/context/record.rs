@@ -2,16 +2,13 @@
 //!
 //! A write to a bucket without history calls these functions too. They read and write nothing for it.
 
-use core::ops::ControlFlow;
-
 use types::OrderKey;
-use types::command::{Condition, PutObject, Versioning};
 use types::state::{ReadError, StateRead, Table};
 
+use super::bodies;
 use crate::draft::Draft;
-use crate::query;
-use crate::rows::{Base, BodyAt, BucketRow, HoldRow, MarkRow, ObjectRow, Row, key};
-use crate::versions::{self, Name};
+use crate::query::{Name, first_after, is_marked};
+use crate::rows::{Base, BodyAt, HoldRow, MarkRow, ObjectRow, key};
 
 /// Records the current row of a key before a write replaces, changes or removes it, if a snapshot or the window needs the row.
 pub(crate) fn change(draft: &mut Draft<'_>, name: Name<'_>, current: &ObjectRow) -> Result<(), ReadError> {
@@ -34,7 +31,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, name: Name<'_>, current: &ObjectRow)
 }
 
 /// Hands the bytes of a version that leaves the bucket to its hold. Returns whether it has one.
-pub(crate) fn take_over(draft: &mut Draft<'_>, name: Name<'_>, version: &ObjectRow) -> Result<bool, ReadError> {
+pub(super) fn take_over(draft: &mut Draft<'_>, name: Name<'_>, version: &ObjectRow) -> Result<bool, ReadError> {
     if name.history.is_none() {
         return Ok(false);
     }
@@ -57,24 +54,7 @@ pub(crate) fn remove(draft: &mut Draft<'_>, name: Name<'_>, until: OrderKey, row
         return Ok(());
     }
     draft.delete(Table::Catalog, place);
-    hold.retired.map_or(Ok(()), |version| versions::remove_bytes(draft, &version))
-}
-
-/// The first history row of a key that was written after a position, and the write that made it.
-pub(crate) fn first_after(
-    state: &dyn StateRead,
-    bucket: &str,
-    object: &str,
-    position: OrderKey,
-) -> Result<Option<(OrderKey, ObjectRow)>, ReadError> {
-    let mut start = key::history::past(bucket, object, position);
-    start.push(0);
-    let mut found = None;
-    query::visit_range(state, (&start, &key::successor(&key::history::past_of(bucket, object))), |place, value| {
-        found = Some((key::history::read(place)?.2, ObjectRow::from_value(value)?));
-        Ok(ControlFlow::Break(()))
-    })?;
-    Ok(found)
+    hold.retired.map_or(Ok(()), |version| bodies::remove_bytes(draft, &version))
 }
 
 /// Whether a key still reads from the base of its bucket.
@@ -82,22 +62,11 @@ pub(crate) fn is_unsettled(state: &dyn StateRead, name: Name<'_>) -> Result<bool
     base_of(name).map_or(Ok(false), |base| Ok(!is_marked(state, name.bucket, name.key, base)?))
 }
 
-/// Whether a key has a settle mark for this base. Marks for earlier bases stay until they are pruned.
-pub(crate) fn is_marked(state: &dyn StateRead, bucket: &str, object: &str, base: &Base) -> Result<bool, ReadError> {
-    Ok(query::row::<MarkRow>(state, &key::history::mark(bucket, object))?.is_some_and(|mark| mark.base == base.id))
-}
-
 /// Makes a key read from its stored rows, if the bucket has a base.
 pub(crate) fn mark_settled(draft: &mut Draft<'_>, name: Name<'_>) {
     if let Some(base) = base_of(name) {
         draft.put_row(key::history::mark(name.bucket, name.key), &MarkRow { base: base.id });
     }
-}
-
-/// Whether a put neither depends on the inherited object nor keeps it as a version, so that it can settle its key itself.
-pub(crate) fn is_blind_overwrite(bucket: &BucketRow, put: &PutObject) -> bool {
-    let is_blind = || put.condition == Condition::default() && put.attributes.imported.is_none();
-    bucket.base().is_some() && bucket.versioning == Versioning::Off && is_blind()
 }
 
 fn base_of(name: Name<'_>) -> Option<&Base> {
