@@ -223,8 +223,22 @@ fn every_module_of_node_is_in_a_layer() {
 }
 
 #[test]
+fn imports_in_catalog_point_down() {
+    let layers = ["execute", "ops", "context", "history", "query", "check", "rows"];
+    for (upper, lower) in layers.iter().zip(&layers[1..]) {
+        let file = |layer| format!("crates/catalog/src/{layer}/a.rs");
+        let import = |layer| format!("//! A.\nuse crate::{layer}::B;\n");
+        assert_eq!(errors_with(&file(upper), &import(lower)), [""; 0]);
+        assert_refused(&file(lower), &import(upper), &format!("`{lower}` may not use `{upper}`"));
+    }
+    assert_refused("crates/catalog/src/misc.rs", "//! A.\n", "in no layer");
+}
+
+#[test]
 fn import_cycles_are_refused() {
-    for (directory, root) in [("s3/src", "crate"), ("mesh/src/links", "crate::links")] {
+    for (directory, root) in
+        [("s3/src", "crate"), ("mesh/src/links", "crate::links"), ("catalog/src/ops/new", "crate::ops::new")]
+    {
         let errors = |last: &str| {
             let mut tree = tidy_tree();
             for (file, code) in [

@@ -1,11 +1,12 @@
-//! The modules of the request-handling crates, and those of `mesh::links`, import each other without a cycle.
+//! The modules of the request-handling crates, and those of `mesh::links` and of each directory of `catalog`, import each other
+//! without a cycle.
 //!
 //! Unlike the layers of `node`, their order is not listed: any order in which imports point one way is accepted. Imports are read as in
 //! `layers.rs`, and a re-export in the root module is refused for the same reason: it hides where an item comes from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layers::{module_of, references};
+use super::layers::{CATALOG_SOURCES, module_of, references};
 use super::tokens::tokens;
 use super::{Finding, Tree};
 
@@ -26,7 +27,10 @@ type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, (&'a str, usize)>>;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, root) in SCOPES {
+    let catalog: Vec<_> = tree.ending(".rs").filter_map(|(file, _)| module_of(file, CATALOG_SOURCES)).collect();
+    // The top level of `catalog` has layers instead.
+    let parents: BTreeSet<_> = catalog.iter().flat_map(|module| (1..module.len()).map(|len| &module[..len])).collect();
+    for (name, root) in parents.into_iter().map(|parent| ("catalog", parent)).chain(SCOPES) {
         let imports = read_imports(tree, &format!("crates/{name}/src/"), root, &mut findings);
         for (&module, used) in &imports {
             for (&used, &(file, line)) in used {

@@ -1,4 +1,4 @@
-//! Imports inside the crate `node` point one way.
+//! Imports inside the crates `node` and `catalog` point one way.
 //!
 //! Every path that starts with `crate` or `super` is resolved to a layer, in `use` items and in code alike. A path that ends outside all
 //! layers, such as a re-export in `lib.rs`, is refused because it hides its target. A re-export inside a layer is itself an import of that
@@ -8,9 +8,10 @@ use super::tokens::{Token, closing, is_word_char, starts_with, tokens};
 use super::{Finding, Tree};
 
 pub(super) const NODE_SOURCES: &str = "crates/node/src/";
+pub(super) const CATALOG_SOURCES: &str = "crates/catalog/src/";
 
 /// From top to bottom. A layer may use itself and the layers after it.
-const LAYERS: [&str; 30] = [
+const NODE_LAYERS: [&str; 30] = [
     "api",
     "repository",
     "offline",
@@ -43,24 +44,44 @@ const LAYERS: [&str; 30] = [
     "faults",
 ];
 
+#[rustfmt::skip]
+const CATALOG_LAYERS: &[&str] = &[
+    "fuzz", "testing",
+    "execute",
+    "ops",
+    "context",
+    // Queries.
+    "autopilot", "digest", "groups", "history", "import", "lifecycle", "notify", "usage", "query",
+    "retry", "draft",
+    // Rules that read no state.
+    "condition", "lock", "check", "content", "logic", "zone",
+    "rows",
+];
+
 /// A module or item, from the crate root.
 pub(super) type Path<'a> = Vec<&'a str>;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+    let mut findings = check_crate(tree, NODE_SOURCES, &NODE_LAYERS);
+    findings.extend(check_crate(tree, CATALOG_SOURCES, CATALOG_LAYERS));
+    findings
+}
+
+fn check_crate(tree: &Tree, sources: &str, layers: &[&str]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, text) in tree.ending(".rs") {
-        let Some(module) = module_of(file, NODE_SOURCES) else { continue };
-        let Some(own) = layer_of(&module) else {
-            if !is_above_layers(&module) {
-                let text = "is in no layer of `node`: move it into one, or add it to LAYERS in tidy/layers.rs";
+        let Some(module) = module_of(file, sources) else { continue };
+        let Some(own) = layer_of(layers, &module) else {
+            if !is_above_layers(layers, &module) {
+                let text = "is in no layer: move it into one, or add it to its crate's list in tidy/layers.rs";
                 findings.push(Finding::error(file, 0, text));
             }
             continue;
         };
         for (line, path) in references(&tokens(text), &module) {
-            let problem = match layer_of(&path) {
+            let problem = match layer_of(layers, &path) {
                 Some(used) if used >= own => continue,
-                Some(used) => format!("`{}` may not use `{}`, which is a higher layer", LAYERS[own], LAYERS[used]),
+                Some(used) => format!("`{}` may not use `{}`, which is a higher layer", layers[own], layers[used]),
                 None => {
                     let path = [&["crate"], &path[..]].concat().join("::");
                     format!("`{path}` names no layer: import the item from the module that defines it")
@@ -81,13 +102,13 @@ pub(super) fn module_of<'a>(file: &'a str, sources: &str) -> Option<Path<'a>> {
     Some(module)
 }
 
-fn layer_of(path: &[&str]) -> Option<usize> {
-    LAYERS.iter().position(|layer| path.starts_with(&layer.split("::").collect::<Vec<_>>()))
+fn layer_of(layers: &[&str], path: &[&str]) -> Option<usize> {
+    layers.iter().position(|layer| path.starts_with(&layer.split("::").collect::<Vec<_>>()))
 }
 
 /// Whether a module only contains layers, as the crate root does. No layer can import what such a module defines.
-fn is_above_layers(module: &[&str]) -> bool {
-    LAYERS.iter().any(|layer| layer.split("::").collect::<Vec<_>>().starts_with(module))
+fn is_above_layers(layers: &[&str], module: &[&str]) -> bool {
+    layers.iter().any(|layer| layer.split("::").collect::<Vec<_>>().starts_with(module))
 }
 
 /// The paths in a file that can lead out of its module, with their lines.
