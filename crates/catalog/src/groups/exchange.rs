@@ -62,11 +62,18 @@ pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>
 /// The command that the root executes before it replies; `None` if the report has no news.
 pub fn confirmation(state: &dyn StateRead, report: &Report) -> Result<Option<Op>, ReadError> {
     let Some(row) = lookup::group(state, report.group)?.filter(|row| row.recognizes(report)) else { return Ok(None) };
-    let mut has_news = needs_term(&row, report) || updated(&row, report) != row;
+    // A founder reports before it has written its own directory entry. The root keeps the address with which it joined.
+    let mut report = report.clone();
+    for node in report.members.iter_mut().filter(|node| node.mesh.is_empty()) {
+        if let Some(known) = row.members.iter().find(|known| known.member == node.member) {
+            node.clone_from(known);
+        }
+    }
+    let mut has_news = needs_term(&row, &report) || updated(&row, &report) != row;
     for verdict in report.verdicts.iter().take(TASKS_MAX) {
         has_news = has_news || waiting_task(state, report.group, verdict)?.is_some();
     }
-    Ok(has_news.then(|| GroupOp::Confirm(report.clone()).into()))
+    Ok(has_news.then(|| GroupOp::Confirm(report).into()))
 }
 
 /// The root's response. `logic` is its cluster version.

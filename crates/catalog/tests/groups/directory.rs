@@ -184,3 +184,14 @@ fn the_root_is_upgraded_last() {
     let reply = steps::reply(cluster.state(ROOT), &cluster.report(EU), LOGIC_VERSION + 1).unwrap();
     assert_eq!(reply, Reply::Outdated(LOGIC_VERSION + 1));
 }
+
+#[test]
+fn a_report_without_an_address_does_not_erase_the_known_one() {
+    let mut cluster = Cluster::new();
+    let mut report = cluster.report(EU);
+    for (reported, recorded) in [("first:9700", "first:9700"), ("", "first:9700"), ("moved:9700", "moved:9700")] {
+        reported.clone_into(&mut report.members[0].mesh);
+        cluster.ask(&report);
+        assert_eq!(cluster.row(EU).members[0].mesh, recorded);
+    }
+}
