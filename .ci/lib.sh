@@ -57,11 +57,8 @@ skipped() {
 
 timings=()
 current=
-# A process that a step has started and not yet waited for.
-background=
 finish() {
     local code=$? line
-    if [[ -n $background ]]; then kill "$background" 2>/dev/null || true; fi
     echo
     echo "== steps"
     for line in "${timings[@]}"; do echo "$line"; done
