@@ -14,8 +14,8 @@ use std::time::Duration;
 use catalog::rows::ObjectRow;
 use node::{BucketCache, CachedObject, Node};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+use s3wire::error;
 use s3wire::request::dates;
-use s3wire::{error, reads};
 use types::OrderKey;
 use types::command::{AccessVersion, VersionSelector};
 
@@ -28,6 +28,7 @@ use crate::limits::RULES_CACHE_LEN_MAX;
 use crate::permission::{ObjectTags, Permission};
 use crate::policy::{Observed, Policy};
 use crate::principal::{Principal, account};
+use crate::reads;
 use crate::rules::{Rules, acl_lets_read};
 use crate::watchers::{WatcherPermit, WatcherShares};
 

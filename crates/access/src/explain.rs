@@ -2,7 +2,6 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};
-use s3wire::reads;
 use types::command::VersionSelector;
 
 use crate::action::{Action, Actions, Target};
@@ -13,6 +12,7 @@ use crate::operation::{Operation, action_of};
 use crate::permission::Permission;
 use crate::policy::{ConditionValues, Effect, Policy, PolicyQuery};
 use crate::principal::{HEAD_BUCKET, Principal};
+use crate::reads;
 use crate::rules::{Rules, acl_lets_read};
 
 /// A request to explain.

@@ -3,7 +3,6 @@
 //! A read of one object in a snapshot is an ordinary [`Permission`](crate::Permission) with a `point`.
 
 use s3s::{S3Result, s3_error};
-use s3wire::reads;
 use types::command::AccessVersion;
 use types::identity::ClusterRight;
 
@@ -12,6 +11,7 @@ use crate::authorize::Context;
 use crate::authorizer::Authorizer;
 use crate::context::RequestContext;
 use crate::principal::Principal;
+use crate::reads;
 use crate::rules::Rules;
 
 /// What a fork or a manifest reveals of a bucket.

@@ -3,6 +3,8 @@
 //! [`auth`] finds the caller of a request, and [`RequestContext`] carries it to the operation. A [`Permission`] lists the actions that
 //! the request needs. [`Authorizer`] checks it against the caller's current rights and the bucket's [`Rules`]. The decision itself,
 //! in `authorize.rs`, reads no state and never waits.
+//!
+//! [`reads`], [`leading_slash`] and [`old_versions`] find the bucket, key and version that a request names, which precedes the decision.
 
 mod action;
 pub mod auth;
@@ -16,13 +18,16 @@ mod explain;
 mod exposure;
 mod groups;
 mod history;
+pub mod leading_slash;
 pub mod limits;
 mod network;
+pub mod old_versions;
 mod operation;
 mod pattern;
 mod permission;
 mod policy;
 mod principal;
+pub mod reads;
 mod rules;
 pub mod sts;
 mod watchers;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use node::repository::RepositoryError;
-use node::rescue::RescueError;
+use recovery::repository::RepositoryError;
+use recovery::rescue::RescueError;
 use server::ServerError;
 use server::cluster::ClusterError;
 use server::credentials::CredentialsError;

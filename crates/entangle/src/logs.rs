@@ -39,8 +39,8 @@ fn quiet(filter: &str) -> impl Iterator<Item = Directive> {
     unnamed.filter_map(move |(target, most)| format!("{target}={}", most.min(usual)).parse().ok())
 }
 
-/// Where the modules of the crate `gateway` of release 0.2 are now. Filters still use its name for all request handling.
-const GATEWAY_TARGETS: [(&str, &[&str]); 12] = [
+/// Where the modules of `gateway` (release 0.2) and `node` (release 0.3) are now, so that filters keep their meaning.
+const MOVED_TARGETS: [(&str, &[&str]); 22] = [
     ("gateway", &["serving", "s3wire", "access", "s3::", "admin", "frontend"]),
     ("gateway::access", &["access"]),
     ("gateway::access_log", &["frontend::access_log"]),
@@ -53,14 +53,24 @@ const GATEWAY_TARGETS: [(&str, &[&str]); 12] = [
     ("gateway::s3", &["s3::"]),
     ("gateway::server", &["serving", "frontend::ports", "frontend::witness_port"]),
     ("gateway::sts", &["access::sts"]),
+    ("node", &["bodies", "recovery"]),
+    ("node::blobs", &["bodies"]),
+    ("node::blobs::cache", &["bodies::cache"]),
+    ("node::blobs::direct", &["bodies::direct"]),
+    ("node::offline", &["recovery"]),
+    ("node::offline::salvage", &["recovery::salvage"]),
+    ("node::offline::verify", &["recovery::verify"]),
+    ("node::offline::verify::shadow", &["recovery::verify::shadow"]),
+    ("node::repository", &["node::export"]),
+    ("node::repository::export", &["node::export"]),
 ];
 
-/// The directives that apply the `gateway` directives of `filter` to those targets. A target that `filter` names keeps its own level.
+/// The directives that apply the old names in `filter` to those targets. A target that `filter` names keeps its own level.
 fn aliases(filter: &str) -> Vec<Directive> {
     let given: Vec<_> = filter.split(',').map(|text| text.split_once('=').unwrap_or((text, "trace"))).collect();
     let level_of = |target: &str| given.iter().rfind(|(name, _)| name.trim() == target).map(|(_, level)| level.trim());
     let mut directives = Vec::new();
-    for (old, targets) in GATEWAY_TARGETS {
+    for (old, targets) in MOVED_TARGETS {
         let Some(level) = level_of(old) else { continue };
         let unnamed = targets.iter().filter(|target| level_of(target.trim_end_matches(':')).is_none());
         directives.extend(unnamed.filter_map(|target| format!("{target}={level}").parse::<Directive>().ok()));
@@ -122,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_gateway_target_covers_all_request_handling() {
+    fn a_target_covers_the_code_that_has_moved_out_of_it() {
         let added = |filter: &str| aliases(filter).iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         assert_eq!(
             added("info,gateway=debug"),
@@ -130,7 +140,9 @@ mod tests {
         );
         assert_eq!(added("gateway=off,s3=debug,access=warn"), "serving=off,s3wire=off,admin=off,frontend=off");
         assert_eq!(added("warn,gateway::sts"), "access::sts=trace");
-        assert_eq!(added("info,node=debug"), "");
+        assert_eq!(added("info,mesh=debug"), "");
+        assert_eq!(added("info,node=debug"), "bodies=debug,recovery=debug");
+        assert_eq!(added("node::repository=off"), "node::export=off");
     }
 
     #[test]

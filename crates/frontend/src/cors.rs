@@ -1,6 +1,6 @@
 //! Applies a bucket's CORS rules, or else the server's default: responds to preflight requests, and adds CORS headers to other responses.
 
-use access::{Authorizer, Cors, Rules, vary};
+use access::{Authorizer, Cors, Rules, reads, vary};
 use http::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN,
 };
@@ -14,7 +14,6 @@ use s3wire::error::custom;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::host::Domains;
 use s3wire::names::is_bucket_name;
-use s3wire::reads;
 use s3wire::request::host;
 
 /// Looks up the CORS rules of the bucket that a request names.

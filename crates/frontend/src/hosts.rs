@@ -3,6 +3,7 @@
 //! Such a request would be read as path-style: `PUT photos.example.com/2026/` would create the bucket `2026`. Any host name may be used
 //! for path-style requests, so the name alone proves nothing. A request is refused only if its form shows what the client meant.
 
+use access::reads;
 use http::request::Parts;
 use http::{HeaderMap, Method, header};
 use node::Node;
@@ -10,7 +11,6 @@ use s3s::{S3Error, S3Result, s3_error};
 use s3wire::alias::Alias;
 use s3wire::host::Domains;
 use s3wire::names::{BUCKET_NAME_LEN_MAX, is_bucket_name};
-use s3wire::reads;
 use s3wire::request::{Address, Query, Resource, host};
 
 /// The parameters that select an operation on a bucket.

@@ -1,10 +1,10 @@
 //! Refuses the calls of `mc admin`, which would otherwise be read as requests to a bucket named `minio`.
 
+use access::reads;
 use http::header::USER_AGENT;
 use http::request::Parts;
 use node::Node;
 use s3s::{S3ErrorCode, S3Result, s3_error};
-use s3wire::reads;
 
 /// The start of the paths of MinIO's admin API. Its version follows.
 pub(crate) const PREFIX: &str = "/minio/admin/v";

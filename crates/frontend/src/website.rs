@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use access::{Action, GroupAccess, Permission, RequestContext, head_condition_values, reads_object_tags};
+use access::{Action, GroupAccess, Permission, RequestContext, head_condition_values, reads, reads_object_tags};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -15,12 +15,12 @@ use s3::scheme;
 use s3::site::{Origin, Redirect, Site};
 use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::body::{Inbound, RequestBody};
+use s3wire::error;
 use s3wire::forwarded::Forwarded;
 use s3wire::groups::MISROUTED;
 use s3wire::host::Domains;
 use s3wire::names::is_bucket_name;
 use s3wire::request::{PATH_ESCAPES, RemovedHeaders, host};
-use s3wire::{error, reads};
 use serving::Peer;
 use types::limits::KEY_LEN_MAX;
 
@@ -238,7 +238,7 @@ impl Visit<'_> {
         }
         let node = &self.pipeline.node;
         let row = node.bucket(self.bucket).map_err(|error| error::read(&error))?;
-        let stored = row.as_ref().and_then(|row| s3wire::leading_slash::stored_key(row, key));
+        let stored = row.as_ref().and_then(|row| access::leading_slash::stored_key(row, key));
         let key = stored.as_deref().unwrap_or(key);
         Ok(row.is_some_and(|row| row.route().is_some_and(|route| route.owner(key) != node.group_id())))
     }

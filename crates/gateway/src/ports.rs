@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use bodies::direct::DirectVaults;
 use futures::future::BoxFuture;
-use node::grant::DirectVaults;
 use s3wire::request::RequestIds;
 use serving::limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT, admin_connections, client_connections};
 use serving::{BindError, Certificates, Metrics, Port, Tls, listen};

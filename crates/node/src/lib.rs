@@ -9,8 +9,8 @@
 //! | layer | purpose |
 //! | --- | --- |
 //! | `api` | [`Node`], its status, and the entry point for messages from peers |
-//! | `repository` | online backups: what a member serves, the encrypted repository, and the restore |
-//! | `offline` | backup, restore, verification and rescue of a stopped node |
+//! | `export` | what a member serves to an online backup, and the protocol for that |
+//! | `stopped` | what `recovery` may use of a stopped node's data directory |
 //! | `jobs` | background work: lifecycle rules, erasure, garbage collection, repair |
 //! | `group` | one consensus group: state, ledger, reads, writes and the engines; it has layers of its own |
 //! | `blobs` | large bodies: chunking, storage and replication |
@@ -23,6 +23,7 @@ mod api;
 mod blobs;
 pub mod config;
 pub mod error;
+pub mod export;
 #[cfg(feature = "faults")]
 pub mod faults;
 mod group;
@@ -30,9 +31,8 @@ mod host;
 mod jobs;
 pub mod metrics;
 mod net;
-mod offline;
 pub mod replica;
-pub mod repository;
+pub mod stopped;
 
 /// Without the feature, nothing is broken on purpose.
 #[cfg(not(feature = "faults"))]
@@ -62,11 +62,11 @@ pub mod groups {
     pub use crate::net::groups::{CallError, GroupLinks, REQUEST_LEN_MAX, Response};
 }
 
-/// What a stateless gateway needs to transfer bodies in place of a member.
+/// What a member needs to leave the transfer of a body to a stateless gateway.
 pub mod grant {
-    pub use crate::blobs::direct::{DirectTraffic, DirectVaults, describe_chunk};
-    pub use crate::blobs::grant::{ChunkGrant, KeyBytes, VaultAddress};
     pub use crate::group::read::body::{SegmentSource, Segments};
+    pub use bodies::chunk::describe_chunk;
+    pub use bodies::grant::{ChunkGrant, KeyBytes};
 }
 
 pub use api::KeyUses;
@@ -81,7 +81,8 @@ pub use api::{JournalStatus, LedgerStatus, SpaceStatus};
 pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;
 pub use blobs::vaults::VaultTraffic;
-pub use blobs::writer::{BodyWriter, PlacedBody, content_digest, inline};
+pub use blobs::writer::BodyWriter;
+pub use bodies::chunk::{PlacedBody, content_digest, inline};
 pub use config::{Cosigning, Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, HistoryError, ProofError, StartError, StopReason, WriteError};
 pub use group::autopilot::{AutopilotStatus, Piloting};
@@ -103,6 +104,5 @@ pub use jobs::health::permit::StopRefusal;
 pub use jobs::rotation::RotationError;
 pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, Tolerance};
 pub use net::repair::{Report as RepairReport, VaultLoad};
-pub use offline::{backup, progress, rescue, salvage, verify};
 pub use replica::usage::Usage;
 pub use store::vault::DiskError;

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ledger::SignedCheckpoint;
-use node::backup::{BackupError, backup, restore};
-use node::verify::verify;
 use node::{Node, StartError};
+use recovery::backup::{BackupError, backup, restore};
+use recovery::verify::verify;
 use tempfile::{TempDir, tempdir};
 use testkit::disk::{copy_folder, files};
 use testkit::requests;
@@ -157,7 +157,7 @@ async fn refusals_say_what_to_do() {
 async fn an_interrupted_restore_is_repeated_with_the_same_command() {
     let Backed { folder, data, file, .. } = backed().await;
     let (restored, crashed) = (folder.path().join("restored"), folder.path().join("crashed"));
-    let mut crash = |step: node::progress::Progress| {
+    let mut crash = |step: recovery::progress::Progress| {
         if step.phase == "restoring" && !crashed.exists() {
             copy_folder(&restored, &crashed);
         }

@@ -113,9 +113,10 @@ async fn a_rescue_reads_the_old_disks_and_fills_new_ones() {
     }
     let (moved, new) = (group.folder().join("moved"), group.folder().join("new-disk"));
     fs::rename(disk(&group, 2, 0), &moved).unwrap();
-    let wanted = node::rescue::Rescue { disks: vec![new.clone()], ..crate::rescue::of(&group, 2) };
-    let refused = node::rescue::rescue(&wanted, &mut |_| {});
-    assert!(matches!(refused, Err(node::rescue::RescueError::Bodies { .. })), "{refused:?}");
-    let made = node::rescue::rescue(&node::rescue::Rescue { also: vec![moved], ..wanted }, &mut |_| {}).unwrap();
+    let wanted = recovery::rescue::Rescue { disks: vec![new.clone()], ..crate::rescue::of(&group, 2) };
+    let refused = recovery::rescue::rescue(&wanted, &mut |_| {});
+    assert!(matches!(refused, Err(recovery::rescue::RescueError::Bodies { .. })), "{refused:?}");
+    let made =
+        recovery::rescue::rescue(&recovery::rescue::Rescue { also: vec![moved], ..wanted }, &mut |_| {}).unwrap();
     assert_eq!((made.bodies, stored(&new).len() as u64), (OBJECTS, OBJECTS));
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use md5::{Digest as _, Md5};
-use node::backup::{backup, restore};
-use node::verify::verify;
 use node::{Change, Node, keys_beside};
+use recovery::backup::{backup, restore};
+use recovery::verify::verify;
 use testkit::cluster::Group;
 use testkit::disk::{files, find_in};
 use testkit::requests::{self, bytes, create_bucket, place, put, put_encrypted, read, write};

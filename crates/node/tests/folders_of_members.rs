@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use node::Change;
-use node::backup::backup;
-use node::verify::{VerifyReport, verify};
+use recovery::backup::backup;
+use recovery::verify::{VerifyReport, verify};
 use testkit::cluster::Group;
 use testkit::disk::files;
 use testkit::requests::{bytes, create_bucket, put};

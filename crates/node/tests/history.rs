@@ -124,7 +124,7 @@ async fn bodies_that_only_a_snapshot_holds_outlive_every_member_and_are_in_backu
     group.stop().await;
     let (data, keys) = (safe.path().join("new"), safe.path().join("new-keys"));
     let restored = repository::restore(&backups, repository::wanted(safe.path(), "new")).await.unwrap();
-    assert_eq!(node::verify::verify(&data, &keys, &mut |_| {}).unwrap().findings, []);
+    assert_eq!(recovery::verify::verify(&data, &keys, &mut |_| {}).unwrap().findings, []);
     let node = repository::serve(&data, &restored);
     expect_snapshots(&node).await;
     node.roll_back(&Author::default(), "coded", v1(), RollbackSettings::Restore).await.unwrap();
@@ -147,8 +147,8 @@ async fn an_offline_backup_holds_history_and_pruning_releases_it() {
     drop(node);
 
     let (file, data) = (folder.path().join("backup"), folder.path().join("restored"));
-    node::backup::backup(&config.data, &config.keys, &file, &mut |_| {}).unwrap();
-    node::backup::restore(&file, &data, &config.keys, &mut |_| {}).unwrap();
+    recovery::backup::backup(&config.data, &config.keys, &file, &mut |_| {}).unwrap();
+    recovery::backup::restore(&file, &data, &config.keys, &mut |_| {}).unwrap();
     let node = Node::start(node::NodeConfig { data: data.clone(), ..config.clone() }).unwrap();
     assert!(read_at(&node, "photos", "large", &v1()).await == Some(bytes(1, LEN)));
     assert_eq!(read_at(&node, "photos", "small", &v1()).await.unwrap(), b"old");
@@ -159,7 +159,7 @@ async fn an_offline_backup_holds_history_and_pruning_releases_it() {
     expect_retained(&node, "photos", 0, 0).await;
     node.shutdown().await;
     drop(node);
-    let verified = node::verify::verify(&data, &config.keys, &mut |_| {}).unwrap();
+    let verified = recovery::verify::verify(&data, &config.keys, &mut |_| {}).unwrap();
     assert_eq!((verified.findings, verified.objects), (vec![], 1));
 }
 

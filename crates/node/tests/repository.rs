@@ -6,10 +6,12 @@ use std::path::Path;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use node::backup::BackupError;
-use node::repository::TakeOptions;
-use node::repository::{self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken};
 use node::{GroupConfig, Node, NodeConfig, StartError, StorageConfig};
+use recovery::backup::BackupError;
+use recovery::repository::TakeOptions;
+use recovery::repository::{
+    self, BackupKey, Repository, RepositoryError, Restore, Restored, Source, SourceError, Taken,
+};
 use testkit::disk::files;
 use testkit::requests::{self, bytes, create_bucket, delete, put, put_encrypted, read};
 use testkit::wait::within;

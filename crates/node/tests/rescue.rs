@@ -7,8 +7,8 @@ use std::time::Duration;
 use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::keys::Keys;
-use node::rescue::{Rescue, RescueError, rescue};
 use node::{GroupConfig, Node, NodeConfig};
+use recovery::rescue::{Rescue, RescueError, rescue};
 use testkit::cluster::{self, Group};
 use testkit::disk::files;
 use testkit::requests::{self, bytes, create_bucket, delete, put};
@@ -109,7 +109,7 @@ async fn a_new_node_goes_on_with_what_the_last_member_has() {
     }
     node.shutdown().await;
     drop(node);
-    let verified = node::verify::verify(&wanted.data, &wanted.keys, &mut |_| {}).unwrap();
+    let verified = recovery::verify::verify(&wanted.data, &wanted.keys, &mut |_| {}).unwrap();
     assert_eq!(verified.findings, []);
     let node = start(group.folder(), 3, 4);
     assert_eq!(requests::read(&node, "photos", "after").await, Some(b"a dog".to_vec()));
@@ -199,7 +199,7 @@ async fn coded_bodies_are_decoded_from_the_shards_of_several_directories() {
         group.stop_node(replica).await;
     }
     let (data, keys) = (group.folder().join("3"), group.folder().join("3-keys"));
-    let report = node::verify::verify(&data, &keys, &mut |_| {}).unwrap();
+    let report = recovery::verify::verify(&data, &keys, &mut |_| {}).unwrap();
     assert_eq!((report.findings, report.bodies_elsewhere), (vec![], 3));
     let mut wanted = of(&group, 3);
     assert!(matches!(rescue(&wanted, &mut |_| {}), Err(RescueError::Bodies { count: 3, .. })));

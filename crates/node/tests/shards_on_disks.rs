@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node::backup::{backup, restore};
-use node::verify::verify;
 use node::{DiskAction, Node, NodeConfig, StorageConfig, StorageError};
+use recovery::backup::{backup, restore};
+use recovery::verify::verify;
 use tempfile::TempDir;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;

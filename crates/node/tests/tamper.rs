@@ -9,7 +9,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use node::verify::verify;
+use recovery::verify::verify;
 use tempfile::tempdir;
 use testkit::disk::{copy_folder, files};
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use node::progress::{Progress, Unit};
-use node::verify::{VerifyError, VerifyReport, verify};
 use node::{Node, NodeConfig, StartError};
+use recovery::progress::{Progress, Unit};
+use recovery::verify::{VerifyError, VerifyReport, verify};
 use tempfile::tempdir;
 use testkit::disk::{copy_folder, files};
 use testkit::requests;

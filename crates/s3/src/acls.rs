@@ -1,12 +1,12 @@
 //! Access control lists: canned ACLs, and grants that equal one.
 
+use access::reads;
 use s3s::dto::{
     AccessControlPolicy, GetBucketAclInput, GetBucketAclOutput, GetObjectAclInput, GetObjectAclOutput, Grant, Grantee,
     Permission, PutBucketAclInput, PutBucketAclOutput, PutObjectAclInput, PutObjectAclOutput, Type,
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
-use s3wire::reads;
 use s3wire::request::ALL_USERS;
 use types::Op;
 use types::attributes::{BucketChange, CannedAcl, ChangeObject, ConfigureBucket, ObjectChange};

@@ -1,12 +1,12 @@
 //! Object attributes (tags, retention and legal hold): parsed from write headers, changed in place, and returned by reads.
 
+use access::reads;
 use catalog::rows::BucketRow;
 use http::HeaderMap;
 use s3s::dto::{ObjectLockLegalHoldStatus, ObjectLockMode, Timestamp};
 use s3s::{S3Result, s3_error};
 use s3wire::body::{ALGORITHMS, checksum_name};
 use s3wire::outcome::version_selector;
-use s3wire::reads;
 use s3wire::summary::PayloadHash;
 use types::attributes::{Attributes, ChangeObject, ObjectChange, Retention, RetentionMode};
 use types::command::{VersionSelector, Versioning};

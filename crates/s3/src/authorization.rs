@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use access::{Action, ObjectTags, Permission, Principal, Rules, reads_object_tags};
+use access::{Action, ObjectTags, Permission, Principal, Rules, old_versions, reads, reads_object_tags};
 use node::CachedObject;
 use s3s::{S3Result, s3_error};
 use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
-use s3wire::{error, old_versions, reads};
+use s3wire::error;
 use types::OrderKey;
 use types::attributes::CannedAcl;
 use types::command::{AccessVersion, DeleteItem, Source};

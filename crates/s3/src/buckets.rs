@@ -1,6 +1,6 @@
 //! Creates, deletes and lists buckets, and sets their versioning.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use catalog::query;
 use catalog::rows::BucketRow;
 use s3s::dto::{
@@ -11,7 +11,6 @@ use s3s::dto::{
 };
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3wire::names::is_bucket_name;
-use s3wire::reads;
 use types::Op;
 use types::attributes::{BucketChange, CannedAcl, DocumentKind, InertSetting, Ownership};
 use types::command::{CreateBucket, DeleteBucket, SetVersioning, Versioning};

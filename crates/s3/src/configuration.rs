@@ -1,7 +1,7 @@
 //! Documents of a bucket's configuration, and settings that cannot be changed here: reads return the AWS default, and only writes of
 //! that default are accepted.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
@@ -21,7 +21,6 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
-use s3wire::reads;
 use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket, DocumentKind, InertSetting};
 

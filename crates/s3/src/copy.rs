@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
+use access::reads;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use node::memory::Transfer;
 use node::{BodyStream, CachedObject};
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, MetadataDirective, TaggingDirective};
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
-use s3wire::body::{DigestChoice, Digests, Hashes, Sink, Stored};
+use s3wire::body::{DigestChoice, Digests, Hashes};
 use s3wire::elements::ExtraElements;
+use s3wire::error;
 use s3wire::outcome::{version_selector, version_text};
-use s3wire::{error, reads};
 use types::command::{Condition, CopyObject, Source};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
 use types::{Op, OrderKey, Outcome};
@@ -26,6 +27,7 @@ use crate::copy_source::{about_source, expect_copyable};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::put::checksum_of;
+use crate::sink::{Sink, Stored};
 use crate::state::S3Api;
 use crate::write::unexpected;
 use crate::{conditions, headers};

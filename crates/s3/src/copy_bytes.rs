@@ -3,12 +3,12 @@
 //! The put has the retry token of the copy, and says what the read has found. So the state machine decides the outcome, also of a retry
 //! whose source has changed or gone, as it does for a copy that shares the body.
 
+use access::reads;
 use aws_lc_rs::digest;
 use futures::stream;
 use http::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3ErrorCode, S3Result};
-use s3wire::body::Stored;
-use s3wire::{error, groups, reads};
+use s3wire::{error, groups};
 use types::command::{Condition, CopyObject, PutObject, RequestToken, SourceRead, VersionSelector};
 use types::object::ChecksumAlgorithm;
 use types::outcome::Written;
@@ -19,6 +19,7 @@ use crate::call::Call;
 use crate::copy_source::{Extent, OpenSource, SourcePlace, about_source, expect_copyable};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::Encryption;
+use crate::sink::Stored;
 use crate::state::S3Api;
 use crate::{conditions, retries};
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Action, ObjectTags, RequestContext};
+use access::{Action, ObjectTags, RequestContext, reads};
 use bytes::{Buf as _, Bytes, BytesMut};
 use catalog::rows::{BodyAt, ObjectRow};
 use futures::stream::{self, StreamExt as _};
@@ -16,7 +16,7 @@ use node::memory::Transfer;
 use node::{BodyError, BodyStream, CachedObject};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
-use s3wire::{error, groups, reads};
+use s3wire::{error, groups};
 use tokio::time::timeout;
 use types::command::Source;
 use types::history::Point;
@@ -117,7 +117,7 @@ impl S3Api {
     pub(crate) async fn serve_source(&self, context: &RequestContext, query: SourceQuery) -> S3Result<Response<Body>> {
         let SourceQuery { source: Source { bucket, key, version, .. }, point, extent } = query;
         context.set_target(&bucket, Some(&key));
-        let version = s3wire::old_versions::resolve(&self.node, (&bucket, &key), point.as_ref(), version).await?;
+        let version = access::old_versions::resolve(&self.node, (&bucket, &key), point.as_ref(), version).await?;
         let base = context.permission()?;
         let to = |action| base.to(action, &bucket, &key).of_version(version).at(point.clone());
         let (read, read_tags) = match version {

@@ -7,7 +7,7 @@ use access::RequestContext;
 use node::CachedObject;
 use node::grant::KeyBytes;
 use s3s::{Body, S3Result};
-use s3wire::body::{Expected, Stored};
+use s3wire::body::Expected;
 use s3wire::delegation::{Delegate, UploadJob};
 use s3wire::error;
 use s3wire::signature::signing_key_bytes;
@@ -15,7 +15,9 @@ use s3wire::summary::PayloadHash;
 use types::limits::INLINE_BODY_LEN_MAX;
 
 use crate::customer_keys::{CustomerKey, salted_bodies};
+use crate::delegated;
 use crate::encryption::Encryption;
+use crate::sink::Stored;
 use crate::state::S3Api;
 
 /// The gateway that is to receive a request's body. Short bodies travel in their command, so the member needs them anyway.
@@ -52,7 +54,7 @@ impl S3Api {
             body_key: None,
             idle_ms: u64::try_from(self.body_idle.as_millis()).unwrap_or(u64::MAX),
         };
-        delegate.upload((&self.node, &context.inbound), writer, job, expected).await
+        delegated::upload(delegate, (&self.node, &context.inbound), writer, job, expected).await
     }
 
     /// Leaves a long response to the gateway, if that spares this member vault requests or decryption.
@@ -72,6 +74,6 @@ impl S3Api {
         }
         let salted = customer_key.take().map(|key| (key, salted_bodies(object)));
         let key_of = move |range| salted.as_ref().map(|(key, bodies)| key.key_of_range(bodies, &range)).transpose();
-        Some(delegate.download((segments, len), key_of))
+        Some(delegated::download(delegate, (segments, len), key_of))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use access::denied;
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
+use access::{denied, leading_slash, old_versions, reads};
 use futures::future::join_all;
 use http::{HeaderMap, Method};
 use s3s::dto::{
@@ -11,8 +11,9 @@ use s3s::dto::{
     ObjectIdentifier,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::old_versions::is_placeholder;
 use s3wire::outcome::{version_selector, version_text};
-use s3wire::{error, groups, leading_slash, old_versions, reads};
+use s3wire::{error, groups};
 use types::command::{Condition, DeleteItem, DeleteObjects, EtagMatch, VersionSelector};
 use types::groups::Route;
 use types::limits::{DELETE_ITEMS_MAX, KEY_LEN_MAX};
@@ -189,8 +190,7 @@ async fn delete_in_group(
     part: &DeleteObjects,
 ) -> S3Result<Deletions> {
     // An earlier release would report an old version ID as deleted, and keep the version. It refuses the second name.
-    let is_old =
-        |item: &DeleteItem| matches!(item.version, Some(VersionSelector::Id(id)) if old_versions::is_placeholder(id));
+    let is_old = |item: &DeleteItem| matches!(item.version, Some(VersionSelector::Id(id)) if is_placeholder(id));
     let name = if part.items.iter().any(is_old) { "delete-imported" } else { "delete" };
     let request = groups::internal_request(Method::POST, name, headers, part)?;
     let response = call.context.call_group(group, request).await?;

@@ -1,6 +1,6 @@
 //! Encryption at rest (SSE-S3): request and response headers, and the default of a bucket. `node` does the encryption.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use s3s::dto::{
     DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, GetBucketEncryptionInput, GetBucketEncryptionOutput,
@@ -10,7 +10,6 @@ use s3s::dto::{
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
 use s3wire::error_fields::ErrorFields as _;
-use s3wire::reads;
 use types::attributes::{BucketChange, InertSetting};
 
 use crate::call::Call;

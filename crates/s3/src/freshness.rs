@@ -1,11 +1,11 @@
 //! The consistency level of a read, which the header `x-entangle-read` selects.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use http::{HeaderMap, HeaderName};
 use node::{Position, ReadView};
 use s3s::{S3Result, s3_error};
+use s3wire::error;
 use s3wire::signature::Version;
-use s3wire::{error, reads};
 use types::{GroupId, OrderKey};
 
 use crate::shard_pages::sharded;

@@ -3,7 +3,7 @@
 use std::ops::Range as Bytes;
 use std::sync::Arc;
 
-use access::{Action, Permission, RequestContext};
+use access::{Action, Permission, RequestContext, reads};
 use bytes::Buf as _;
 use catalog::rows::{IndexedPart, ObjectRow};
 use futures::{StreamExt as _, TryFutureExt as _};
@@ -16,11 +16,11 @@ use s3s::dto::{
 };
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, header as amz, s3_error};
 use s3wire::elements::ExtraElements;
+use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::limits::UNRESERVED_LEN_MAX;
 use s3wire::outcome::{ORDER_HEADER, version_selector};
 use s3wire::request::dates;
-use s3wire::{error, reads};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use types::command::{VersionSelector, Versioning};

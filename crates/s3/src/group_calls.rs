@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use access::RequestContext;
+use access::{RequestContext, leading_slash, reads};
 use async_recursion::async_recursion as boxed;
 use catalog::query::{self, ListObjects, ListUploads, ListVersions, VersionsPage};
 use catalog::rows::{BodyAt, ObjectRow};
 use http::{HeaderMap, Response};
 use node::ReadView;
 use s3s::{Body, S3Result, s3_error};
+use s3wire::error;
 use s3wire::groups::{self, decode, encode};
-use s3wire::{error, leading_slash, reads};
 use types::command::DeleteObjects;
 use types::object::Metadata;
 use types::state::ReadError;

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use catalog::history;
 use http::HeaderMap;
 use node::{CachedObject, HistoryError, ReadView};
 use s3s::{S3Error, S3Result, s3_error};
 use s3wire::alias::{Alias, format_point};
+use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::version_selector;
 use s3wire::signature::Version;
-use s3wire::{error, reads};
 use types::history::{HistoryRefusal, Point};
 use types::{OrderKey, Refusal};
 

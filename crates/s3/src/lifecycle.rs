@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use access::reads;
 use aws_lc_rs::digest;
 use catalog::lifecycle::expiry_of_current;
 use catalog::query;
@@ -17,7 +18,7 @@ use s3s::dto::{
     PutBucketLifecycleConfigurationOutput, Tag, TimestampFormat, TransitionDefaultMinimumObjectSize,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
-use s3wire::{error, reads};
+use s3wire::error;
 use types::Outcome;
 use types::attributes::{BucketChange, InertSetting};
 use types::lifecycle::{Expiration, Filter, FilterForm, Lifecycle, LifecycleRule, NoncurrentExpiration};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use access::{Permission, RequestContext};
+use access::{Permission, RequestContext, reads};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as TOKEN;
 use catalog::query::{self, Listed};
@@ -16,7 +16,7 @@ use s3s::dto::{
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::request::PATH_ESCAPES;
-use s3wire::{error, groups, reads};
+use s3wire::{error, groups};
 use types::OrderKey;
 use types::groups::Route;
 use types::limits::LIST_PAGE_MAX;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use access::{
-    Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, WatcherPermit, denied, reads_object_tags,
+    Action, Authorizer, GroupAccess, ObjectTags, Permission, RequestContext, WatcherPermit, denied, reads,
+    reads_object_tags,
 };
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use node::Node;
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use s3s::{Body, S3Error, S3Result, StdError, s3_error};
 use s3wire::request::Query;
-use s3wire::{error, groups, reads};
+use s3wire::{error, groups};
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 use types::GroupId;

@@ -1,5 +1,6 @@
 //! Object lock: the configuration of a bucket, and retention and legal hold of single versions.
 
+use access::reads;
 use s3s::dto::{
     DefaultRetention as DefaultRetentionDto, GetObjectLegalHoldInput, GetObjectLegalHoldOutput,
     GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput, GetObjectRetentionInput,
@@ -9,7 +10,6 @@ use s3s::dto::{
     PutObjectRetentionInput, PutObjectRetentionOutput,
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
-use s3wire::reads;
 use types::Op;
 use types::attributes::{
     Attributes, BucketChange, ConfigureBucket, DefaultRetention, LockRule, ObjectChange, Retention, RetentionPeriod,

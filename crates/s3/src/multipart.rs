@@ -1,5 +1,6 @@
 //! Multipart uploads: start, parts, completion, abort, listings.
 
+use access::reads;
 use catalog::query;
 use catalog::rows::{BodyAt, UploadRow};
 use http::HeaderMap;
@@ -11,11 +12,11 @@ use s3s::dto::{
     UploadPartInput, UploadPartOutput,
 };
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
-use s3wire::body::{Stored, algorithm_name};
+use s3wire::body::algorithm_name;
 use s3wire::elements::ExtraElements;
+use s3wire::error;
 use s3wire::error_fields::{self, ErrorFields as _};
 use s3wire::request::PATH_ESCAPES;
-use s3wire::{error, reads};
 use types::attributes::Attributes;
 use types::command::{AbortUpload, CompleteUpload, CompletedPart, Condition, CreateUpload, UploadPart};
 use types::limits::PARTS_MAX;
@@ -32,6 +33,7 @@ use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::list::{blocking, page_len};
 use crate::put::checksum_of;
+use crate::sink::Stored;
 use crate::state::S3Api;
 use crate::write::unexpected;
 use crate::{headers, storage_class};

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use access::reads;
 use catalog::notify;
 use events::Support;
 use s3s::dto::{
@@ -11,7 +12,7 @@ use s3s::dto::{
     QueueConfiguration, S3KeyFilter, TopicConfiguration,
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
-use s3wire::{error, reads};
+use s3wire::error;
 use types::attributes::BucketChange;
 use types::notify::{Rule, RuleElement, is_target_name};
 

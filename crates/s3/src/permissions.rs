@@ -1,6 +1,6 @@
 //! Bucket policies, public access blocks and ownership controls.
 
-use access::{Block, Policy, documents};
+use access::{Block, Policy, documents, reads};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use s3s::dto::{
     DeleteBucketOwnershipControlsInput, DeleteBucketOwnershipControlsOutput, DeleteBucketPolicyInput,
@@ -13,7 +13,6 @@ use s3s::dto::{
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
-use s3wire::reads;
 use types::attributes::{BucketChange, Document, DocumentKind, Ownership};
 
 use crate::call::{Call, Publishes};

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use http::HeaderMap;
 use node::memory::Transfer;
 use s3s::dto::{Metadata, PutObjectInput, PutObjectOutput};
 use s3s::header::{X_AMZ_OBJECT_SIZE, X_AMZ_VERSION_ID};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
-use s3wire::body::{Expected, Sink, Stored, algorithm_of, receive};
+use s3wire::body::{Expected, algorithm_of};
+use s3wire::error;
 use s3wire::limits::UNRESERVED_LEN_MAX;
 use s3wire::summary::PayloadHash;
-use s3wire::{error, reads};
 use types::attributes::Attributes;
 use types::command::{Condition, PutObject};
 use types::limits::{INLINE_BODY_LEN_MAX, PUT_LEN_MAX};
@@ -25,6 +25,7 @@ use crate::checksums;
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::object_headers::ObjectHeaders;
+use crate::sink::{Sink, Stored, receive};
 use crate::state::S3Api;
 use crate::write::unexpected;
 use crate::{conditions, delegate, headers};

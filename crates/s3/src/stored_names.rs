@@ -4,7 +4,7 @@
 //! A key is rewritten by the local state, which may lack a new setting. The setting is therefore checked again wherever the rules of
 //! access are: after the barrier of a read, and before each proposal of a write.
 
-use access::{Permission, RequestContext};
+use access::{Permission, RequestContext, leading_slash, old_versions, reads};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Uri};
@@ -14,7 +14,7 @@ use s3wire::alias::{Alias, SNAPSHOT_HEADER};
 use s3wire::names::{is_bucket_name, split_alias};
 use s3wire::outcome::version_selector;
 use s3wire::request::{PATH_ESCAPES, Query};
-use s3wire::{error, groups, leading_slash, old_versions, reads};
+use s3wire::{error, groups};
 use types::GroupId;
 use types::command::AccessVersion;
 

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use access::{Action, Permission};
+use access::{Action, Permission, old_versions, reads};
 use http::HeaderMap;
 use s3s::{S3Request, S3Result, s3_error};
-use s3wire::body::{DigestChoice, Sink, Stored};
+use s3wire::body::DigestChoice;
+use s3wire::error;
 use s3wire::transaction::{Transactions, abort_error, failed_header};
-use s3wire::{error, old_versions, reads};
 use types::command::{CopyObject, PutObject};
 use types::limits::{INLINE_BODY_LEN_MAX, JUDGED_MAX, TRANSACTION_LEN_MAX};
 use types::object::{Body, ChecksumAlgorithm};
@@ -20,6 +20,7 @@ use crate::authorization::copied_tag_permissions;
 use crate::call::Call;
 use crate::copy::Derived;
 use crate::put::checksum_of;
+use crate::sink::{Sink, Stored};
 use crate::state::S3Api;
 use crate::stored_names::unreachable_key;
 use crate::tags::Tags;

@@ -1,11 +1,10 @@
 //! ListMultipartUploads.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use catalog::query::{self, UploadEntry, UploadsPage};
 use http::HeaderMap;
 use s3s::dto::{Initiator, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
-use s3wire::reads;
 use types::OrderKey;
 use types::command::VersionSelector;
 

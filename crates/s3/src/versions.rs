@@ -1,12 +1,13 @@
 //! ListObjectVersions.
 
-use access::RequestContext;
+use access::{RequestContext, old_versions, reads};
 use catalog::query::{self, VersionEntry, VersionsPage};
 use http::HeaderMap;
 use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
+use s3wire::error;
+use s3wire::old_versions::is_placeholder;
 use s3wire::outcome::version_selector;
-use s3wire::{error, old_versions, reads};
 use types::command::VersionSelector;
 use types::history::Point;
 
@@ -108,7 +109,7 @@ impl S3Api {
         marker: Option<&mut Marker>,
     ) -> S3Result<()> {
         if let Some(marker) = marker
-            && matches!(marker.id, Some(VersionSelector::Id(id)) if old_versions::is_placeholder(id))
+            && matches!(marker.id, Some(VersionSelector::Id(id)) if is_placeholder(id))
         {
             marker.id = old_versions::resolve_local(&self.node, (bucket, &marker.name), point, marker.id).await?;
         }

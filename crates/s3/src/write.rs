@@ -1,12 +1,13 @@
 //! The write path that all operations share: authorize, check the quota, propose, and turn a refusal into an error.
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
+use access::reads;
 use http::HeaderMap;
 use node::WriteRequest;
 use s3s::{S3Error, S3Result, s3_error};
+use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::receipt_headers;
-use s3wire::{error, reads};
 use types::attributes::CannedAcl;
 use types::command::AccessVersion;
 use types::{Op, Outcome, Refusal};

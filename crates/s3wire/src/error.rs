@@ -1,9 +1,9 @@
 //! Every error's S3 code and status, in one place.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use node::{BodyError, HistoryError, WriteError};
 use s3s::{S3Error, S3ErrorCode, s3_error};
 use types::Refusal;
+use types::error::{BodyError, HistoryError, WriteError};
 use types::groups::GroupRefusal;
 use types::history::HistoryRefusal;
 use types::state::ReadError;

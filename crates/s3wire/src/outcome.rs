@@ -30,7 +30,7 @@ pub fn receipt_headers(order: OrderKey, receipt: Option<&[u8]>) -> HeaderMap {
     headers
 }
 
-/// Parses a `versionId`. One of another store names no version until [`old_versions::resolve`] has replaced it.
+/// Parses a `versionId`. One of another store names no version until `access::old_versions` has replaced it.
 pub fn version_selector(text: Option<&str>) -> S3Result<Option<VersionSelector>> {
     match text {
         None => Ok(None),

@@ -6,6 +6,7 @@
 
 pub mod attributes;
 pub mod command;
+pub mod error;
 pub mod fact;
 pub mod groups;
 pub mod history;

@@ -96,6 +96,12 @@ fn dependencies_that_must_be_absent_are_refused() {
         ("gateway", "[dependencies]\nserver.workspace = true\n", "is a layer above"),
         ("admin", "[dependencies]\ns3.workspace = true\n", "must compile without"),
         ("client", "[dependencies]\nnode.workspace = true\n", "is a layer above"),
+        ("gateway", "[dependencies]\nnode.workspace = true\n", "is a layer above"),
+        ("s3wire", "[dependencies]\nevents.workspace = true\n", "is a layer above"),
+        ("bodies", "[dependencies]\nnode.workspace = true\n", "is a layer above"),
+        ("admin", "[dependencies]\nrecovery.workspace = true\n", "is a layer above"),
+        ("bodies", "[dependencies]\ndace.workspace = true\n", "must compile without"),
+        ("node", "[dependencies]\ns3wire.workspace = true\n", "must compile without"),
     ];
     for (name, rest, because) in cases {
         assert_refused(&format!("crates/{name}/Cargo.toml"), &manifest_of(name, rest), because);

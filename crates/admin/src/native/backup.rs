@@ -2,7 +2,7 @@
 
 use access::RequestContext;
 use http::StatusCode;
-use node::repository::ExportError;
+use node::export::ExportError;
 use s3s::{Body, S3Error, S3Response, S3Result};
 use s3wire::error;
 

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use access::{
     ConditionValues, Finding, Identity, PolicySource, Principal, Question, Reason, RequestContext, SessionFacts,
+    old_versions,
 };
 use api::check::{self as wire, AccessCheck, AccessResult, PolicyKind};
 use http::StatusCode;
 use s3s::{Body, S3Response, S3Result, s3_error};
+use s3wire::error;
 use s3wire::names::is_bucket_name;
 use s3wire::outcome::version_selector;
 use s3wire::request::dates;
-use s3wire::{error, old_versions};
 use types::Refusal;
 use types::identity::ROLE_PREFIX;
 use types::limits::KEY_LEN_MAX;

@@ -3,7 +3,7 @@
 mod shards;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
-use access::{Action, RequestContext};
+use access::{Action, RequestContext, reads};
 use api::import::{
     Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, Page, Retention, Upload, Uploads,
     Version,
@@ -17,7 +17,7 @@ use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::groups::GROUP_HEADER;
 use s3wire::limits::DOCUMENT_LEN_MAX;
 use s3wire::request::Query;
-use s3wire::{error, import, reads};
+use s3wire::{error, import};
 use types::attributes::{ChangeObject, ObjectChange, RetentionMode};
 use types::import::ImportChange;
 use types::limits::LIST_PAGE_MAX;

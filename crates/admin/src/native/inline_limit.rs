@@ -1,11 +1,11 @@
 //! The inline limit of a bucket: the size up to which its objects are stored on every member.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use api::buckets::SetInlineLimit;
 use http::StatusCode;
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Response, S3Result, s3_error};
-use s3wire::{error, reads};
+use s3wire::error;
 use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket};
 use types::limits::INLINE_BODY_LEN_MAX;

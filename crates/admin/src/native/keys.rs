@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
-use access::{Action, RequestContext};
+use access::{Action, RequestContext, reads};
 use api::cluster::Rotation;
 use api::identity::{
     ACCESS_KEY_EXISTS, Key, KeySummary, KeyUpdate, KeyWithSecret, Keys, NewKey, NewSecret, SecretCheck, SecretChecked,
@@ -15,8 +15,8 @@ use catalog::rows::AccessKeyRow;
 use http::StatusCode;
 use node::{KeyUses, RotationError, Secret, Wait, WriteRequest};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3wire::error;
 use s3wire::request::dates;
-use s3wire::{error, reads};
 use types::command::{AccessVersion, DeleteAccessKey};
 use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;

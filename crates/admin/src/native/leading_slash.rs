@@ -1,11 +1,11 @@
 //! The setting that makes a bucket ignore the leading slash of a key, as MinIO does.
 
-use access::RequestContext;
+use access::{RequestContext, leading_slash, reads};
 use api::buckets::SetLeadingSlash;
 use catalog::rows::BucketRow;
 use http::{HeaderMap, Method, StatusCode};
 use s3s::{Body, S3Response, S3Result};
-use s3wire::{error, groups, leading_slash, reads};
+use s3wire::{error, groups};
 use types::attributes::BucketChange;
 
 use super::others::Others;

@@ -1,6 +1,6 @@
 //! Looks up the outcome of a write by its request ID, for a client that lost the response.
 
-use access::{Action, RequestContext};
+use access::{Action, RequestContext, reads};
 use api::objects::{RequestOutcome, RequestState};
 use api::transaction::OperationResult;
 use catalog::groups::{self, TaskStatus};
@@ -9,7 +9,6 @@ use http::{HeaderMap, StatusCode};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, default_message};
 use s3wire::outcome::receipt_headers;
-use s3wire::reads;
 use s3wire::transaction::{abort_error, failed_header};
 use types::limits::REQUEST_ID_LEN_MAX;
 use types::outcome::{Changed, DeleteResult};

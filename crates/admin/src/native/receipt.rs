@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use access::{Action, ObjectTags, Permission, RequestContext, denied};
+use access::{Action, ObjectTags, Permission, RequestContext, denied, reads};
 use http::StatusCode;
 use ledger::policy::Policy;
 use ledger::receipt::{Proof, Receipt, ReceiptFile};
 use ledger::side;
 use node::{Inclusion, WriteError};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::error;
 use s3wire::outcome::version_selector;
-use s3wire::{error, reads};
 use types::{GroupId, OrderKey};
 
 use super::{NativeRoutes, decode, not_in_ledger, proof, text};
@@ -114,7 +114,7 @@ impl NativeRoutes {
         version: Option<&str>,
     ) -> S3Result<OrderKey> {
         let version =
-            s3wire::old_versions::resolve(&self.node, (bucket, key), None, version_selector(version)?).await?;
+            access::old_versions::resolve(&self.node, (bucket, key), None, version_selector(version)?).await?;
         reads::catch_up(&self.node, bucket, key).await?;
         // A receipt reveals as much as HeadObject, so it needs the same permission.
         let action = if version.is_some() { Action::GetObjectVersion } else { Action::GetObject };

@@ -1,11 +1,11 @@
 //! Roles: list, show, put, remove.
 
-use access::{RequestContext, sts};
+use access::{RequestContext, reads, sts};
 use api::identity::{NewRole, NewWebIdentity, RoleSummary, Roles};
 use catalog::rows::RoleRow;
 use http::StatusCode;
 use s3s::{Body, S3Response, S3Result, s3_error};
-use s3wire::{error, reads};
+use s3wire::error;
 use types::Refusal;
 use types::identity::{IdentityChange, Role, WebIdentity};
 

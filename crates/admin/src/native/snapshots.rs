@@ -5,16 +5,16 @@ mod describe;
 mod proof;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
-use access::{Action, RequestContext};
+use access::{Action, RequestContext, reads};
 use api::snapshots::{
     Changed, DiffPage, DiffRequest, Difference, HistoryChange, Point as ApiPoint, RestoreRequest, Restored, Scope,
 };
 use http::{Method, StatusCode};
 use node::{Author, Comparing, HistoryError, RestoreScope, Restoring, RollbackSettings};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
+use s3wire::error;
 use s3wire::forwarded::Forwarded;
 use s3wire::names::is_bucket_name;
-use s3wire::{error, reads};
 use types::command::AccessVersion;
 use types::history::{Change, Point, Schedule};
 use types::identity::ClusterRight;

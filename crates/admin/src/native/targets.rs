@@ -1,11 +1,11 @@
 //! The targets of bucket notifications.
 
-use access::RequestContext;
+use access::{RequestContext, reads};
 use api::targets::{Target, TargetChange, TargetName, TargetRemoval, Targets};
 use events::targets::{self, TargetError};
 use http::StatusCode;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
-use s3wire::{error, reads};
+use s3wire::error;
 use tokio::time::{Instant, sleep};
 
 use super::others::{Others, trouble};

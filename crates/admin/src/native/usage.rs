@@ -2,14 +2,14 @@
 
 mod sum;
 
-use access::{Action, Exposure, RequestContext};
+use access::{Action, Exposure, RequestContext, reads};
 use api::buckets::{Bucket, Public, RetainedQuota, SetQuota, Shard, Usage};
 use catalog::query;
 use catalog::rows::BucketRow;
 use http::StatusCode;
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Response, S3Result};
-use s3wire::{error, reads};
+use s3wire::error;
 use types::Op;
 use types::attributes::{BucketChange, ConfigureBucket, Quota};
 use types::identity::ClusterRight;

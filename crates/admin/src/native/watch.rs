@@ -5,7 +5,7 @@ mod shards;
 
 use std::fmt::Write as _;
 
-use access::{Action, Authorizer, Permission, RequestContext, WatcherPermit};
+use access::{Action, Authorizer, Permission, RequestContext, WatcherPermit, reads};
 use api::objects::{Change as Event, ChangeKind as EventKind};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
@@ -14,8 +14,8 @@ use http_body::Frame;
 use http_body_util::StreamBody;
 use node::watch::{Change, ChangeKind, Watch, WatchError, WatchFrom};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, StdError, s3_error};
+use s3wire::error;
 use s3wire::groups::GROUP_HEADER;
-use s3wire::{error, reads};
 use tokio::sync::watch::Receiver;
 use types::OrderKey;
 use types::command::VersionSelector;

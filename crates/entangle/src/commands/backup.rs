@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Request;
-use node::repository::{BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, Source, SourceError, Summary};
+use recovery::repository::{BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, Source, SourceError, Summary};
 use serde_json::json;
 use types::GroupId;
 

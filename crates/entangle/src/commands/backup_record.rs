@@ -1,7 +1,7 @@
 //! Tells the cluster that a backup is complete, so that its status and metrics show the backup's age.
 
 use api::health::CompletedBackup;
-use node::repository::Summary;
+use recovery::repository::Summary;
 
 use crate::exit::Failure;
 use crate::remote::{Remote, is_unknown_route};

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use node::FirstStart;
-use node::backup::BackupReport;
-use node::progress::{Progress as Step, Unit};
-use node::verify::VerifyReport;
+use recovery::backup::BackupReport;
+use recovery::progress::{Progress as Step, Unit};
+use recovery::verify::VerifyReport;
 use serde_json::json;
 
 use super::release::QUARANTINED;
@@ -65,7 +65,8 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
 /// Verifies a stopped data folder on a thread of its own.
 pub(super) async fn verify(data: &Path, keys: &Path, mut progress: Progress) -> anyhow::Result<VerifyReport> {
     let (data, keys) = (data.to_owned(), keys.to_owned());
-    let verified = blocking(move || node::verify::verify(&data, &keys, &mut |step: Step| show(&mut progress, &step)));
+    let verified =
+        blocking(move || recovery::verify::verify(&data, &keys, &mut |step: Step| show(&mut progress, &step)));
     Ok(verified.await?.map_err(|error| Failure::failed(error.to_string()))?)
 }
 
@@ -78,7 +79,8 @@ pub(super) async fn run_backup(
     let keys = keys.unwrap_or_else(|| node::keys_beside(&data));
     let (from, target) = (data.display().to_string(), to.display().to_string());
     let mut progress = Progress::new(&console);
-    let made = blocking(move || node::backup::backup(&data, &keys, &to, &mut |step: Step| show(&mut progress, &step)));
+    let made =
+        blocking(move || recovery::backup::backup(&data, &keys, &to, &mut |step: Step| show(&mut progress, &step)));
     let made: BackupReport = made.await?.map_err(|error| Failure::failed(error.to_string()))?;
     let text = format!(
         "{} {from} is in {target}.\n\n{}\n{}",
@@ -115,7 +117,7 @@ pub(super) async fn run_restore(
     let (source, target) = (from.display().to_string(), data.display().to_string());
     let mut progress = Progress::new(&console);
     let made = blocking(move || {
-        node::backup::restore_to_disks(&from, (&data, &disks), &keys, &first_start, &mut |step: Step| {
+        recovery::backup::restore_to_disks(&from, (&data, &disks), &keys, &first_start, &mut |step: Step| {
             show(&mut progress, &step);
         })
     });

@@ -1,7 +1,7 @@
 //! `entangle cluster rescue`
 
 use anyhow::Context as _;
-use node::progress::{Progress as Step, Unit};
+use recovery::progress::{Progress as Step, Unit};
 use serde_json::json;
 use server::cluster::{RescueConfig, rescue};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use mesh::links::identity::{JoinError, Role, Token};
-use node::backup::BackupError;
-use node::repository::{Repository, RepositoryError, Restore, Restored, Summary};
+use recovery::backup::BackupError;
+use recovery::repository::{Repository, RepositoryError, Restore, Restored, Summary};
 use serde_json::json;
 use server::cluster::ClusterError;
 use types::GroupId;
@@ -139,7 +139,7 @@ fn failure(error: &ClusterError, data: &Path, join: Option<(&Token, &Sourced)>) 
         _ => Failure::from(error),
     };
     let is_refusal = matches!(error, ClusterError::Restore(RepositoryError::Target(BackupError::OtherRestore { .. })));
-    if !is_refusal && node::backup::refuse_unfinished(data).is_err() {
+    if !is_refusal && recovery::backup::refuse_unfinished(data).is_err() {
         sentence += &format!(". {} keeps what was downloaded, and the next run continues there", data.display());
     }
     Failure { exit, sentence }

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use ledger::SignedCheckpoint;
 use ledger::tile::TilePath;
-use node::salvage::{Body, ClusterLedger, FetchError, LostWrite, Operation, Salvage, SalvageError, salvage};
+use recovery::salvage::{Body, ClusterLedger, FetchError, LostWrite, Operation, Salvage, SalvageError, salvage};
 use serde_json::json;
 use tokio::runtime::Handle;
 

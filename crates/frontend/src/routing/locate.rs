@@ -3,14 +3,15 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use access::{leading_slash, reads};
 use catalog::rows::BucketRow;
 use http::StatusCode;
 use node::{Node, WriteError};
 use parking_lot::RwLock;
 use s3s::{S3Error, S3Result, s3_error};
+use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::groups::no_such_group;
-use s3wire::{error, leading_slash, reads};
 use types::groups::{GroupRefusal, GroupState, Map, Route, Shard};
 use types::limits::BUCKETS_MAX;
 use types::{GroupId, OrderKey, Refusal};

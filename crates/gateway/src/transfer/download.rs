@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use bodies::chunk::holding;
+use bodies::direct::DirectVaults;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use node::grant::DirectVaults;
-use node::memory::holding;
 use s3s::{Body, S3Result};
 use s3wire::body::Keystream;
 use s3wire::delegation::{Broken, Channel, DownloadCall, Failure, Segment, StoredBytes};

@@ -7,7 +7,7 @@ mod upload;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::grant::DirectVaults;
+use bodies::direct::DirectVaults;
 use s3s::{S3Result, s3_error};
 use s3wire::delegation::Offer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

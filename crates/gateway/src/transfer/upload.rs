@@ -4,14 +4,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bodies::chunk::describe_chunk;
+use bodies::direct::DirectVaults;
+use bodies::grant::{ChunkGrant, KeyBytes};
 use bytes::{Bytes, BytesMut};
-use node::WriteError;
-use node::grant::{ChunkGrant, DirectVaults, KeyBytes, describe_chunk};
 use s3s::{S3Error, S3Result};
 use s3wire::body::{DigestChoice, Hasher, Inbound, Keystream, Payload};
 use s3wire::delegation::{Channel, Destination, Received, UploadCall, UploadJob};
 use s3wire::error;
 use tokio::task::{JoinHandle, spawn_blocking};
+use types::error::WriteError;
 use types::limits::CHUNK_LEN;
 
 use super::{WINDOW, Worker};

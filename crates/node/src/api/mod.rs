@@ -24,6 +24,8 @@ pub(crate) mod upkeep;
 use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
+use bodies::chunk::{PlacedBody, inline_encrypted};
+use bodies::keys::BodyKey;
 use bytes::Bytes;
 use catalog::query::{self, Recollection};
 use catalog::rows::{BucketRow, DocumentRow, UploadRow};
@@ -33,9 +35,10 @@ use types::command::{DeleteAccessKey, PutAccessKey, VersionSelector};
 use types::state::{ReadError, StateRead};
 use types::{ClusterId, Op, OrderKey, Outcome};
 
-use crate::blobs::writer::{BodyWriter, PlacedBody, inline_encrypted};
+use crate::blobs::writer::BodyWriter;
 use crate::config::{Engine, NodeConfig};
 use crate::error::{StartError, StopReason, WriteError};
+use crate::export::ExportError;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::ledger::receipts::inclusion_receipt;
@@ -47,12 +50,11 @@ use crate::group::runtime;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
 use crate::group::write::accept::WriteRequest;
 use crate::group::write::ack::Written;
-use crate::host::keys::{BodyKey, Secret};
+use crate::host::keys::Secret;
 use crate::host::memory::{Reservation, Transfer};
 use crate::jobs;
 use crate::jobs::erase::{self, Erasure, Progress};
 use crate::metrics::Metrics;
-use crate::repository::ExportError;
 use peers::RaftEngine;
 
 pub use self::autopilot::{AutopilotError, RecordedDecision};

@@ -11,12 +11,12 @@ use types::ReplicaId;
 use types::limits::{PEER_FRAMES_LEN_MAX, PEER_FRAMES_MAX};
 
 use super::requests;
+use crate::export::Exports;
 use crate::group::handle::Group;
 use crate::group::inbox::{Event, Heard, Inbox};
 use crate::host::lifetime::Stopping;
 use crate::jobs::erase::Progress;
 use crate::net::{Link, Links};
-use crate::repository::Exports;
 use driver::{Frame, FrameError};
 
 /// The entry point for everything that a node's links receive. Cheap to clone, and it does not keep the node alive.

@@ -8,6 +8,7 @@ use types::state::ReadError;
 use super::directory;
 use crate::blobs::ChunkError;
 use crate::error::ChangeError;
+use crate::export::{ExportError, Exports};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
@@ -17,7 +18,6 @@ use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
 use crate::net::requests::{Request, encode};
-use crate::repository::{ExportError, Exports};
 use driver::FrameError;
 
 /// Why a peer's request was not served.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
+use bodies::keys::pieces::StorageKey;
 use catalog::query;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -22,7 +23,6 @@ use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
 use crate::host::clock;
-use crate::host::keys::pieces::StorageKey;
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::jobs::background::Background;
@@ -203,7 +203,7 @@ impl Node {
             repair,
             scrubbed_ms: health.scrubbed_ms.lock().iter().min().copied().filter(|at| *at > 0),
             scrub,
-            cache_bytes: group.blobs.cache.len(),
+            cache_bytes: group.blobs.cache.used_len(),
             counters: health.counters(),
         }
     }

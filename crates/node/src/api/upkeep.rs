@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bodies::upkeep::listings::PAGE_PIECES;
 use serde::Serialize;
 
-use crate::blobs::listings::PAGE_PIECES;
 use crate::config::StorageConfig;
 use crate::net::repair::Report;
 

@@ -1,14 +1,16 @@
 //! Chunks in the local vault, as other members send and ask for them.
 
+use bodies::chunk::WireChunk;
+use bodies::range;
 use bytes::Bytes;
 use store::vault::VaultError;
 use types::limits::CHUNK_LEN;
 use types::state::ReadError;
 
-use super::{Blobs, range};
+use super::Blobs;
 use crate::error::WriteError;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::requests::{Request, WireChunk};
+use crate::net::requests::Request;
 use crate::net::{Link, RequestFailed};
 
 /// Why a chunk could not be read, fetched or stored.

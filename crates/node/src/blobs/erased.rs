@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 
+use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use catalog::query;
 use tokio::sync::RwLockReadGuard;
@@ -13,7 +14,6 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::state::{ReadError, StateRead};
 
 use super::{Blobs, ChunkError};
-use crate::net::requests::WireChunk;
 
 impl Blobs {
     /// The permit to write a chunk or its pieces again; `None` if its body was erased.

@@ -5,9 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
+use bodies::hedge::{Source, hedged};
+use bodies::keys::pieces::whole_blocks;
+use bodies::range;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
@@ -18,11 +21,10 @@ use super::shards::Shard;
 use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe};
 use super::vaults::{Handle, by_code};
-use super::{Blobs, chunks, range};
+use super::{Blobs, chunks};
 use crate::error::BodyError;
-use crate::host::keys::pieces::whole_blocks;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, WireChunk};
+use crate::net::requests::Request;
 
 /// A source gets this long, and three times its usual latency, before the next one is asked too.
 pub(super) const HEDGE_MIN: Duration = Duration::from_millis(250);
@@ -31,7 +33,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where one body is expected, and where its last chunk was found.
 #[derive(Default)]
-pub(crate) struct Whereabouts {
+pub struct Whereabouts {
     pieces: Mutex<Vec<Piece>>,
     shards: Mutex<Vec<Shard>>,
 }
@@ -366,61 +368,5 @@ struct Timer<'a>(&'a Handle, Instant);
 impl Drop for Timer<'_> {
     fn drop(&mut self) {
         self.0.note_latency(self.1.elapsed());
-    }
-}
-
-/// A read that has not begun, and how long it may take before another one begins.
-pub(super) type Source<'a, T> = (Duration, BoxFuture<'a, Option<T>>);
-
-/// Reads `needed` distinct values. Sources begin in order: as many as are needed, and one more for each that fails or is slow.
-pub(super) async fn hedged<T>(
-    sources: Vec<Source<'_, T>>,
-    needed: usize,
-    is_same: fn(&T, &T) -> bool,
-) -> Option<Vec<T>> {
-    let (mut waiting, mut running, mut values) = (sources.into_iter(), FuturesUnordered::new(), Vec::new());
-    let (mut more, mut hedge) = (needed, Duration::ZERO);
-    while values.len() < needed {
-        if values.len() + running.len() + waiting.len() < needed {
-            return None;
-        }
-        for (delay, read) in waiting.by_ref().take(more) {
-            hedge = delay;
-            running.push(read);
-        }
-        more = match tokio::time::timeout(hedge, running.next()).await {
-            Ok(None) => return None,
-            Ok(Some(Some(value))) if !values.iter().any(|known| is_same(known, &value)) => {
-                values.push(value);
-                0
-            }
-            Ok(Some(_)) | Err(_) => 1,
-        };
-    }
-    Some(values)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_silent_source_is_hedged_and_a_spare_one_is_not_asked() {
-        let (soon, never) = (Duration::from_millis(1), Duration::from_secs(3600));
-        let sources: Vec<Source<'_, u8>> = vec![
-            (soon, std::future::pending().boxed()),
-            (never, async { None }.boxed()),
-            (never, async { Some(7) }.boxed()),
-            (never, async { panic!("one source too many was asked") }.boxed()),
-        ];
-        assert_eq!(hedged(sources, 1, |_, _| false).await, Some(vec![7]));
-    }
-
-    #[tokio::test]
-    async fn a_silent_source_is_not_awaited_if_it_cannot_make_enough() {
-        let never = Duration::from_secs(3600);
-        let sources: Vec<Source<'_, u8>> =
-            vec![(never, std::future::pending().boxed()), (never, async { None }.boxed())];
-        assert_eq!(hedged(sources, 2, |_, _| false).await, None);
     }
 }

@@ -1,91 +1,25 @@
-//! What a member gives a stateless gateway so that it can read or write one chunk in the external vaults: the places of
-//! the chunk's pieces and their keys. No key in a grant opens any other piece (`docs/formats/gateway.md`).
+//! Chooses the pieces that a stateless gateway may read or write.
 
-use catalog::rows::VaultRow;
-use minicbor::{Decode, Encode};
-use store::external::Shape;
-use zeroize::ZeroizeOnDrop;
+use bodies::chunk::WireChunk;
+use bodies::grant::{ChunkGrant, VaultAddress};
 
 use super::Blobs;
 use super::topology::{Piece, Stripe};
-use crate::net::requests::WireChunk;
 
-/// A 256-bit key on its way to a gateway. It has no `Debug`, so that it cannot reach a log.
-#[derive(Clone, Encode, Decode, ZeroizeOnDrop)]
-#[cbor(transparent)]
-pub struct KeyBytes(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
-
-/// Where a vault is. It holds no credentials.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub struct VaultAddress {
-    /// The vault's name.
-    #[n(0)]
-    pub name: String,
-    #[n(1)]
-    pub(super) url: String,
-    #[n(2)]
-    pub(super) endpoint: Option<String>,
-    #[n(3)]
-    pub(super) folder: String,
-}
-
-impl VaultAddress {
-    pub(super) fn of(row: &VaultRow) -> Self {
-        let (name, url, endpoint) = (row.spec.name.clone(), row.spec.url.clone(), row.spec.endpoint.clone());
-        Self { name, url, endpoint, folder: row.folder.clone() }
-    }
-}
-
-/// The pieces of one chunk.
-#[derive(Clone, Encode, Decode)]
-pub struct ChunkGrant {
-    #[n(0)]
-    pub(super) chunk: WireChunk,
-    /// All of one code, nearest first.
-    #[n(1)]
-    pub(super) pieces: Vec<PieceGrant>,
-}
-
-#[derive(Clone, Encode, Decode)]
-pub(super) struct PieceGrant {
-    #[n(0)]
-    pub(super) vault: VaultAddress,
-    /// Data shards, parity shards, and the number of this shard.
-    #[n(1)]
-    shape: (u8, u8, u8),
-    #[n(2)]
-    pub(super) key: KeyBytes,
-}
-
-impl PieceGrant {
-    pub(super) fn shape(&self) -> Shape {
-        Shape { data: self.shape.0, parity: self.shape.1, shard: self.shape.2 }
-    }
-}
-
-impl ChunkGrant {
+impl Stripe {
     /// The pieces that the rule asks for. `None` while one of their vaults fails: only a member chooses spares.
-    pub(super) fn to_write(stripe: &Stripe, chunk: WireChunk) -> Option<Self> {
-        let (pieces, _) = stripe.assign(chunk.placement);
+    pub(super) fn grant_write(&self, chunk: WireChunk) -> Option<ChunkGrant> {
+        let (pieces, _) = self.assign(chunk.placement);
         let is_usable = |(vault, _): &Piece| vault.is_own() && vault.trouble().is_none();
-        (pieces.iter().all(is_usable) && stripe.is_safe(&pieces)).then(|| Self::new(chunk, &pieces))
+        (pieces.iter().all(is_usable) && self.is_safe(&pieces)).then(|| grant(chunk, &pieces))
     }
 
     /// The expected pieces in the vaults that work. `None` if there are none.
-    pub(crate) fn to_read(stripe: &Stripe, chunk: WireChunk) -> Option<Self> {
-        let (mut pieces, _) = stripe.assign(chunk.placement);
+    pub(crate) fn grant_read(&self, chunk: WireChunk) -> Option<ChunkGrant> {
+        let (mut pieces, _) = self.assign(chunk.placement);
         pieces.retain(|(vault, _)| vault.trouble().is_none());
         pieces.sort_by_cached_key(|(vault, _)| vault.distance());
-        (!pieces.is_empty()).then(|| Self::new(chunk, &pieces))
-    }
-
-    fn new(chunk: WireChunk, pieces: &[Piece]) -> Self {
-        let grant = |(vault, shape): &Piece| PieceGrant {
-            vault: VaultAddress::of(&vault.row),
-            shape: (shape.data, shape.parity, shape.shard),
-            key: KeyBytes(*vault.piece_key(chunk, *shape).bytes()),
-        };
-        Self { chunk, pieces: pieces.iter().map(grant).collect() }
+        (!pieces.is_empty()).then(|| grant(chunk, &pieces))
     }
 }
 
@@ -99,4 +33,11 @@ impl Blobs {
         });
         found.await.is_ok()
     }
+}
+
+fn grant(chunk: WireChunk, pieces: &[Piece]) -> ChunkGrant {
+    let describe = |(vault, shape): &Piece| {
+        (VaultAddress::new(&vault.row.spec, &vault.row.folder), *shape, vault.piece_key(chunk, *shape))
+    };
+    ChunkGrant::new(chunk, pieces.iter().map(describe))
 }

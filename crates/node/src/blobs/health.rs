@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
+use bodies::upkeep::garbage::Garbage;
+use bodies::upkeep::survey::Survey;
 use parking_lot::Mutex;
 use types::ReplicaId;
 use types::object::PlacementId;
 
-use super::garbage::Garbage;
 use super::observed::Observed;
-use super::survey::Survey;
 use crate::net::repair::Report;
-use crate::net::requests::WireChunk;
 
 /// Suspect chunks that are remembered; the next scrub finds any others again.
 const SUSPECTS_MAX: usize = 10_000;

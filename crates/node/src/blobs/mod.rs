@@ -2,26 +2,17 @@
 //! the external vaults of its bucket, before a command refers to it.
 
 mod admission;
-mod cache;
 mod chunks;
-mod connection;
-pub(crate) mod direct;
 mod erased;
 pub(crate) mod fetch;
-pub(crate) mod garbage;
-pub(crate) mod grant;
+mod grant;
 pub(crate) mod health;
-pub(crate) mod listings;
 pub(crate) mod observed;
-mod pauses;
-mod range;
 pub(crate) mod renew;
 pub(crate) mod shards;
 pub(crate) mod store;
 mod successor;
 mod surplus;
-pub(crate) mod survey;
-pub(crate) mod survival;
 pub(crate) mod topology;
 pub(crate) mod vaults;
 pub(crate) mod writer;
@@ -29,6 +20,8 @@ pub(crate) mod writer;
 use std::sync::Arc;
 
 use ::store::vault::Vault;
+use bodies::cache::ChunkCache;
+use bodies::upkeep::pauses::Pauses;
 use catalog::query;
 use dace::Membership;
 use parking_lot::Mutex;
@@ -41,9 +34,7 @@ use crate::error::WriteError;
 use crate::host::Host;
 use crate::host::memory::{Reservation, Transfer};
 use crate::net::Links;
-use cache::ChunkCache;
 use health::Health;
-use pauses::Pauses;
 use renew::Placed;
 use shards::layout::{Layout, Roster};
 use surplus::Fence;

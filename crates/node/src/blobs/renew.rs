@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use types::limits::PLACEMENT_AGE_NS_MAX;
@@ -21,7 +22,6 @@ use super::fetch::Whereabouts;
 use super::topology::Stripe;
 use super::vaults::Vaults;
 use crate::error::WriteError;
-use crate::net::requests::WireChunk;
 
 /// Chunks of one body that are copied to new members at once.
 const COPIES_AT_ONCE: usize = 4;

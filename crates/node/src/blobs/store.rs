@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
+use bodies::range::BlockHashes;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -13,12 +15,11 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
 
 use super::Blobs;
-use super::range::BlockHashes;
 use super::topology::{Piece, Stripe, copies, has};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, WireChunk};
+use crate::net::requests::Request;
 use crate::net::{Link, RequestFailed};
 
 /// After this time a silent member is passed over for the next one.

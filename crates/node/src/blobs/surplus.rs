@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
 use store::external::Shape;
 use tokio::sync::Mutex;
 use types::{Epoch, Timestamp};
@@ -14,7 +15,7 @@ use super::topology::{copies, ranked};
 use super::{Blobs, ChunkError};
 use crate::host::clock;
 use crate::net::repair::DiscardOrder;
-use crate::net::requests::{Request, WireChunk, ask_peer};
+use crate::net::requests::{Request, ask_peer};
 
 /// A fence lasts this long unless it is renewed or the epoch ends. A change is proposed well within this time.
 const FENCE_FOR: Duration = Duration::from_secs(180);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bodies::survival::survived;
 use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;
@@ -10,6 +11,7 @@ use types::storage::Rule;
 
 use super::admission::{Gate, VaultLimit};
 use super::vaults::Handle;
+use crate::net::health::Margins;
 
 /// A piece of a chunk in one vault.
 pub(crate) type Piece = (Arc<Handle>, Shape);
@@ -85,5 +87,14 @@ impl Stripe {
 
 /// How many vaults may fail before these pieces no longer give the chunk; `None` if they do not give it now.
 pub(crate) fn tolerance<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> Option<usize> {
-    super::survival::survived(pieces.into_iter().map(|(vault, shape)| (vault.name(), *shape)))
+    survived(pieces.into_iter().map(|(vault, shape)| (vault.name(), *shape)))
+}
+
+/// The failures of vaults and of their regions that these pieces survive; `None` if they do not give the chunk.
+pub(crate) fn in_vaults(pieces: &[Piece]) -> Option<Margins> {
+    // By location, because an inherited vault fails together with its successor.
+    let vaults =
+        survived(pieces.iter().map(|(vault, shape)| ((&vault.row.spec.url, &vault.row.spec.endpoint), *shape)))?;
+    let regions = survived(pieces.iter().map(|(vault, shape)| (vault.region(), *shape)))?;
+    Some(Margins { holders: None, vaults: Some(vaults as u32), vault_regions: Some(regions as u32) })
 }

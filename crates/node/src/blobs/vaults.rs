@@ -6,28 +6,27 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
+use bodies::connection::{Connection, hung, unless_stalled};
+use bodies::grant::VaultAddress;
+use bodies::keys::pieces::{PieceKey, StorageKey, sealed_len, stored_len};
 use bytes::Bytes;
 use catalog::query;
 use catalog::rows::{StorageRow, VaultRow};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use store::external::code::shard_len;
 use store::external::{External, ExternalError, Listing, PieceName, Progress, Shape};
 use tokio::sync::watch;
 use types::state::{ReadError, StateRead};
 use types::storage::VaultState;
 
 use super::admission::{Gate, VaultLimit};
-use super::connection::{Connection, hung, unless_stalled};
-use super::grant::VaultAddress;
 use super::topology::Stripe;
 use crate::host::Host;
 use crate::host::folder::{RESTORED, write_durably};
-use crate::host::keys::pieces::{PieceKey, StorageKey, sealed_len};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::net::repair::VaultDistance;
-use crate::net::requests::WireChunk;
 
 /// In the data directory. It holds an empty file for each vault whose marker this member has seen.
 const MARKED: &str = "marked";
@@ -151,7 +150,7 @@ struct Seen {
 impl Handle {
     pub(crate) fn new(host: &Host, row: VaultRow, key: Arc<StorageKey>) -> Self {
         let directory = host.config.vault_credentials.clone().unwrap_or_else(|| host.config.keys.join("vaults"));
-        let connection = Connection::new(VaultAddress::of(&row), Some(&directory));
+        let connection = Connection::new(VaultAddress::new(&row.spec, &row.folder), Some(&directory));
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
         let seen = Mutex::new(Seen { was_marked: marked_file.exists(), ..Seen::default() });
@@ -496,11 +495,6 @@ impl Handle {
     pub(crate) fn failure(&self, source: ExternalError) -> VaultFailure {
         VaultFailure { vault: self.name().to_owned(), source }
     }
-}
-
-/// Bytes of a piece in its vault.
-pub(crate) fn stored_len(chunk: WireChunk, shape: Shape) -> usize {
-    sealed_len(shard_len(chunk.chunk.len as usize, shape.data))
 }
 
 /// Groups pieces by their code, copies first.

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use bodies::chunk::{PlacedBody, WireChunk, content_digest, inline, inline_encrypted};
+use bodies::grant::{ChunkGrant, KeyBytes};
+use bodies::keys::BodyKey;
 use bytes::{Bytes, BytesMut};
 use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -13,30 +16,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use types::Timestamp;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
-use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
+use types::object::{Body, Chunk, Placement, PlacementId};
 
 use super::Blobs;
 use super::admission::{Admitted, LinkLimit};
-use super::grant::{ChunkGrant, KeyBytes};
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
-use crate::host::keys::{BodyKey, ClusterKey, random};
+use crate::host::keys::random;
 use crate::host::memory::{Reservation, Transfer};
-use crate::net::requests::WireChunk;
-
-/// What a finished body is: where its bytes are, and what they are.
-#[derive(Clone, Debug)]
-pub struct PlacedBody {
-    /// For the command.
-    pub body: Body,
-    /// Length in bytes.
-    pub len: u64,
-    /// Content digest ([`content_digest`]).
-    pub digest: [u8; 32],
-    /// What the bytes are encrypted with, if they are.
-    pub sealed_key: Option<SealedKey>,
-}
 
 /// For how long the vaults are watched after a gateway was granted a chunk.
 const GATEWAY_WATCH: Duration = Duration::from_secs(10);
@@ -192,7 +180,7 @@ impl BodyWriter {
             Box::pin(self.renew()).await?;
         }
         let chunk = WireChunk::new(self.id, self.placed_at, index, chunk);
-        let grant = self.stripe.as_ref().and_then(|stripe| ChunkGrant::to_write(stripe, chunk));
+        let grant = self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk));
         let watch = |stripe: Arc<Stripe>| async move {
             let (pieces, _) = stripe.assign(chunk.placement);
             let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(&stripe)).collect();
@@ -402,35 +390,4 @@ async fn encrypt_chunk(key: Arc<BodyKey>, index: u32, mut bytes: BytesMut) -> Re
         bytes.freeze()
     });
     encrypted.await.map_err(|error| WriteError::Body(error.to_string()))
-}
-
-/// A short body, kept in the command itself.
-#[must_use]
-pub fn inline(bytes: Bytes) -> PlacedBody {
-    let digest = *blake3::hash(&bytes).as_bytes();
-    PlacedBody { len: bytes.len() as u64, digest, body: Body::Inline(bytes), sealed_key: None }
-}
-
-/// The same, encrypted.
-pub(crate) fn inline_encrypted(cluster: &ClusterKey, key: &BodyKey, bytes: Bytes) -> PlacedBody {
-    let mut bytes = BytesMut::from(bytes);
-    key.apply(0, &mut bytes);
-    let placed = inline(bytes.freeze());
-    PlacedBody { sealed_key: Some(cluster.seal_body_key(key, &placed.digest)), ..placed }
-}
-
-/// The content digest of a placed body: that of its one chunk, or of the list of its chunks
-/// (`docs/formats/commands.md`).
-#[must_use]
-pub fn content_digest(chunks: &[Chunk]) -> [u8; 32] {
-    if let [chunk] = chunks {
-        return chunk.digest;
-    }
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(b"entangle/content/v1\n");
-    for chunk in chunks {
-        hasher.update(&chunk.len.to_be_bytes());
-        hasher.update(&chunk.digest);
-    }
-    *hasher.finalize().as_bytes()
 }

@@ -170,7 +170,7 @@ impl From<ReconfigError> for ChangeError {
             }
             ReconfigError::Unfinished(_) => return Self::Unfinished(error.to_string()),
             ReconfigError::Malformed(_) => "",
-            ReconfigError::Submit(error) => return Self::Refused((*error).into()),
+            ReconfigError::Submit(error) => return Self::Refused(super::not_submitted(*error)),
         };
         Self::Consensus(format!("{error}{advice}"))
     }

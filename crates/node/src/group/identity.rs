@@ -15,17 +15,17 @@ use crate::host::folder::{DataFolder, write_durably};
 use crate::host::keys::random;
 
 /// The one group of a single node.
-pub(crate) const GROUP: GroupId = GroupId::ROOT;
+pub const GROUP: GroupId = GroupId::ROOT;
 
 /// Its one epoch.
-pub(crate) const EPOCH: Epoch = Epoch(1);
+pub const EPOCH: Epoch = Epoch(1);
 
 /// Its one replica.
-pub(crate) const REPLICA: ReplicaId = ReplicaId(1);
+pub const REPLICA: ReplicaId = ReplicaId(1);
 
 /// The version of the logic in a first epoch. That epoch stands in no file, so every build must say the same of it; the next
 /// epoch raises it.
-pub(crate) const FIRST_LOGIC: u32 = 1;
+pub const FIRST_LOGIC: u32 = 1;
 
 /// The facts about a group, and this node's place in it, that never change.
 pub(crate) struct Identity {
@@ -44,7 +44,7 @@ impl Identity {
 }
 
 /// Reads the cluster id of a data folder, or draws one for a fresh folder; `given`: what it must be.
-pub(crate) fn cluster_id(folder: &DataFolder, create: bool, given: Option<ClusterId>) -> Result<ClusterId, StartError> {
+pub fn cluster_id(folder: &DataFolder, create: bool, given: Option<ClusterId>) -> Result<ClusterId, StartError> {
     let path = folder.root().join("cluster");
     let io = |source| StartError::Io { path: path.clone(), source };
     if create && !path.exists() {
@@ -86,13 +86,13 @@ pub fn name_of(cluster: ClusterId, replica: ReplicaId) -> String {
 }
 
 /// The group of a lone node.
-pub(crate) fn alone(cluster: ClusterId, key: [u8; 32]) -> GroupConfig {
+pub fn alone(cluster: ClusterId, key: [u8; 32]) -> GroupConfig {
     let member = Member { replica: REPLICA, name: name_of(cluster, REPLICA), key };
     GroupConfig { cluster, replica: REPLICA, members: vec![member], faults: 0 }
 }
 
 /// The first configuration of a group.
-pub(crate) fn genesis(group: &GroupConfig) -> Genesis {
+pub fn genesis(group: &GroupConfig) -> Genesis {
     let cluster = group.cluster;
     Genesis {
         cluster,
@@ -110,6 +110,6 @@ pub(crate) fn first(group: &GroupConfig, logic: u32) -> Membership {
 }
 
 /// How many may fail by default: as many as possible.
-pub(crate) fn faults_of(members: usize) -> u32 {
+pub fn faults_of(members: usize) -> u32 {
     u32::try_from(members.saturating_sub(1) / 2).unwrap_or(0)
 }

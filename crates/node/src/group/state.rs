@@ -98,7 +98,7 @@ pub(crate) struct Copied {
 }
 
 /// The epoch that a state records; `None` stands for the first epoch.
-pub(crate) fn stored_membership(rows: &dyn StateRead) -> Result<Option<Membership>, ReadError> {
+pub fn stored_membership(rows: &dyn StateRead) -> Result<Option<Membership>, ReadError> {
     catalog::query::epoch(rows)?.map(|row| decode_membership(&row.membership)).transpose()
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn configure(vault: &Vault, disks: &[PathBuf]) -> Result<(), DiskErro
 }
 
 /// Creates the vault of a data directory that a restore or a rescue is about to fill, with these disks.
-pub(crate) fn prepare(folder: &DataFolder, disks: &[PathBuf]) -> Result<(), StartError> {
+pub fn prepare(folder: &DataFolder, disks: &[PathBuf]) -> Result<(), StartError> {
     let vault = Vault::local(folder.vault()).map_err(|error| StartError::Vault(error.to_string()))?;
     let configured = configure(&vault, disks);
     let outage = vault.outage();

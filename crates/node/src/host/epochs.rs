@@ -13,16 +13,17 @@ use super::folder::write_durably;
 use crate::error::StartError;
 
 /// The first epoch of every group.
-pub(crate) const FIRST: Epoch = Epoch(1);
+pub const FIRST: Epoch = Epoch(1);
 
 /// The epochs in a data folder.
 #[derive(Clone, Debug)]
-pub(crate) struct EpochFolders {
+pub struct EpochFolders {
     root: PathBuf,
 }
 
 impl EpochFolders {
-    pub(crate) fn new(data: &Path) -> Self {
+    /// Those of a data directory.
+    pub fn new(data: &Path) -> Self {
         Self { root: data.to_owned() }
     }
 
@@ -35,12 +36,12 @@ impl EpochFolders {
     }
 
     /// Where the journal of an epoch lies.
-    pub(crate) fn journal(&self, epoch: Epoch) -> PathBuf {
+    pub fn journal(&self, epoch: Epoch) -> PathBuf {
         if epoch == FIRST { self.root.join("journal") } else { self.folder(epoch).join("journal") }
     }
 
     /// Whether there is a journal of the first epoch.
-    pub(crate) fn has_first(&self) -> Result<bool, StartError> {
+    pub fn has_first(&self) -> Result<bool, StartError> {
         let journal = self.journal(FIRST);
         match fs::read_dir(&journal) {
             Err(missing) if missing.kind() == ErrorKind::NotFound => Ok(false),
@@ -72,7 +73,7 @@ impl EpochFolders {
     }
 
     /// The later epochs that have begun here and were not deleted, rising.
-    pub(crate) fn list(&self) -> Result<Vec<Membership>, StartError> {
+    pub fn list(&self) -> Result<Vec<Membership>, StartError> {
         let entries = match fs::read_dir(self.all()) {
             Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(|source| io(&self.all(), source))?,
@@ -155,7 +156,7 @@ impl EpochFolders {
     }
 
     /// This epoch, and those before it, are over; 0: none.
-    pub(crate) fn over(&self) -> Result<Epoch, StartError> {
+    pub fn over(&self) -> Result<Epoch, StartError> {
         let path = self.all().join("over");
         let text = match fs::read_to_string(&path) {
             Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(Epoch(0)),
@@ -167,7 +168,7 @@ impl EpochFolders {
     }
 
     /// Makes it durable that an epoch is over.
-    pub(crate) fn set_over(&self, epoch: Epoch) -> Result<(), StartError> {
+    pub fn set_over(&self, epoch: Epoch) -> Result<(), StartError> {
         let all = self.all();
         DirBuilder::new().recursive(true).mode(0o700).create(&all).map_err(|source| io(&all, source))?;
         let path = all.join("over");

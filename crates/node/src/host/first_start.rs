@@ -7,11 +7,11 @@ use std::path::Path;
 use super::folder::write_durably;
 
 /// Present until the quarantine is in the replicated state.
-pub(crate) const QUARANTINE: &str = "quarantine";
+pub const QUARANTINE: &str = "quarantine";
 /// Present until the quarantine of a node with its source's certificate ends.
-pub(crate) const ISOLATED: &str = "isolated";
+pub const ISOLATED: &str = "isolated";
 /// Present until a restored root has recorded the running groups.
-pub(crate) const REJOIN: &str = "rejoin";
+pub const REJOIN: &str = "rejoin";
 
 /// What a restored node does when it starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,7 +26,7 @@ pub struct FirstStart {
 
 impl FirstStart {
     /// Also removes what an interrupted restore with other flags has written.
-    pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
+    pub fn write(&self, data: &Path) -> io::Result<()> {
         let set = |name, is_present, bytes: &[u8]| {
             if is_present { write_durably(&data.join(name), bytes) } else { remove(data, name) }
         };

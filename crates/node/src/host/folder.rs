@@ -12,15 +12,15 @@ use crate::config::KEYS_INSIDE;
 use crate::error::StartError;
 
 /// Marks a restored or rescued data directory until it has left the vault folders of its source, which may still be in use.
-pub(crate) const RESTORED: &str = "restored";
+pub const RESTORED: &str = "restored";
 
 /// An operator creates this file to administer a group that refuses all requests, such as a dismissed one.
-pub(crate) const ALLOW_ADMIN: &str = "allow-admin";
+pub const ALLOW_ADMIN: &str = "allow-admin";
 
 /// Marks a directory that a restore is filling.
-pub(crate) const RESTORING: &str = "restoring";
+pub const RESTORING: &str = "restoring";
 /// What a crash leaves while that marker is written.
-pub(crate) const RESTORING_NEW: &str = "restoring.new";
+pub const RESTORING_NEW: &str = "restoring.new";
 
 /// What the `format` file holds in the root group.
 pub(crate) const FORMAT: &str = "entangle-data-v1\n";
@@ -28,17 +28,17 @@ pub(crate) const FORMAT: &str = "entangle-data-v1\n";
 const GROUP_FORMAT: &str = "entangle-data-v2 group ";
 
 /// The folder in it for what convicts other nodes; there once there is something (`docs/troubleshooting.md`).
-pub(crate) const EVIDENCE: &str = "evidence";
+pub const EVIDENCE: &str = "evidence";
 /// What leads from the policy of one epoch to that of the next.
-pub(crate) const HANDOVERS: &str = "handovers";
+pub const HANDOVERS: &str = "handovers";
 /// The file with the cached map of the cluster, outside the root group.
-pub(crate) const MAP: &str = "map";
+pub const MAP: &str = "map";
 
 /// The folders in it.
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
 
 /// An opened data folder; the lock is held until it is dropped.
-pub(crate) struct DataFolder {
+pub struct DataFolder {
     root: PathBuf,
     state: StateFolder,
     /// What the `format` file says; the root group until that file is written.
@@ -50,7 +50,7 @@ pub(crate) struct DataFolder {
 impl DataFolder {
     /// Opens the folder, or makes it when `create` and it is new or empty. Tells whether it was made. One that the engine `raft` has
     /// filled is refused.
-    pub(crate) fn open(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
+    pub fn open(root: &Path, create: bool) -> Result<(Self, bool), StartError> {
         let (folder, is_new) = Self::open_of_any(root, create)?;
         Ok((folder.of_dace()?, is_new))
     }
@@ -110,7 +110,7 @@ impl DataFolder {
 
     /// Begins a folder that is to be filled before anything may start on it: it has no `format` until
     /// [`DataFolder::finish`]. `None` when there is something in it already.
-    pub(crate) fn begin(root: &Path) -> Result<Option<Self>, StartError> {
+    pub fn begin(root: &Path) -> Result<Option<Self>, StartError> {
         if !files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))? {
             return Ok(None);
         }
@@ -122,13 +122,13 @@ impl DataFolder {
     }
 
     /// Fails if a restore into this directory has begun and not finished.
-    pub(crate) fn refuse_unfinished(root: &Path) -> Result<(), StartError> {
+    pub fn refuse_unfinished(root: &Path) -> Result<(), StartError> {
         let is_unfinished = root.join(RESTORING).exists() && !root.join("format").exists();
         if is_unfinished { Err(StartError::Restoring { path: root.to_owned() }) } else { Ok(()) }
     }
 
     /// Locks a directory that is empty or holds an unfinished restore. `None` if it holds anything else.
-    pub(crate) fn lock_for_restore(root: &Path) -> Result<Option<Self>, StartError> {
+    pub fn lock_for_restore(root: &Path) -> Result<Option<Self>, StartError> {
         let is_usable = || {
             let is_empty = files::is_empty(root, &[KEYS_INSIDE, "lock", RESTORING_NEW]);
             Ok::<_, StartError>(is_empty.map_err(|source| io(root, source))? || Self::refuse_unfinished(root).is_err())
@@ -143,7 +143,7 @@ impl DataFolder {
     }
 
     /// Empties every part but the vault, whose chunks are named by their content.
-    pub(crate) fn reset_for_restore(&self) -> Result<(), StartError> {
+    pub fn reset_for_restore(&self) -> Result<(), StartError> {
         let (epochs, handovers) = (self.root.join("epochs"), self.root.join(HANDOVERS));
         for part in [self.journal(), self.state(), self.ledger(), self.shadow(), epochs, handovers] {
             match fs::remove_dir_all(&part) {
@@ -156,17 +156,17 @@ impl DataFolder {
     }
 
     /// Writes the `format` file: from now on a node may start here.
-    pub(crate) fn finish(&self) -> Result<(), StartError> {
+    pub fn finish(&self) -> Result<(), StartError> {
         self.finish_for(self.group)
     }
 
     /// The same for a folder that was filled with the data of `group`.
-    pub(crate) fn finish_for(&self, group: GroupId) -> Result<(), StartError> {
+    pub fn finish_for(&self, group: GroupId) -> Result<(), StartError> {
         write_format(&self.root.join("format"), group)
     }
 
     /// The group whose data an opened folder holds.
-    pub(crate) fn group(&self) -> GroupId {
+    pub fn group(&self) -> GroupId {
         self.group
     }
 
@@ -189,7 +189,7 @@ impl DataFolder {
     }
 
     /// Removes what was made since [`DataFolder::begin`]. What cannot be removed has no `format`, so no node starts on it.
-    pub(crate) fn clear(&self, keep_root: bool) {
+    pub fn clear(&self, keep_root: bool) {
         let _ = store::vault::Vault::release_disks(&self.vault());
         let (epochs, handovers) = (self.root.join("epochs"), self.root.join(HANDOVERS));
         for part in [self.journal(), self.state(), self.ledger(), self.vault(), self.shadow(), epochs, handovers] {
@@ -205,13 +205,13 @@ impl DataFolder {
 
     /// The folder itself.
     #[must_use]
-    pub(crate) fn root(&self) -> &Path {
+    pub fn root(&self) -> &Path {
         &self.root
     }
 
     /// Segments of the journal.
     #[must_use]
-    pub(crate) fn journal(&self) -> PathBuf {
+    pub fn journal(&self) -> PathBuf {
         self.root.join("journal")
     }
 
@@ -223,7 +223,7 @@ impl DataFolder {
 
     /// The stored state.
     #[must_use]
-    pub(crate) fn state(&self) -> PathBuf {
+    pub fn state(&self) -> PathBuf {
         self.state.path()
     }
 
@@ -235,19 +235,19 @@ impl DataFolder {
 
     /// The files of the log.
     #[must_use]
-    pub(crate) fn ledger(&self) -> PathBuf {
+    pub fn ledger(&self) -> PathBuf {
         self.root.join("ledger")
     }
 
     /// A copy of the state that a verification or a backup works on; there only while one runs.
     #[must_use]
-    pub(crate) fn shadow(&self) -> PathBuf {
+    pub fn shadow(&self) -> PathBuf {
         self.root.join("shadow")
     }
 
     /// Chunks of large bodies.
     #[must_use]
-    pub(crate) fn vault(&self) -> PathBuf {
+    pub fn vault(&self) -> PathBuf {
         self.root.join("vault")
     }
 }
@@ -398,7 +398,7 @@ fn locked(file: File, path: &Path) -> Result<File, StartError> {
 }
 
 /// Writes a small file so that it is there, whole, after a crash.
-pub(crate) fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+pub fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;

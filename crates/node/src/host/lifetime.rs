@@ -11,6 +11,8 @@ use tokio::sync::{Notify, RwLock};
 
 use crate::error::{StopReason, WriteError};
 
+pub(crate) use bodies::task::{Stopping, blocking};
+
 /// How long a shutdown waits for background jobs.
 const JOBS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -94,16 +96,6 @@ impl Lifetime {
             tracing::warn!("background tasks have not exited");
         }
     }
-}
-
-/// Work was abandoned because the node is shutting down.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the node is stopping")]
-pub(crate) struct Stopping;
-
-/// Runs blocking work outside the async runtime's worker threads.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stopping> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Stopping)
 }
 
 /// Runs work that may block on this thread, after moving the other tasks of the runtime's worker to another thread.

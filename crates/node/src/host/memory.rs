@@ -11,6 +11,8 @@ use types::limits::{CHUNK_LEN, CHUNKS_AHEAD_MAX, INLINE_BODY_LEN_MAX, OVERLAY_LE
 use crate::config::NodeConfig;
 use crate::error::WriteError;
 
+pub use bodies::chunk::holding;
+
 const MIB: u64 = 1 << 20;
 /// The smallest budget.
 pub const BUDGET_LEN_MIN: u64 = 256 * MIB;
@@ -237,21 +239,6 @@ impl Memory {
         self.refusals.fetch_add(1, Ordering::Relaxed);
         EXHAUSTED
     }
-}
-
-/// Keeps `guard` alive as long as any part of `bytes`. The HTTP server drops a response body as soon as it has the last
-/// piece, and a stalled client then keeps that piece in memory.
-pub fn holding(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
-    struct Held<G> {
-        bytes: Bytes,
-        _guard: G,
-    }
-    impl<G> AsRef<[u8]> for Held<G> {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
-    Bytes::from_owner(Held { bytes, _guard: guard })
 }
 
 #[cfg(test)]

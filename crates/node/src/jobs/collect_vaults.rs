@@ -6,6 +6,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 use std::time::Instant;
 
+use bodies::upkeep::garbage::CANDIDATES_MAX;
+use bodies::upkeep::listings;
+use bodies::upkeep::listings::BodySet;
 use catalog::query;
 use store::external::Listing;
 use store::vault::collectable;
@@ -14,13 +17,10 @@ use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
 
 use super::background::Background;
-use crate::blobs::garbage::CANDIDATES_MAX;
-use crate::blobs::listings;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
 use crate::host::lifetime::blocking_here;
-use crate::replica::references::BodySet;
 
 /// Pieces that one sweep deletes in one vault. The rest waits.
 const DELETIONS_MAX: usize = 200_000;

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
 use catalog::query;
 use store::external::{ExternalError, Shape};
 use store::marker::MarkerError;
@@ -17,7 +18,6 @@ use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
 use crate::group::repair::{peers, while_running};
 use crate::host::lifetime::blocking;
-use crate::net::requests::WireChunk;
 
 const TICK: Duration = Duration::from_millis(100);
 /// Pieces that are looked for in a vault without a marker.

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use store::vault::VaultError;
@@ -16,7 +17,7 @@ use crate::group::repair::{self, Pacer, Purpose, while_running};
 use crate::host::clock;
 use crate::host::folder::write_durably;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{WireChunk, decode, encode};
+use crate::net::requests::{decode, encode};
 
 const TICK: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(30);

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use store::external::Shape;
 use types::object::PlacementId;
 use types::storage::PIECES_MAX;
 use types::{Epoch, ReplicaId, Timestamp};
-
-use super::requests::WireChunk;
 
 /// A page of a member's vault: all chunks of some consecutive first bytes of placement IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use store::external::{PieceName, Shape};
-use store::vault::ChunkName;
 use types::Timestamp;
-use types::object::{Chunk, PlacementId};
+use types::object::PlacementId;
 
 use super::{Link, RequestFailed};
 use driver::{FrameError, PROTOCOL_VERSION};
@@ -195,34 +194,6 @@ pub(crate) enum PilotQuestion {
     /// Its observations after this time, in Unix milliseconds.
     #[n(2)]
     Trace(#[n(0)] u64),
-}
-
-/// Identifies a chunk of a body in a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct WireChunk {
-    #[n(0)]
-    pub(crate) placement: PlacementId,
-    #[n(1)]
-    pub(crate) placed_at: Timestamp,
-    #[n(2)]
-    pub(crate) index: u32,
-    #[n(3)]
-    pub(crate) chunk: Chunk,
-}
-
-impl WireChunk {
-    pub(crate) fn new(placement: PlacementId, placed_at: Timestamp, index: u32, chunk: Chunk) -> Self {
-        Self { placement, placed_at, index, chunk }
-    }
-
-    pub(crate) fn piece(&self, shape: Shape) -> PieceName {
-        PieceName { placement: self.placement, placed_at: self.placed_at, index: self.index, shape }
-    }
-
-    pub(crate) fn name(&self) -> ChunkName {
-        let Self { placement, placed_at, index, chunk } = *self;
-        ChunkName { placement, placed_at, index, digest: chunk.digest }
-    }
 }
 
 /// A hash over rows, up to a key and with it.

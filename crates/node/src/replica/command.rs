@@ -8,7 +8,7 @@ use crate::error::WriteError;
 use crate::host::keys::random;
 
 /// Encodes and hashes a command for the core.
-pub(crate) fn submission(command: &Command) -> Result<dace::Submission, WriteError> {
+pub fn submission(command: &Command) -> Result<dace::Submission, WriteError> {
     driver::submission(command, random()).map_err(unencodable)
 }
 

@@ -25,7 +25,7 @@ pub struct Block {
 }
 
 /// The state machine of a replica. `S` is the stored state, which is always that of the last sealed cut.
-pub(crate) struct Executor<S: ?Sized> {
+pub struct Executor<S: ?Sized> {
     pub(super) overlay: Arc<Overlay>,
     state: Arc<S>,
     /// Commands proposed by this replica, which need not be decoded again.
@@ -38,7 +38,7 @@ pub(crate) struct Executor<S: ?Sized> {
 
 impl<S: StateRead + ?Sized> Executor<S> {
     /// The overlay must be empty: the commands above `cut` are executed again.
-    pub(crate) fn new(state: Arc<S>, cut: Timestamp, overlay: Arc<Overlay>) -> Self {
+    pub fn new(state: Arc<S>, cut: Timestamp, overlay: Arc<Overlay>) -> Self {
         assert!(overlay.is_empty(), "a replica starts with nothing executed above its state");
         Self { overlay, state, proposed: HashMap::new(), unsealed: VecDeque::new(), cut }
     }
@@ -54,7 +54,7 @@ impl<S: StateRead + ?Sized> Executor<S> {
     }
 
     /// Executes a command. If it is a membership change, also returns the epoch that it begins.
-    pub(crate) fn execute(
+    pub fn execute(
         &mut self,
         epoch: Epoch,
         place: (Timestamp, CommandId),
@@ -71,7 +71,7 @@ impl<S: StateRead + ?Sized> Executor<S> {
     }
 
     /// The block of the commands at or below a cut, if there are any.
-    pub(crate) fn close(&mut self, epoch: Epoch, cut: Timestamp) -> Option<Block> {
+    pub fn close(&mut self, epoch: Epoch, cut: Timestamp) -> Option<Block> {
         self.cut = self.cut.max(cut);
         let count = self.unsealed.partition_point(|executed| executed.timestamp <= cut);
         let executed: Vec<_> = self.unsealed.drain(..count).collect();

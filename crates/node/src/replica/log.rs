@@ -9,7 +9,7 @@ use types::OrderKey;
 use crate::error::ProofError;
 
 /// The hashes of the log's files, for proofs.
-pub(crate) struct Files<'a>(pub(crate) &'a LogFiles);
+pub struct Files<'a>(pub &'a LogFiles);
 
 impl HashReader for Files<'_> {
     fn read_hashes(&self, level: u8, first: u64, out: &mut [Hash]) -> Result<(), HashReadError> {

@@ -1,36 +1,9 @@
 //! The large bodies that have gained or lost a reference. Repair and garbage collection of external vaults work from
 //! these, because listing a whole vault costs money.
 
-use std::collections::BTreeSet;
-
+use bodies::upkeep::listings::BodySet;
 use parking_lot::Mutex;
-use types::object::PlacementId;
 use types::state::{Table, Write};
-
-/// Bodies that a set names one by one; about 3 MiB.
-const BODIES_MAX: usize = 100_000;
-
-/// A set of bodies of bounded size. Beyond the bound it holds all bodies whose IDs begin with certain bytes.
-#[derive(Default)]
-pub(crate) struct BodySet {
-    pub(crate) bodies: BTreeSet<PlacementId>,
-    pub(crate) prefixes: BTreeSet<u8>,
-}
-
-impl BodySet {
-    pub(crate) fn insert(&mut self, body: PlacementId) {
-        if self.bodies.len() < BODIES_MAX {
-            self.bodies.insert(body);
-        } else {
-            self.prefixes.insert(body.0[0]);
-        }
-    }
-
-    pub(crate) fn merge(&mut self, other: Self) {
-        other.bodies.into_iter().for_each(|body| self.insert(body));
-        self.prefixes.extend(other.prefixes);
-    }
-}
 
 /// The changes since each set was last taken.
 #[derive(Default)]

@@ -78,7 +78,7 @@ pub(crate) fn packed(mut first: u64, mut items: &[LogRow]) -> Vec<Write> {
 }
 
 /// The index of a row's first entry, and its entries; `None` if the row is malformed.
-pub(crate) fn decode(key: &[u8], mut value: &[u8]) -> Option<(u64, Vec<LogRow>)> {
+pub fn decode(key: &[u8], mut value: &[u8]) -> Option<(u64, Vec<LogRow>)> {
     let Key { first, is_packed } = Key::from_bytes(key)?;
     if !is_packed {
         return Some((first, vec![item(value)?]));

@@ -15,12 +15,13 @@ const STEPS: u32 = 5;
 
 /// How far one member lowers its thresholds: by up to a quarter. The default, which the first replica has, lowers nothing.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Stagger {
+pub struct Stagger {
     steps: u32,
 }
 
 impl Stagger {
-    pub(crate) fn of(replica: ReplicaId) -> Self {
+    /// The amounts of a member.
+    pub fn of(replica: ReplicaId) -> Self {
         Self { steps: replica.0.saturating_sub(1) % STEPS }
     }
 
@@ -37,7 +38,7 @@ impl Stagger {
     }
 
     /// The options for this member's state. A state keeps the write buffers with which it was created.
-    pub(crate) fn state_options(self, cache_len: u64) -> FjallOptions {
+    pub fn state_options(self, cache_len: u64) -> FjallOptions {
         let default = FjallOptions::default();
         FjallOptions { cache_len, write_buffer_len: self.amount(default.write_buffer_len), ..default }
     }

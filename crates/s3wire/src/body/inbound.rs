@@ -78,7 +78,8 @@ impl Inbound {
         self.fault.lock().clone()
     }
 
-    pub(crate) fn add_received(&self, len: usize) {
+    /// Counts bytes of the body that this process, or a gateway in its place, has received.
+    pub fn add_received(&self, len: usize) {
         self.received_len.fetch_add(len as u64, Ordering::Relaxed);
     }
 

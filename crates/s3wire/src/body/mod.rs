@@ -9,25 +9,25 @@ mod digest;
 
 mod expected;
 mod form;
+mod hasher;
 mod inbound;
 mod md5_pool;
 mod raw;
 mod reader;
-mod sink;
 
 use std::fmt;
 
 pub use cipher::Keystream;
 pub use digest::{DigestChoice, Digests, Hashes};
-use node::WriteError;
+use types::error::WriteError;
 use types::object::ChecksumAlgorithm;
 
 pub use expected::{ALGORITHMS, Expected, checksum_name, parse_checksum};
 pub use form::{Form, FormError, FormParser, parse_in_steps};
+pub use hasher::Hasher;
 pub use inbound::{Inbound, discard};
 pub use raw::RequestBody;
 pub use reader::Payload;
-pub use sink::{Hasher, Sink, Stored};
 
 /// Why a body was refused. Nothing of it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,14 +144,4 @@ pub fn algorithm_name(algorithm: ChecksumAlgorithm) -> &'static str {
 /// The inverse of [`algorithm_name`], in any case.
 pub fn algorithm_of(name: &str) -> Option<ChecksumAlgorithm> {
     ALGORITHMS.into_iter().find(|&algorithm| algorithm_name(algorithm).eq_ignore_ascii_case(name))
-}
-
-/// Reads, decodes, stores and verifies a whole object body.
-pub async fn receive(mut payload: Payload, mut sink: Sink, expected: &Expected) -> Result<Stored, ReceiveError> {
-    while let Some(bytes) = payload.next().await? {
-        sink.push(bytes).await?;
-    }
-    let stored = sink.finish().await?;
-    expected.check(&stored.digests, payload.trailers())?;
-    Ok(stored)
 }

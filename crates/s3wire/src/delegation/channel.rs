@@ -1,8 +1,8 @@
 //! The channel between a gateway and a member, and its messages (`docs/formats/gateway.md`).
 
+use bodies::grant::{ChunkGrant, KeyBytes};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use node::grant::{ChunkGrant, KeyBytes};
 use s3s::{S3Error, S3ErrorCode, s3_error};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use types::limits::CHUNK_LEN;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use mesh::links::identity::{IdentityError, JoinError};
 use mesh::links::{BindError, ForeignCall};
 use node::StartError;
-use node::repository::RepositoryError;
-use node::rescue::RescueError;
+use recovery::repository::RepositoryError;
+use recovery::rescue::RescueError;
 use types::ClusterId;
 use types::state::ReadError;
 

@@ -1,4 +1,4 @@
-//! A cluster of one new node, made of what a member has left: its keys folder, around what `node::rescue` makes.
+//! A cluster of one new node, made of what a member has left: its keys folder, around what `recovery::rescue` makes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Identity};
 use node::keys::{RotatedKeys, open_node_key, read_cluster_key, write_cluster_key};
-use node::progress::Report;
-use node::rescue::{Rescue, Rescued};
+use recovery::progress::Report;
+use recovery::rescue::{Rescue, Rescued};
 use types::ReplicaId;
 use types::sign::Signer as _;
 
@@ -122,7 +122,7 @@ fn fill(
         without_bodies: config.without_bodies,
         replica_above: config.replica_above,
     };
-    let made = node::rescue::rescue(&rescue, report)?;
+    let made = recovery::rescue::rescue(&rescue, report)?;
     let replica = ReplicaId(made.replica);
     let mut identity: Identity = authority.issue_identity(replica, name, &Clock::system())?;
     identity.save(keys)?;

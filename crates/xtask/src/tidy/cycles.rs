@@ -11,7 +11,7 @@ use super::tokens::tokens;
 use super::{Finding, Tree};
 
 /// A crate, and the module in it whose children are checked.
-const SCOPES: [(&str, &[&str]); 8] = [
+const SCOPES: [(&str, &[&str]); 9] = [
     ("serving", &[]),
     ("s3wire", &[]),
     ("access", &[]),
@@ -19,6 +19,7 @@ const SCOPES: [(&str, &[&str]); 8] = [
     ("admin", &[]),
     ("gateway", &[]),
     ("frontend", &[]),
+    ("recovery", &[]),
     ("mesh", &["links"]),
 ];
 

@@ -13,8 +13,8 @@ pub(super) const CATALOG_SOURCES: &str = "crates/catalog/src/";
 /// From top to bottom. A layer may use itself and the layers after it.
 const NODE_LAYERS: [&str; 30] = [
     "api",
-    "repository",
-    "offline",
+    "export",
+    "stopped",
     "jobs",
     "group::raft",
     "group::runtime",

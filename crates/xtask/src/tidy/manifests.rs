@@ -55,15 +55,22 @@ const DEVELOPMENT: [&str; 5] = ["sim", "bench", "chaos", "testkit", "xtask"];
 /// Of these, the one that the binary may use, for `entangle bench`.
 const OFFERED: (&str, &str) = ("bench", "entangle");
 
-/// The upper layers, lowest first. No product crate depends on one of them, except those later in this list.
-const LAYERS: [&str; 12] = [
-    "serving", "node", "events", "s3wire", "gateway", "access", "import", "s3", "admin", "frontend", "server",
-    "entangle",
+/// The upper layers, lowest first. No product crate depends on one of them, except those later in this list. So no chain of
+/// dependencies leads from a gateway to `node`, or from the request path to `recovery`.
+const LAYERS: [&str; 14] = [
+    "serving", "bodies", "s3wire", "gateway", "node", "events", "access", "import", "s3", "admin", "frontend",
+    "recovery", "server", "entangle",
 ];
 
-/// Pairs in which the first crate may not use the second although that is a lower layer, so that the two compile side by side.
-const INDEPENDENT: [(&str, &str); 5] =
-    [("node", "serving"), ("access", "gateway"), ("s3", "gateway"), ("admin", "gateway"), ("admin", "s3")];
+/// Crates, and the lower ones that they may not use: so that both compile side by side, or so that a gateway needs no part of a replica.
+const INDEPENDENT: [(&[&str], &[&str]); 6] = [
+    (&["bodies", "s3wire", "gateway"], &["catalog", "dace", "driver"]),
+    (&["bodies", "node", "recovery"], &["serving"]),
+    (&["node", "events", "recovery"], &["s3wire", "gateway"]),
+    (&["access", "s3", "admin"], &["gateway"]),
+    (&["admin"], &["s3"]),
+    (&["recovery"], &["access", "s3", "admin", "frontend"]),
+];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -119,7 +126,9 @@ fn check_crate(path: &str, name: &str, manifest: &Table, findings: &mut Vec<Find
         if !is_development && !DEVELOPMENT.contains(&name) && layer(&dependency) > layer(name) {
             refuse(format!("`{dependency}` is a layer above `{name}`"));
         }
-        if !is_development && INDEPENDENT.contains(&(name, dependency.as_str())) {
+        let is_independent =
+            INDEPENDENT.iter().any(|(upper, lower)| upper.contains(&name) && lower.contains(&dependency.as_str()));
+        if !is_development && is_independent {
             refuse(format!("`{name}` must compile without `{dependency}`"));
         }
         if is_core && section == "build-dependencies" {

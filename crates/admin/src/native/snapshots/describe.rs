@@ -1,12 +1,12 @@
 //! The history of a bucket as JSON.
 
-use access::Action;
+use access::{Action, reads};
 use api::snapshots::{Base, Fork, History, Origin, Proof, Schedule, Seal, Snapshot, Version, Window};
 use catalog::rows::{ObjectRow, SnapshotRow};
 use catalog::{history, query};
 use s3s::{S3Result, s3_error};
 use s3wire::alias::Alias;
-use s3wire::{error, reads};
+use s3wire::error;
 use types::history::{Origin as StoredOrigin, Point};
 
 use super::Call;

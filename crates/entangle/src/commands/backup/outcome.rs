@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use node::repository::{Pruned, Repository, RepositoryError, Taken, Verified};
+use recovery::repository::{Pruned, Repository, RepositoryError, Taken, Verified};
 use serde_json::json;
 
 use super::{NAMED_MAX, describe};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use node::repository::{GroupBackup, Repository, Summary};
+use recovery::repository::{GroupBackup, Repository, Summary};
 
 use super::{absolute_url, open_with};
 use crate::cli::{GroupRepositoryArgs, RepositoryArgs};

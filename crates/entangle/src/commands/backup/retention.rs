@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use node::repository::{
+use recovery::repository::{
     self, DamagedBackup, GroupBackup, Repository, RepositoryError, Scope, Summary, Taken, Verified,
 };
 use types::GroupId;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use node::repository::{self, GroupBackup, Repository, RepositoryError, Scope, TakeOptions};
+use recovery::repository::{self, GroupBackup, Repository, RepositoryError, Scope, TakeOptions};
 
 use super::outcome::{Deleted, Outcome};
 use super::retention::Retention;

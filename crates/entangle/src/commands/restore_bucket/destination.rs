@@ -3,8 +3,8 @@
 //! A bucket that the command has created carries a tag with its backup and source, by which a later run recognizes it.
 
 use http::{HeaderName, HeaderValue, Method};
-use node::repository::BackupBucket;
 use quick_xml::escape::escape;
+use recovery::repository::BackupBucket;
 use serde::Deserialize;
 use types::command::Versioning;
 

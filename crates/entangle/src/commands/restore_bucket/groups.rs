@@ -3,7 +3,7 @@
 use std::fs::File;
 
 use anyhow::Context as _;
-use node::repository::{BackupBucket, GroupBackup, Repository, RepositoryError};
+use recovery::repository::{BackupBucket, GroupBackup, Repository, RepositoryError};
 use types::GroupId;
 
 use crate::cli::BucketRestoreArgs;

@@ -14,7 +14,7 @@ mod transfer;
 use std::cell::RefCell;
 
 use futures::stream::{self, TryStreamExt as _};
-use node::repository::{BackupBucket, Repository};
+use recovery::repository::{BackupBucket, Repository};
 use serde_json::json;
 use types::attributes::CannedAcl;
 

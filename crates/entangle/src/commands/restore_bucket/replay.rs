@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::fmt;
 
 use catalog::rows::ObjectRow;
-use node::repository::{History, RepositoryError};
+use recovery::repository::{History, RepositoryError};
 use serde::Serialize;
 
 use super::destination::Destination;

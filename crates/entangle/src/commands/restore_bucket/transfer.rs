@@ -7,7 +7,7 @@ use catalog::rows::ObjectRow;
 use client::Request;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::Method;
-use node::repository::{BackupBucket, Part, RepositoryError};
+use recovery::repository::{BackupBucket, Part, RepositoryError};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use types::object::{Checksum, ChecksumKind};

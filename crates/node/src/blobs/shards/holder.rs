@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use bodies::chunk::WireChunk;
+use bodies::range::hashes_len;
+use bodies::shards::{shapes, stored_len};
 use bytes::Bytes;
 use store::external::{PieceName, Shape};
 use store::vault::VaultError;
 use types::Timestamp;
 use types::object::PlacementId;
 
-use super::format::{shapes, stored_len};
-use crate::blobs::range::hashes_len;
 use crate::blobs::{Blobs, ChunkError};
 use crate::net::repair::{Located, ShardRequest, WireShape};
-use crate::net::requests::{WireChunk, encode};
+use crate::net::requests::encode;
 
 impl Blobs {
     pub(crate) async fn serve_shards(&self, request: ShardRequest) -> Result<Bytes, ChunkError> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bodies::survival;
 use catalog::query;
 use dace::Membership;
 use store::external::Shape;
@@ -11,7 +12,6 @@ use types::storage::{PIECES_MAX, Rule};
 use types::{ReplicaId, Timestamp};
 
 use super::Shard;
-use crate::blobs::survival;
 use crate::blobs::topology::copies;
 
 /// Everything besides the rule that decides where shards belong.

@@ -1,14 +1,12 @@
 //! Erasure coding on the members' own disks. A chunk is cut into shards with the code of the external vaults. In a cluster
-//! the shards go to different members, and on a single node to different disks.
+//! the shards go to different members, and on a single node to different disks. [`bodies::shards`] has their format.
 //!
 //! | file | purpose |
 //! | --- | --- |
 //! | `layout.rs` | which member holds which shard, and how many failures some shards survive |
-//! | `format.rs` | the bytes of a shard, and the chunk from enough of them |
 //! | `holder.rs` | what a member does with its own shards when asked |
 //! | `write.rs`, `read.rs` | writing and reading the shards of a chunk across members |
 
-pub(crate) mod format;
 mod holder;
 pub(crate) mod layout;
 mod read;

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
+use bodies::hedge::{Source, hedged};
+use bodies::{range, shards};
 use bytes::Bytes;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -11,13 +14,13 @@ use store::external::Shape;
 use store::external::code::shard_len;
 use types::ReplicaId;
 
+use super::Shard;
 use super::layout::are_enough;
-use super::{Shard, format};
-use crate::blobs::fetch::{Failures, HEDGE_MIN, Source, hedged};
-use crate::blobs::{Blobs, range};
+use crate::blobs::Blobs;
+use crate::blobs::fetch::{Failures, HEDGE_MIN};
 use crate::host::lifetime::blocking;
 use crate::net::repair::{Located, ShardRequest};
-use crate::net::requests::{AskError, WireChunk, decode};
+use crate::net::requests::{AskError, decode};
 
 /// Round trips count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;
@@ -112,14 +115,14 @@ impl Blobs {
         let first = hedged(sources().collect(), needed, |one, other| one.0 == other.0).await?;
         let uses_parity = first.iter().any(|(shape, _)| shape.shard >= shape.data);
         self.health.count(|counters| counters.decoded_chunks += u64::from(uses_parity));
-        if let Some(bytes) = blocking(move || format::decode(chunk.chunk, &first)).await.ok()? {
+        if let Some(bytes) = blocking(move || shards::decode(chunk.chunk, &first)).await.ok()? {
             return Some(bytes);
         }
         tracing::warn!(shard = %chunk.piece(shards[0].1), "shards with valid checksums do not give their chunk");
         let mut all: Vec<_> = join_all(sources().map(|(_, read)| read)).await.into_iter().flatten().collect();
         let mut seen = BTreeSet::new();
         all.retain(|(shape, _)| seen.insert(*shape));
-        blocking(move || format::decode(chunk.chunk, &all)).await.ok()?
+        blocking(move || shards::decode(chunk.chunk, &all)).await.ok()?
     }
 
     /// Whole blocks, from the data shards that hold them.
@@ -153,7 +156,7 @@ impl Blobs {
         range: Option<Range<usize>>,
         failures: &'a Failures,
     ) -> Source<'a, (Shape, Bytes)> {
-        let whole_len = format::stored_len(chunk.chunk, shape);
+        let whole_len = shards::stored_len(chunk.chunk, shape);
         let len = range.as_ref().map_or(whole_len, |range| range.len() + range::hashes_len(chunk.chunk));
         let request =
             ShardRequest::Give(chunk, shape.into(), range.map(|range| (range.start as u32, range.end as u32)));

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
+use bodies::range::BlockHashes;
+use bodies::shards;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -11,16 +14,15 @@ use store::external::Shape;
 use tokio::time::Instant;
 use types::{ReplicaId, Timestamp};
 
+use super::Shard;
 use super::layout::Layout;
 use super::read::LOCATED_LEN_MAX;
-use super::{Shard, format};
 use crate::blobs::Blobs;
-use crate::blobs::range::BlockHashes;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::lifetime::blocking;
 use crate::net::repair::{DiscardOrder, Located, ShardRequest};
-use crate::net::requests::{WireChunk, decode};
+use crate::net::requests::decode;
 
 /// Once another member has stored its shard, an upload waits this long for the rest, plus three times what that took.
 const STRAGGLER_WAIT: Duration = Duration::from_secs(10);
@@ -209,6 +211,6 @@ impl Blobs {
 }
 
 async fn encode(bytes: Bytes, hashes: Option<BlockHashes>, code: (u8, u8)) -> Result<Vec<Bytes>, WriteError> {
-    let encoded = blocking(move || format::encode(&bytes, &hashes.unwrap_or_else(|| BlockHashes::of(&bytes)), code));
+    let encoded = blocking(move || shards::encode(&bytes, &hashes.unwrap_or_else(|| BlockHashes::of(&bytes)), code));
     encoded.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))
 }

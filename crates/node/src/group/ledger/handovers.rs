@@ -66,7 +66,7 @@ impl Recent {
 type Signatures = BTreeMap<ReplicaId, SignedHead>;
 
 /// The files of a data folder that are to hold handovers, by the epoch that each leads to.
-pub(crate) fn files(data: &Path) -> BTreeMap<Epoch, PathBuf> {
+pub fn files(data: &Path) -> BTreeMap<Epoch, PathBuf> {
     let files = std::fs::read_dir(data.join(HANDOVERS)).into_iter().flatten().flatten();
     files.filter_map(|file| Some((Epoch(file.file_name().to_str()?.parse().ok()?), file.path()))).collect()
 }
@@ -95,7 +95,7 @@ fn beginning(epoch: Epoch, genesis: &Genesis, log: &LogFiles) -> Option<(u64, Ve
 }
 
 /// Whether a handover is of this log, and leads to an epoch whoever knows nothing but the members of the one before.
-pub(crate) fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &LogFiles) -> bool {
+pub fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &LogFiles) -> bool {
     let leads_to = || {
         let (genesis, before) = (query::genesis(state).ok()??.genesis, Epoch(epoch.0.checked_sub(1)?));
         let (nodes, (_, old)) = (query::nodes(state).ok()?, beginning(before, &genesis, log)?);

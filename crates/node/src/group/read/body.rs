@@ -5,6 +5,9 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use async_recursion::async_recursion as boxed;
+use bodies::chunk::{WireChunk, content_digest};
+use bodies::grant::{ChunkGrant, KeyBytes};
+use bodies::keys::BodyKey;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, Stream, StreamExt as _};
 use types::limits::CHUNK_LEN;
@@ -13,14 +16,11 @@ use types::object::{Placement, SealedKey};
 use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
-use crate::blobs::grant::{ChunkGrant, KeyBytes};
 use crate::blobs::shards::layout::Layout;
 use crate::blobs::topology::Stripe;
-use crate::blobs::writer::content_digest;
 use crate::error::{BodyError, WriteError};
-use crate::host::keys::{BodyKey, BodyKeyError, ClusterKey};
+use crate::host::keys::{BodyKeyError, ClusterKey};
 use crate::host::memory::{Reservation, Transfer};
-use crate::net::requests::WireChunk;
 
 /// Bytes in order; every chunk was checked against its digest before any of it is given.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
@@ -134,8 +134,7 @@ impl Segments {
         let (range, fetch) = self.get(number)?;
         let mut source = SegmentSource { range: range.clone(), grant: None, key: None };
         if let Fetch::Chunk { body, index, wanted } = fetch {
-            let grant =
-                self.expected.stripe.as_ref().and_then(|stripe| ChunkGrant::to_read(stripe, body.chunk(*index)));
+            let grant = self.expected.stripe.as_ref().and_then(|stripe| stripe.grant_read(body.chunk(*index)));
             source.grant = grant.map(|grant| (grant, wanted.clone()));
             let key = body.key(&self.blobs.host.keys.cluster).map_err(|error| BodyError::Damaged(error.to_string()))?;
             source.key = key.map(|key| (KeyBytes(*key.bytes()), offset_in_body(*index, wanted)));

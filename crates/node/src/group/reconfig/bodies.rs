@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+use bodies::chunk::WireChunk;
 use catalog::query;
 use catalog::rows::BodyAt;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
@@ -18,7 +19,7 @@ use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::net::RequestFailed;
-use crate::net::requests::{Request, WireChunk, decode};
+use crate::net::requests::{Request, decode};
 use driver::FrameError;
 
 /// Chunks that are fetched at a time.

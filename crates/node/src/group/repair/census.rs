@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bodies::chunk::WireChunk;
+use bodies::survival::survived;
 use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;
@@ -9,10 +11,9 @@ use types::object::PlacementId;
 use super::inventory::{Found, Inventory, is_referenced};
 use super::pulse;
 use crate::blobs::shards::Shard;
-use crate::blobs::survival::{in_vaults, survived};
+use crate::blobs::topology::in_vaults;
 use crate::group::handle::Group;
 use crate::net::health::{Census, DiskMark, Margins};
-use crate::net::requests::WireChunk;
 
 /// For a member whose listing failed, perhaps halfway. It matches no process, so nothing relies on that member's files.
 const UNLISTED: DiskMark = DiskMark { started_ms: u64::MAX, losses: 0, offline: 0 };

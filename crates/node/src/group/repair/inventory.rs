@@ -6,6 +6,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
+use bodies::shards;
 use catalog::query::{self, BodyOwner};
 use dace::Membership;
 use futures::future::join_all;
@@ -17,15 +19,15 @@ use types::{ReplicaId, Timestamp};
 use super::pieces::Search;
 use super::spool::{BUFFERED_LEN_MAX, Spool};
 use super::{Findings, PassError, Purpose, peers};
+use crate::blobs::shards::Shard;
 use crate::blobs::shards::layout::{Layout, Roster, are_enough};
-use crate::blobs::shards::{Shard, format};
 use crate::blobs::topology::{Piece, Stripe, has, tolerance};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::host::Host;
 use crate::host::lifetime::blocking;
 use crate::net::repair::ChunkPage;
-use crate::net::requests::{AskError, Request, WireChunk};
+use crate::net::requests::{AskError, Request};
 
 /// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
 const ENTRIES_MAX: usize = 200_000;
@@ -334,7 +336,7 @@ async fn list_member(
         }
         for (id, index, shape, len) in page.shards.unwrap_or_default() {
             if let Some((body, shape)) = bodies.get_mut(&id).zip(shape.shard())
-                && body.chunk(index).is_some_and(|chunk| format::stored_len(chunk.chunk, shape) as u64 == len)
+                && body.chunk(index).is_some_and(|chunk| shards::stored_len(chunk.chunk, shape) as u64 == len)
                 && !body.found[index as usize].shards.contains(&(member, shape))
             {
                 body.found[index as usize].shards.push((member, shape));

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bodies::chunk::WireChunk;
+use bodies::keys::pieces::stored_len;
+use bodies::upkeep::listings::BodySet;
 use catalog::query;
 use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
@@ -19,10 +22,9 @@ use crate::blobs::fetch::Whereabouts;
 use crate::blobs::shards::{Shard, layout};
 use crate::blobs::store::put_pieces;
 use crate::blobs::topology::{Piece, copies, has, ranked, tolerance};
-use crate::blobs::vaults::{Handle, stored_len};
+use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
-use crate::net::requests::{Request, WireChunk};
-use crate::replica::references::BodySet;
+use crate::net::requests::Request;
 
 /// A member counts as overfull with half as much again as the average, and at least this much more.
 const SKEW_LEN_MIN: u64 = 1 << 30;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::keys::pieces::StorageKey;
 use bytes::Bytes;
 use catalog::rows::VaultRow;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -15,7 +16,6 @@ use crate::blobs::ChunkError;
 use crate::blobs::renew::WritesInFlight;
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
-use crate::host::keys::pieces::StorageKey;
 use crate::net::RequestFailed;
 use crate::net::repair::ChunkPage;
 use crate::net::requests::{AskError, Request, ask_peer, decode, encode};

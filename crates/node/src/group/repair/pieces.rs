@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bodies::keys::pieces::stored_len;
+use bodies::upkeep::listings;
+use bodies::upkeep::listings::BodySet;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use store::external::Listing;
@@ -12,11 +15,9 @@ use types::object::PlacementId;
 
 use super::inventory::{Bodies, Tracked, is_referenced};
 use super::{Findings, Purpose};
-use crate::blobs::listings;
-use crate::blobs::vaults::{Handle, VaultFailure, Vaults, stored_len};
+use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
 use crate::host::keys::random;
-use crate::replica::references::BodySet;
 
 pub(super) struct Search<'a> {
     pub(super) group: &'a Group,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use futures::future::join_all;
 use store::external::{ExternalError, Shape};
@@ -16,7 +17,7 @@ use crate::blobs::topology::Piece;
 use crate::blobs::vaults::VaultFailure;
 use crate::group::handle::Group;
 use crate::net::repair::{PieceState, VaultDistance, VaultRequest, VaultsReport};
-use crate::net::requests::{Request, WireChunk, encode};
+use crate::net::requests::{Request, encode};
 
 /// Another member of the same region reads a vault only if this one's round trip exceeds twice its own by this much.
 const NEARER_BY_US: u64 = 5000;

@@ -10,6 +10,8 @@
 
 use std::collections::BTreeMap;
 
+use bodies::chunk::WireChunk;
+use bodies::keys::pieces::stored_len;
 use catalog::query;
 use parking_lot::Mutex;
 use store::external::Shape;
@@ -20,11 +22,10 @@ use super::shards::len_of;
 use super::{Findings, PassError, peers};
 use crate::blobs::shards::Shard;
 use crate::blobs::topology::Piece;
-use crate::blobs::vaults::stored_len;
 use crate::group::handle::Group;
 use crate::host::clock;
 use crate::net::repair::{DiscardOrder, ShardRequest};
-use crate::net::requests::{Request, WireChunk};
+use crate::net::requests::Request;
 
 /// Copies and pieces of a chunk that its placement does not want.
 pub(super) struct Surplus {

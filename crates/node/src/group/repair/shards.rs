@@ -4,6 +4,8 @@
 //! other members' disks. Such a chunk stays under-replicated until the member returns or is replaced, unless a member
 //! without a shard can stand in.
 
+use bodies::chunk::WireChunk;
+use bodies::shards;
 use parking_lot::Mutex;
 use store::external::Shape;
 use types::ReplicaId;
@@ -12,11 +14,11 @@ use super::inventory::{Found, Inventory, Tracked};
 use super::{Findings, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::shards::layout::{Layout, tolerance};
-use crate::blobs::shards::{Shard, Written, format};
+use crate::blobs::shards::{Shard, Written};
 use crate::error::BodyError;
 use crate::group::handle::Group;
 use crate::net::repair::ShardRequest;
-use crate::net::requests::{Request, WireChunk};
+use crate::net::requests::Request;
 
 pub(super) struct ShardMender<'a> {
     pub(super) group: &'a Group,
@@ -116,5 +118,5 @@ impl ShardMender<'_> {
 
 /// Bytes of a shard, or of a full copy.
 pub(super) fn len_of(chunk: WireChunk, shape: Shape) -> u64 {
-    if shape == Shape::COPY { chunk.chunk.len.into() } else { format::stored_len(chunk.chunk, shape) as u64 }
+    if shape == Shape::COPY { chunk.chunk.len.into() } else { shards::stored_len(chunk.chunk, shape) as u64 }
 }

@@ -247,7 +247,7 @@ impl Loop {
 
 fn error_of(rejection: Rejection) -> WriteError {
     match rejection {
-        Rejection::Core(error) => error.into(),
+        Rejection::Core(error) => crate::error::not_submitted(error),
         Rejection::Overloaded => {
             WriteError::SlowDown("writes arrive faster than they can be sent to the other members")
         }

@@ -32,58 +32,71 @@ use crate::replica::{Replica, Step};
 use driver::leases::{CatalogZones, Leases};
 
 /// Where recovery reads and writes: the data folder, or a shadow of it.
-pub(crate) struct Places {
+pub struct Places {
     /// The journal of the first epoch; `None` once that is over.
-    pub(crate) journal: Option<Arc<dyn Disk>>,
+    pub journal: Option<Arc<dyn Disk>>,
     /// The journals of later epochs, rising.
-    pub(crate) later: Vec<(Membership, Arc<dyn Disk>)>,
+    pub later: Vec<(Membership, Arc<dyn Disk>)>,
     /// This epoch, and those before it, are over.
-    pub(crate) over: Epoch,
+    pub over: Epoch,
     /// Where epochs that begin now are made; `None`: nowhere.
-    pub(crate) folders: Option<EpochFolders>,
-    pub(crate) ledger: Arc<dyn Disk>,
-    pub(crate) state: PathBuf,
+    pub folders: Option<EpochFolders>,
+    /// The ledger's files.
+    pub ledger: Arc<dyn Disk>,
+    /// The directory of the stored state.
+    pub state: PathBuf,
 }
 
 impl Places {
     /// Of a group of one that has never had other members.
-    pub(crate) fn of_first(journal: Arc<dyn Disk>, ledger: Arc<dyn Disk>, state: PathBuf) -> Self {
+    pub fn of_first(journal: Arc<dyn Disk>, ledger: Arc<dyn Disk>, state: PathBuf) -> Self {
         Self { journal: Some(journal), later: Vec::new(), over: Epoch(0), folders: None, ledger, state }
     }
 }
 
 /// What recovery gives: everything that the threads will own.
-pub(crate) struct Recovered {
+pub struct Recovered {
     /// By epoch.
-    pub(crate) journals: BTreeMap<Epoch, (Membership, Journal)>,
-    pub(crate) replica: Replica<FjallState>,
-    pub(crate) sealer: Sealer<FjallState>,
-    pub(crate) state: Arc<FjallState>,
-    pub(crate) log: Arc<LogFiles>,
-    pub(crate) overlay: Arc<Overlay>,
+    pub journals: BTreeMap<Epoch, (Membership, Journal)>,
+    /// The consensus core with the catalog.
+    pub replica: Replica<FjallState>,
+    /// Seals the replica's blocks.
+    pub sealer: Sealer<FjallState>,
+    /// The state at the last sealed cut.
+    pub state: Arc<FjallState>,
+    /// The ledger's files.
+    pub log: Arc<LogFiles>,
+    /// What is executed and not sealed yet.
+    pub overlay: Arc<Overlay>,
     /// What the journals say is pending, too.
     pub(crate) leased: Arc<Leases>,
     folders: Option<EpochFolders>,
     options: JournalOptions,
     signer: Arc<dyn types::sign::Signer>,
-    pub(crate) group: GroupConfig,
-    pub(crate) genesis: Genesis,
+    /// The group, and this node's place in it.
+    pub group: GroupConfig,
+    /// The group's first configuration.
+    pub genesis: Genesis,
     /// The newest epoch that is known.
-    pub(crate) membership: Membership,
+    pub membership: Membership,
     /// Whether it has opened an incarnation: it is the only member of every epoch that is served, and needs nobody for that.
-    pub(crate) has_started: bool,
+    pub has_started: bool,
 }
 
 /// What an engine brings up to date from its journal.
-pub(crate) struct Stored {
-    pub(crate) state: Arc<FjallState>,
-    pub(crate) log: Arc<LogFiles>,
-    pub(crate) overlay: Arc<Overlay>,
-    pub(crate) sealer: Sealer<FjallState>,
+pub struct Stored {
+    /// The state at the last sealed cut.
+    pub state: Arc<FjallState>,
+    /// The ledger's files.
+    pub log: Arc<LogFiles>,
+    /// Empty so far.
+    pub overlay: Arc<Overlay>,
+    /// Continues at the state's cut.
+    pub sealer: Sealer<FjallState>,
 }
 
 /// Opens the stored state and the log, and brings the log to where the state stands.
-pub(crate) fn open_stored(
+pub fn open_stored(
     group: GroupId,
     log: Arc<dyn Disk>,
     state: &Path,
@@ -100,7 +113,7 @@ pub(crate) fn open_stored(
 
 /// Brings journals, state and log to where they stood, and opens an incarnation, if this replica needs nobody for that:
 /// then everything durable was executed and sealed when it returns.
-pub(crate) fn recover(
+pub fn recover(
     places: Places,
     cache_len: u64,
     ledger: bool,
@@ -210,7 +223,7 @@ fn is_founder(group: &GroupConfig, keys: &Keys) -> Result<bool, StartError> {
 
 impl Recovered {
     /// The rows as a request would see them.
-    pub(crate) fn layered(&self) -> Layered<'_, FjallState> {
+    pub fn layered(&self) -> Layered<'_, FjallState> {
         Layered { overlay: &self.overlay, state: self.state.as_ref() }
     }
 
@@ -319,7 +332,7 @@ impl Recovered {
     }
 
     /// The head that was made durable last, before it was signed.
-    pub(crate) fn kept_head(&self) -> Option<Head> {
+    pub fn kept_head(&self) -> Option<Head> {
         kept_head(self.group.group(), self.journals.values().map(|(_, journal)| journal))
     }
 
@@ -396,7 +409,7 @@ impl Recovered {
 }
 
 /// The inverse of what the loop keeps of a peer's command (`docs/formats/journal.md`).
-pub(crate) fn kept_command(bytes: &bytes::Bytes) -> Option<dace::Kept> {
+pub fn kept_command(bytes: &bytes::Bytes) -> Option<dace::Kept> {
     let (header, rest) = bytes.split_first_chunk::<{ RecordHeader::LEN }>()?;
     let (salt, _) = rest.split_first_chunk::<32>()?;
     let header = RecordHeader::from_bytes(header).ok()?;

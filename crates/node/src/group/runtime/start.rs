@@ -106,7 +106,8 @@ pub(crate) fn opens_secrets(rows: &Layered<'_, FjallState>, keys: &Keys, folder:
     })
 }
 
-pub(crate) fn open_disk(path: PathBuf) -> Result<Arc<dyn Disk>, StartError> {
+/// Opens the directory of a journal or of the ledger.
+pub fn open_disk(path: PathBuf) -> Result<Arc<dyn Disk>, StartError> {
     RealDisk::open(&path).map(|disk| Arc::new(disk) as Arc<dyn Disk>).map_err(|source| StartError::Io { path, source })
 }
 

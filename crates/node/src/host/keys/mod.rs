@@ -1,10 +1,7 @@
 //! The keys directory, with the node's signing key and the cluster key (`docs/formats/keys.md`). It is outside the
 //! data directory, so that a copy of the data alone can neither sign nor decrypt secrets.
 
-mod body;
-pub(crate) mod pieces;
 pub(crate) mod rotation;
-mod seal;
 mod witness;
 
 use std::fs;
@@ -13,17 +10,14 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use types::sign::Signer;
 use zeroize::Zeroizing;
 
 use crate::error::StartError;
 
-pub(crate) use body::BodyKey;
-pub use body::BodyKeyError;
+pub use bodies::keys::{BodyKeyError, ClusterKey, Secret, UnsealError, random};
 pub use rotation::{AuthorityHook, AuthorityKeys, RotatedKeys};
-pub use seal::{ClusterKey, Secret, UnsealError};
 pub use witness::{MlDsaKey, WitnessKeys};
 
 /// File name of the signing key.
@@ -85,7 +79,7 @@ impl Keys {
         let cluster_path = folder.join(CLUSTER_KEY);
         let seed = open_key(&node_path, NODE_KEY_HEADER, create)?;
         let cluster = ClusterKey::new(&*open_key(&cluster_path, CLUSTER_KEY_HEADER, create)?);
-        cluster.set_rotated(&RotatedKeys::read(folder)?);
+        cluster.set_rotated(RotatedKeys::read(folder)?.cluster_keys());
         let node = Arc::new(NodeKey::from_seed(&seed, &node_path)?);
         let tag_secret = Zeroizing::new(blake3::derive_key("entangle/chunk-tag/v1 secret", &*seed));
         Ok(Self { node, cluster, rotation: rotation::RotationState::default(), tag_secret })
@@ -120,17 +114,6 @@ fn make_folder(folder: &Path) -> Result<(), StartError> {
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => Ok(()),
         changed => changed.map_err(|source| io(folder, source)),
     }
-}
-
-/// 32 fresh random bytes from the operating system.
-///
-/// # Panics
-/// When the operating system has no randomness to give: nothing safe can be done then.
-#[must_use]
-pub fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the operating system gives random bytes");
-    bytes
 }
 
 fn io(path: &Path, source: std::io::Error) -> StartError {

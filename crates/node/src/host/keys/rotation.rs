@@ -136,7 +136,7 @@ impl RotatedKeys {
     }
 
     /// The cluster keys that follow from them.
-    pub(super) fn cluster_keys(&self) -> impl Iterator<Item = (Seed, RotationStage)> {
+    pub fn cluster_keys(&self) -> impl Iterator<Item = (Seed, RotationStage)> {
         let key = |secret: &Seed| Zeroizing::new(blake3::derive_key("entangle/rotation/v1 cluster key", &**secret));
         self.0.iter().map(move |(secret, stage)| (key(secret), *stage))
     }
@@ -205,7 +205,7 @@ impl RotationState {
         let mut keys = RotatedKeys::read(folder)?;
         keys.advance(secret, rotation.stage);
         keys.write(folder)?;
-        cluster.set_rotated(&keys);
+        cluster.set_rotated(keys.cluster_keys());
         if let Some(hook) = &*hook {
             hook(&keys.authority()).map_err(ApplyError::Mesh)?;
         }
@@ -231,7 +231,7 @@ mod tests {
             let (live, own) = (source.authority(), copy.authority());
             assert!(own.current != live.current && own.current != live.next, "{stage:?}");
             assert!(own.next.is_none() && !own.accepts_previous && copy.covers(&source), "{stage:?}");
-            let [live, own] = [&source, &copy].map(|keys| ClusterKey::with_rotated(&[7; 32], keys));
+            let [live, own] = [&source, &copy].map(|keys| ClusterKey::with_rotated(&[7; 32], keys.cluster_keys()));
             assert!(own.open("k", &live.seal("k", &Secret::new("hush".to_owned()))).is_ok());
             assert!(live.verify_session(b"s", &own.sign_session(b"s").0).is_none());
         }
@@ -248,7 +248,7 @@ mod tests {
             (RotationStage::Done, false, false),
         ] {
             keys.advance(Zeroizing::new([1; 32]), stage);
-            cluster.set_rotated(&RotatedKeys::parse(&keys.to_text().replace('\n', "\r\n")).unwrap());
+            cluster.set_rotated(RotatedKeys::parse(&keys.to_text().replace('\n', "\r\n")).unwrap().cluster_keys());
             assert_eq!(cluster.open("k", &sealed).unwrap().expose(), "hush");
             assert_eq!(old.open("k", &cluster.seal("k", &hush)).is_ok(), old_key_opens, "{stage:?}");
             assert_eq!(cluster.verify_session(b"s", &tag).is_some(), old_session_holds, "{stage:?}");

@@ -10,8 +10,7 @@ use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
 use crate::blobs::observed::RulesInUse;
-use crate::blobs::survival::in_vaults;
-use crate::blobs::topology::{Stripe, copies};
+use crate::blobs::topology::{Stripe, copies, in_vaults};
 use crate::group::handle::Group;
 use crate::net::health::Margins;
 

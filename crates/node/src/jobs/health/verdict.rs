@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bodies::survival::domains_within;
 use catalog::rows::NodeRow;
 use dace::Membership;
 use types::ReplicaId;
@@ -9,7 +10,6 @@ use types::command::PutNode;
 use types::state::ReadError;
 
 use super::promise::Promise;
-use crate::blobs::survival::domains_within;
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};

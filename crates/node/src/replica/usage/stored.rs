@@ -87,7 +87,7 @@ impl Meter {
 }
 
 /// The name in the key and the usage, if this is a well-formed row of usage.
-pub(crate) fn decode(key: &[u8], value: &[u8]) -> Option<(String, Usage)> {
+pub fn decode(key: &[u8], value: &[u8]) -> Option<(String, Usage)> {
     let name = std::str::from_utf8(key.strip_prefix(PREFIX)?).ok()?;
     let (objects, bytes) = minicbor::decode::<(u64, u64)>(value).ok()?;
     Some((name.to_owned(), Usage { objects, bytes }))

@@ -1,0 +1,11 @@
+//! What a running member serves to an online backup (`docs/formats/repository.md`). The public modules define what it shares with its
+//! client, `recovery::repository`.
+
+pub mod cipher;
+pub mod protocol;
+pub mod segments;
+mod sessions;
+pub mod snapshot;
+
+pub use sessions::ExportError;
+pub(crate) use sessions::Exports;

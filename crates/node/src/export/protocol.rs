@@ -1,0 +1,123 @@
+//! The messages between `entangle backup` and a member.
+
+use aws_lc_rs::kem::{Ciphertext, DecapsulationKey, EncapsulationKey, ML_KEM_768};
+use bodies::chunk::WireChunk;
+use bytes::Bytes;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use types::ReplicaId;
+use zeroize::Zeroizing;
+
+use super::cipher::Cipher;
+use super::snapshot::{ClusterKeys, Kind, Snapshot};
+
+const VERSION: u8 = 1;
+/// Bytes of the largest response: a chunk, or a segment that ends with the largest row.
+pub const RESPONSE_LEN_MAX: usize = 16 << 20;
+
+/// What `entangle backup` sends.
+#[derive(Debug, Encode, Decode)]
+pub enum Request {
+    /// Hold a snapshot, and encrypt the cluster's keys to this public key ([`Begun`]).
+    #[n(0)]
+    Begin(#[n(0)] ByteVec),
+    /// Use the snapshot of a session.
+    #[n(1)]
+    Continue(#[n(0)] SessionId, #[n(1)] Step),
+}
+
+/// A request within a session.
+#[derive(Debug, Encode, Decode)]
+pub enum Step {
+    /// The next segments of a section after a key: a list of [`Segment`].
+    #[n(0)]
+    Segments(#[n(0)] Kind, #[n(1)] Option<ByteVec>),
+    /// The rows after the first key, up to and including the second.
+    #[n(1)]
+    Rows(#[n(0)] Kind, #[n(1)] Option<ByteVec>, #[n(2)] ByteVec),
+    /// A chunk. The bucket only says where to look first.
+    #[n(2)]
+    Chunk(#[n(0)] WireChunk, #[n(1)] String),
+    /// Keeps an idle session open.
+    #[n(3)]
+    Renew,
+    /// Releases the snapshot.
+    #[n(4)]
+    End,
+}
+
+/// Names a session at any member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SessionId {
+    /// The member that holds the snapshot.
+    #[n(0)]
+    pub(super) replica: ReplicaId,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(super) token: [u8; 16],
+}
+
+/// The response to [`Request::Begin`].
+#[derive(Encode, Decode)]
+pub struct Begun {
+    /// For the further requests.
+    #[n(0)]
+    pub session: SessionId,
+    /// What the member holds.
+    #[n(1)]
+    pub snapshot: Snapshot,
+    #[n(2)]
+    pub(super) ciphertext: ByteVec,
+    #[n(3)]
+    pub(super) keys: ByteVec,
+}
+
+/// Describes a run of rows, so that the client fetches only those that the repository lacks.
+#[derive(Debug, Encode, Decode)]
+pub struct Segment {
+    /// The key of its last row.
+    #[n(0)]
+    pub last: ByteVec,
+    /// The encoded reference of its blob.
+    #[n(1)]
+    pub reference: ByteVec,
+    /// The sum of the fingerprints of its inline bodies.
+    #[n(2)]
+    pub inline: u64,
+}
+
+/// Encodes a message behind the protocol's version.
+pub fn encode<T: Encode<()>>(value: &T) -> Bytes {
+    let mut out = vec![VERSION];
+    minicbor::encode(value, &mut out).expect("writing to a vector cannot fail");
+    out.into()
+}
+
+/// `None` if the message is malformed or of another version.
+pub fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> {
+    minicbor::decode(bytes.strip_prefix(&[VERSION])?).ok()
+}
+
+/// A one-time key that receives the cluster's keys, so that they stay secret even over plain HTTP.
+pub struct Recipient(DecapsulationKey);
+
+impl Recipient {
+    /// Also returns the public key.
+    pub fn generate() -> Option<(Self, ByteVec)> {
+        let private = DecapsulationKey::generate(&ML_KEM_768).ok()?;
+        let public = private.encapsulation_key().ok()?.key_bytes().ok()?.as_ref().to_vec();
+        Some((Self(private), public.into()))
+    }
+
+    /// Returns the ML-KEM ciphertext and the encrypted keys; `None` if the public key is invalid.
+    pub(super) fn wrap(public: &[u8], keys: &ClusterKeys) -> Option<(ByteVec, ByteVec)> {
+        let (ciphertext, secret) = EncapsulationKey::new(&ML_KEM_768, public).ok()?.encapsulate().ok()?;
+        let sealed = Cipher::of(secret.as_ref()).seal("keys", &Zeroizing::new(minicbor::to_vec(keys).ok()?));
+        Some((ciphertext.as_ref().to_vec().into(), sealed.into()))
+    }
+
+    /// Decrypts the cluster's keys.
+    pub fn keys_of(&self, begun: &Begun) -> Option<ClusterKeys> {
+        let secret = self.0.decapsulate(Ciphertext::from(begun.ciphertext.as_slice())).ok()?;
+        minicbor::decode(&Zeroizing::new(Cipher::of(secret.as_ref()).open("keys", &begun.keys)?)).ok()
+    }
+}

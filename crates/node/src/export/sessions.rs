@@ -1,0 +1,298 @@
+//! The member's side of a backup: sessions that hold a snapshot, and keep garbage collection paused on all members.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bodies::chunk::WireChunk;
+use bytes::Bytes;
+use catalog::digest::StateDigest;
+use ledger::checkpoint::SignedCheckpoint;
+use ledger::tree::Frontier;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use types::Op;
+use types::state::ReadError;
+
+use super::protocol::{Begun, RESPONSE_LEN_MAX, Recipient, Request, SessionId, Step, decode, encode};
+use super::segments::Sections;
+use super::snapshot::{ClusterKeys, Snapshot};
+use crate::blobs::fetch::Whereabouts;
+use crate::config::Engine;
+use crate::error::{BodyError, WriteError};
+use crate::group::handle::Group;
+use crate::group::ledger::handovers;
+use crate::group::repair::{tell, while_running};
+use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::clock;
+use crate::host::keys::{RotatedKeys, random, read_cluster_key};
+use crate::host::lifetime::{Stopping, blocking};
+use crate::jobs::background::Background;
+use crate::net::requests;
+use crate::replica::SealMarker;
+
+/// The cluster version whose members pause garbage collection and forward the requests of a session.
+const LOGIC_WITH_BACKUPS: u32 = 5;
+const SESSIONS_MAX: usize = 4;
+/// Segments and chunks that a member reads at once, for all sessions.
+const READS_MAX: usize = 8;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+const PAUSE_RENEWAL: Duration = Duration::from_secs(20);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Why a member did not serve a request of a backup.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// The request does not decode.
+    #[error("the request is not one of this release's `entangle backup`")]
+    Malformed,
+    /// The node runs in a mode for benchmarks.
+    #[error("a node with the Raft engine or without a ledger cannot be backed up")]
+    Unsupported,
+    /// The member holds as many sessions as it may.
+    #[error("this node already serves {SESSIONS_MAX} backups")]
+    Busy,
+    /// The member no longer holds the snapshot.
+    #[error("the snapshot is gone, because the node restarted or the backup was idle; run the backup again")]
+    Expired,
+    /// Data is lost or damaged.
+    #[error("{0}")]
+    Damaged(String),
+    /// The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The node takes no work.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// The state could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl From<Stopping> for ExportError {
+    fn from(_: Stopping) -> Self {
+        Self::Write(WriteError::Stopping)
+    }
+}
+
+/// The backups that read from this member.
+pub(crate) struct Exports {
+    sessions: Mutex<Vec<Session>>,
+    reads: Semaphore,
+}
+
+struct Session {
+    id: SessionId,
+    /// Names the session's pause of garbage collection.
+    pause: u64,
+    /// `None` while the session begins.
+    sections: Option<Arc<Sections>>,
+    used: Instant,
+}
+
+impl Default for Exports {
+    fn default() -> Self {
+        Self { sessions: Mutex::default(), reads: Semaphore::new(READS_MAX) }
+    }
+}
+
+impl Exports {
+    /// Serves an administrator. Behind a load balancer, the session may be that of another member.
+    pub(crate) async fn serve(
+        self: &Arc<Self>,
+        group: &Arc<Group>,
+        principal: &str,
+        request: &[u8],
+    ) -> Result<Bytes, ExportError> {
+        match decode(request).ok_or(ExportError::Malformed)? {
+            Request::Begin(recipient) => self.begin(group, principal, &recipient).await,
+            Request::Continue(id, step) if id.replica == group.identity.replica => self.step(group, id, step).await,
+            Request::Continue(id, _) => forward(group, id, request).await,
+        }
+    }
+
+    /// Serves a forwarded request. A peer cannot begin a session, because that would give it the newest cluster keys.
+    pub(crate) async fn serve_peer(&self, group: &Group, request: &[u8]) -> Result<Bytes, ExportError> {
+        let Some(Request::Continue(id, step)) = decode(request) else { return Err(ExportError::Malformed) };
+        self.step(group, id, step).await
+    }
+
+    /// Drops all snapshots, which would keep the state of a stopped node open.
+    pub(crate) fn close(&self) {
+        self.sessions.lock().clear();
+    }
+
+    async fn begin(self: &Arc<Self>, group: &Arc<Group>, principal: &str, public: &[u8]) -> Result<Bytes, ExportError> {
+        if group.host.config.engine != Engine::Dace || !group.host.config.ledger {
+            return Err(ExportError::Unsupported);
+        }
+        let (id, pause) =
+            (SessionId { replica: group.identity.replica, token: random() }, u64::from_be_bytes(random()));
+        {
+            let mut sessions = self.sessions.lock();
+            if sessions.len() >= SESSIONS_MAX {
+                return Err(ExportError::Busy);
+            }
+            sessions.push(Session { id, pause, sections: None, used: Instant::now() });
+        }
+        tokio::spawn(keep(Background::of(group), Arc::downgrade(self), id));
+        // Before the snapshot, so that every body that it refers to is still stored.
+        pause_collection(group, pause, true).await;
+        let begun = self.freeze(group, principal, id, public).await;
+        if begun.is_err() {
+            self.end(group, id).await;
+        }
+        begun
+    }
+
+    async fn freeze(&self, group: &Group, principal: &str, id: SessionId, public: &[u8]) -> Result<Bytes, ExportError> {
+        // The barrier follows every acknowledged write, and records in the ledger who took the backup.
+        let (principal, wait) = (principal.to_owned(), Wait::Included);
+        group
+            .writes
+            .write(WriteRequest { principal, request: None, op: Op::Barrier, wait, judged: Vec::new() })
+            .await?;
+        let (state, marker) = group.state.stored().frozen().map_err(damaged)?;
+        let marker = SealMarker::from_bytes(&marker.unwrap_or_default()).map_err(damaged)?;
+        let snapshot = prove(group, &marker).await?;
+        // After the snapshot, so that they include every key that has sealed one of its rows.
+        let directory = &group.host.config.keys;
+        let (first, rotated) =
+            (read_cluster_key(directory).map_err(damaged)?, RotatedKeys::read(directory).map_err(damaged)?);
+        if !group.host.keys.cluster.is_covered_by(&first, rotated.cluster_keys()) {
+            return Err(damaged(
+                "this node's cluster.key or rotated.keys was lost or replaced; copy it from another member",
+            ));
+        }
+        let keys = ClusterKeys { first: *first, rotated: rotated.to_text().to_string() };
+        let (ciphertext, keys) = Recipient::wrap(public, &keys).ok_or(ExportError::Malformed)?;
+        let sections = Arc::new(Sections { state, log: group.ledger.log.clone(), size: snapshot.size });
+        let mut sessions = self.sessions.lock();
+        sessions.iter_mut().find(|session| session.id == id).ok_or(ExportError::Expired)?.sections = Some(sections);
+        tracing::info!(entries = snapshot.size, "a backup has begun");
+        Ok(encode(&Begun { session: id, snapshot, ciphertext, keys }))
+    }
+
+    async fn step(&self, group: &Group, id: SessionId, step: Step) -> Result<Bytes, ExportError> {
+        let sections = self.sessions.lock().iter_mut().find(|session| session.id == id).and_then(|session| {
+            session.used = Instant::now();
+            session.sections.clone()
+        });
+        let sections = sections.ok_or(ExportError::Expired)?;
+        match step {
+            Step::Segments(kind, after) => {
+                let _permit = self.reads.acquire().await;
+                let page = blocking(move || sections.segments(kind, after.as_deref().map(Vec::as_slice)));
+                Ok(encode(&page.await??))
+            }
+            Step::Rows(kind, after, last) => {
+                let _permit = self.reads.acquire().await;
+                Ok(blocking(move || sections.rows(kind, after.as_deref().map(Vec::as_slice), &last)).await??.into())
+            }
+            Step::Chunk(chunk, bucket) => {
+                let _permit = self.reads.acquire().await;
+                read_chunk(group, chunk, &bucket).await
+            }
+            Step::Renew => Ok(Bytes::new()),
+            Step::End => {
+                self.end(group, id).await;
+                Ok(Bytes::new())
+            }
+        }
+    }
+
+    async fn end(&self, group: &Group, id: SessionId) {
+        let ended = self.sessions.lock().extract_if(.., |session| session.id == id).next().map(|session| session.pause);
+        if let Some(pause) = ended {
+            pause_collection(group, pause, false).await;
+        }
+    }
+}
+
+/// Renews the pause of a session until the session ends or is idle.
+async fn keep(background: Background, exports: Weak<Exports>, id: SessionId) -> Option<()> {
+    loop {
+        tokio::time::sleep(PAUSE_RENEWAL).await;
+        let (group, exports) = (background.begin()?, exports.upgrade()?);
+        let (pause, used) = exports
+            .sessions
+            .lock()
+            .iter()
+            .find(|session| session.id == id)
+            .map(|session| (session.pause, session.used))?;
+        if used.elapsed() < IDLE_TIMEOUT {
+            pause_collection(&group, pause, true).await;
+        } else {
+            tracing::warn!("a backup was abandoned by its client");
+            exports.end(&group, id).await;
+        }
+    }
+}
+
+/// A member that misses this may remove a body. The backup then reads another copy, or fails.
+async fn pause_collection(group: &Group, pause: u64, pauses: bool) {
+    group.blobs.pauses.set(pause, pauses);
+    let (membership, request) = (group.members.current(), requests::Request::PauseCollection(pause, pauses));
+    if membership.logic >= LOGIC_WITH_BACKUPS {
+        let _ = while_running(&group.host, Box::pin(tell(group, &membership, &request))).await;
+    }
+}
+
+/// Waits until a quorum has signed the sealed state, and collects what proves that.
+async fn prove(group: &Group, marker: &SealMarker) -> Result<Snapshot, ExportError> {
+    let frontier = Frontier::from_bytes(&marker.frontier).map_err(damaged)?;
+    let digest = marker.digest.as_slice().try_into().map(StateDigest::from_bytes).map_err(damaged)?;
+    let included = group.ledger.wait_included(types::OrderKey { timestamp: marker.cut, ..Default::default() });
+    let late = |_| ExportError::Unavailable("too few members have signed the ledger".to_owned());
+    tokio::time::timeout(group.host.config.write_timeout, included).await.map_err(late)?;
+    let checkpoint = group.ledger.certified().checkpoint.clone();
+    let signed = SignedCheckpoint::from_bytes(&checkpoint).map_err(damaged)?.checkpoint().size;
+    let epochs = handovers::files(&group.host.config.data).into_keys();
+    let snapshot = Snapshot {
+        cluster: group.identity.genesis.cluster,
+        logic: catalog::LOGIC_VERSION,
+        created_ms: clock::now().wall_ns / 1_000_000,
+        cut: marker.cut,
+        size: frontier.size(),
+        root: frontier.root(),
+        state: digest.sha256(),
+        commands: marker.commands,
+        checkpoint: String::from_utf8_lossy(&checkpoint).into_owned(),
+        policy: group.ledger.policy(),
+        consistency: group.ledger.consistency(frontier.size(), signed).map_err(damaged)?.concat().into(),
+        handovers: epochs.filter_map(|epoch| Some((epoch, group.ledger.handover(epoch)?.into()))).collect(),
+    };
+    // The members may have changed between the checkpoint and the policy.
+    snapshot.check(None).map_err(|error| ExportError::Unavailable(error.to_string()))?;
+    Ok(snapshot)
+}
+
+async fn read_chunk(group: &Group, chunk: WireChunk, bucket: &str) -> Result<Bytes, ExportError> {
+    if !(1..=types::limits::CHUNK_LEN).contains(&(chunk.chunk.len as usize)) {
+        return Err(ExportError::Malformed);
+    }
+    let whereabouts = Whereabouts::of(group.blobs.stripe(bucket)?.as_deref(), chunk.placement)
+        .with_layout(group.blobs.layout(bucket)?.as_ref(), chunk.placement);
+    group.blobs.read_whole(chunk, &whereabouts).await.map_err(|error| match error {
+        BodyError::State(error) => error.into(),
+        BodyError::Damaged(reason) => ExportError::Damaged(reason),
+        unavailable @ BodyError::Unavailable(_) => ExportError::Unavailable(unavailable.to_string()),
+    })
+}
+
+async fn forward(group: &Group, id: SessionId, request: &[u8]) -> Result<Bytes, ExportError> {
+    let failed = |reason: &dyn std::fmt::Display| {
+        ExportError::Unavailable(format!("member {}, which holds the snapshot: {reason}", id.replica))
+    };
+    let has = group.members.current().logic;
+    if has < LOGIC_WITH_BACKUPS {
+        return Err(WriteError::Outdated { has, needed: LOGIC_WITH_BACKUPS }.into());
+    }
+    let link = group.links.link_to(id.replica).ok_or_else(|| failed(&"it is unreachable"))?;
+    let request = requests::Request::Backup(request.to_vec().into()).to_bytes();
+    let response = tokio::time::timeout(FORWARD_TIMEOUT, link.request(request, RESPONSE_LEN_MAX)).await;
+    response.map_err(|_| failed(&"it does not respond"))?.map_err(|error| failed(&error))
+}
+
+fn damaged(reason: impl std::fmt::Display) -> ExportError {
+    ExportError::Damaged(reason.to_string())
+}

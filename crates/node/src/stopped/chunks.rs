@@ -1,0 +1,81 @@
+//! Reads the chunks of a stopped member: from its disk, from the external vaults, or from the disks of other members.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bodies::chunk::WireChunk;
+use bodies::shards::assemble;
+use bytes::Bytes;
+use dace::Membership;
+use store::vault::Vault;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use types::state::ReadError;
+
+use crate::blobs::fetch::Whereabouts;
+use crate::blobs::{Blobs, Catalog};
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::group::runtime::recover::Recovered;
+use crate::host::Host;
+use crate::host::folder::DataFolder;
+use crate::host::keys::{ClusterKey, Keys};
+
+/// The read path of a member, without links or jobs.
+pub struct ChunkReader {
+    blobs: Blobs,
+    others: Vec<Vault>,
+    runtime: Handle,
+}
+
+impl ChunkReader {
+    /// `others` are the data directories of other members.
+    /// `scratch` is marked as a restored directory, which makes the external vaults read-only.
+    pub fn new(
+        (data, keys_directory, others): (&Path, &Path, &[PathBuf]),
+        member: &Recovered,
+        keys: Keys,
+        scratch: DataFolder,
+        runtime: Handle,
+    ) -> Result<Self, StartError> {
+        let config = NodeConfig { keys: keys_directory.to_owned(), ..NodeConfig::new(scratch.root()) };
+        let (own, state) = (member.group.replica, member.state.clone());
+        let catalog: Catalog = Box::new(move |read| read(state.as_ref()));
+        let (_, alone) = watch::channel(Arc::new(Membership { members: vec![own], ..member.membership.clone() }));
+        let host = Arc::new(Host::new(config, keys, scratch));
+        let blobs = Blobs::new(host, vault_in(data)?, Arc::default(), alone, (own, catalog));
+        let others = others.iter().map(PathBuf::as_path).map(vault_in).collect::<Result<_, _>>()?;
+        Ok(Self { blobs, others, runtime })
+    }
+
+    /// No job checks the vaults' markers here, and each read would wait for that. Every chunk is verified by its digest.
+    pub fn skip_marker_checks(&self) -> Result<(), ReadError> {
+        self.blobs.vaults().map(|vaults| vaults.handles.iter().for_each(|vault| vault.end_check()))
+    }
+
+    /// Opens the keys of encrypted bodies.
+    pub fn cluster_key(&self) -> &ClusterKey {
+        &self.blobs.host.keys.cluster
+    }
+
+    /// The verified bytes of a chunk, or why they cannot be had. Blocks.
+    pub fn read(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, String> {
+        self.runtime.block_on(async {
+            for vault in &self.others {
+                if let Ok(bytes) = vault.get_named(chunk.name(), chunk.chunk.len).await {
+                    return Ok(bytes);
+                }
+            }
+            let error = match self.blobs.read_whole(chunk, whereabouts).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error.to_string(),
+            };
+            let all = [std::slice::from_ref(&self.blobs.vault), &self.others].concat();
+            assemble(&all, chunk, &self.blobs.codes()).await.ok_or(error)
+        })
+    }
+}
+
+fn vault_in(data: &Path) -> Result<Vault, StartError> {
+    Vault::existing(data.join("vault").as_path()).map_err(|error| StartError::Vault(error.to_string()))
+}

@@ -1,0 +1,233 @@
+//! Restores a backup into the data and keys directories of a new node.
+
+use std::path::PathBuf;
+
+use bodies::keys::Secret;
+use catalog::query;
+use ledger::policy::Policy;
+use node::FirstStart;
+use node::export::snapshot::ClusterKeys;
+use node::keys::{Keys, RotatedKeys, open_node_key, write_cluster_key};
+use node::stopped::{Stagger, open_disk, open_stored, write_durably};
+use serde::Serialize;
+use tokio::runtime::Handle;
+use types::command::{Member, PutNode};
+use types::sign::Signer as _;
+use types::state::StateRead;
+use types::{GroupId, ReplicaId};
+
+use super::blobs::Repository;
+use super::download::Download;
+use super::manifest::{Manifest, Summary};
+use super::{RepositoryError, successor, unverified};
+use crate::backup::BackupError;
+use crate::backup::unfinished::Unfinished;
+use crate::progress::Report;
+use crate::rescue::Missing;
+use crate::verify::{CACHE_LEN, verify_but_bodies};
+
+/// Which backup to restore, and as which node.
+#[derive(Clone, Debug)]
+pub struct Restore {
+    /// The ID of the backup; `None` for that of an interrupted restore into `data`, or else the newest.
+    pub backup: Option<String>,
+    /// The policy that the backup's checkpoint must satisfy, instead of the one in the backup.
+    pub policy: Option<Policy>,
+    /// The new data directory.
+    pub data: PathBuf,
+    /// The new node's disks, for the large bodies.
+    pub disks: Vec<PathBuf>,
+    /// The new keys directory.
+    pub keys: PathBuf,
+    /// The new node's name.
+    pub name: String,
+    /// Its region.
+    pub region: String,
+    /// The `host:port` that other nodes will dial.
+    pub mesh: String,
+    /// Whether to continue when bodies are missing or damaged.
+    pub without_bodies: bool,
+    /// The highest number of a node of this group that the running groups know, which may have joined after the backup; or 0.
+    pub replica_above: u32,
+}
+
+/// A restored and verified backup.
+#[derive(Debug, Serialize)]
+pub struct Restored {
+    /// The backup.
+    #[serde(flatten)]
+    pub backup: Summary,
+    /// Its group.
+    #[serde(skip)]
+    pub group: u32,
+    /// The new node's replica number.
+    pub replica: u32,
+    /// The epoch in which it is the only member.
+    pub epoch: u32,
+    /// Object versions, including delete markers.
+    pub objects: u64,
+    /// Whether this run continued an interrupted one.
+    pub resumed: bool,
+    /// Bytes that this run downloaded.
+    pub downloaded_bytes: u64,
+    /// Objects whose bodies were not restored.
+    pub missing: Vec<Missing>,
+    /// The external vaults, whose credentials are not in a backup.
+    pub vaults: Vec<String>,
+    /// Whether the new node is a copy that waits for `entangle cluster release`.
+    pub quarantined: bool,
+    /// The cluster's ID and its first members.
+    #[serde(skip)]
+    pub genesis: types::command::Genesis,
+    /// The directory of nodes, including the new one.
+    #[serde(skip)]
+    pub nodes: Vec<PutNode>,
+    /// The oldest access key with permanent administrator rights.
+    #[serde(skip)]
+    pub administrator: Option<(String, Secret)>,
+}
+
+/// A verified restore on which no node can start yet. The caller may add files to the keys directory.
+pub struct Prepared {
+    /// What was restored.
+    pub restored: Restored,
+    directory: Unfinished,
+    keys: PathBuf,
+}
+
+impl Prepared {
+    /// Leaves instructions for the new node.
+    pub fn instruct(&mut self, first_start: &FirstStart) -> Result<(), RepositoryError> {
+        self.restored.quarantined |= first_start.is_quarantined;
+        let data = self.directory.folder.root();
+        first_start.write(data).map_err(|error| RepositoryError::Io(data.to_owned(), error))
+    }
+
+    /// Completes the restore.
+    pub fn finish(self) -> Result<Restored, RepositoryError> {
+        self.directory.finish(GroupId(self.restored.group), Some(&self.keys))?;
+        Ok(self.restored)
+    }
+}
+
+/// Restores a backup: [`prepare_restore`], and then [`Prepared::finish`].
+pub fn restore(
+    repository: &Repository,
+    wanted: &Restore,
+    runtime: &Handle,
+    report: Report<'_>,
+) -> Result<Restored, RepositoryError> {
+    prepare_restore(repository, wanted, runtime, report)?.finish()
+}
+
+/// Downloads and verifies a backup. Blocks, so call it outside the threads of `runtime`. After a failure or a crash the data
+/// directory keeps what was downloaded, and the same call continues from there.
+pub fn prepare_restore(
+    repository: &Repository,
+    wanted: &Restore,
+    runtime: &Handle,
+    report: Report<'_>,
+) -> Result<Prepared, RepositoryError> {
+    // A newer backup may have arrived since the interrupted run.
+    let begun = Unfinished::backup_in(&wanted.data);
+    let manifest = match (runtime.block_on(repository.choose(wanted.backup.as_deref().or(begun.as_deref()))), begun) {
+        (Err(RepositoryError::NoSuchBackup(_)), Some(backup)) if wanted.backup.is_none() => {
+            return Err(BackupError::OtherRestore { path: wanted.data.clone(), backup }.into());
+        }
+        (manifest, _) => manifest?,
+    };
+    manifest.snapshot.check(wanted.policy.as_ref())?;
+    let directory = Unfinished::open(&wanted.data, &manifest.summary().id, &manifest.snapshot.root)?;
+    let mut downloaded_bytes = 0;
+    let mut run = || {
+        directory.reset_keys(&wanted.keys)?;
+        node::stopped::prepare_disks(&directory.folder, &wanted.disks)?;
+        let download = Download::new(repository, &directory)?;
+        let missing = download.run(&manifest, runtime, report);
+        downloaded_bytes = download.bytes.get();
+        assemble(&manifest, wanted, &directory, missing?, report)
+    };
+    match run() {
+        Ok(restored) => {
+            Ok(Prepared { restored: Restored { downloaded_bytes, ..restored }, directory, keys: wanted.keys.clone() })
+        }
+        Err(error) => {
+            // The next run removes any keys that stay.
+            let _ = directory.reset_keys(&wanted.keys);
+            let has_progress = directory.is_resumed || downloaded_bytes > 0;
+            if !has_progress || matches!(error, RepositoryError::Unverified(_)) {
+                directory.clear();
+            }
+            Err(error)
+        }
+    }
+}
+
+/// Makes the downloaded state that of the new node, and verifies it.
+fn assemble(
+    manifest: &Manifest,
+    wanted: &Restore,
+    directory: &Unfinished,
+    missing: Vec<Missing>,
+    report: Report<'_>,
+) -> Result<Restored, RepositoryError> {
+    if let Some(first) = missing.first().filter(|_| !wanted.without_bodies) {
+        return Err(RepositoryError::Bodies(missing.len(), first.to_string()));
+    }
+    let (snapshot, folder) = (&manifest.snapshot, &directory.folder);
+    directory.claim_keys(&wanted.keys)?;
+    let keys = write_keys(wanted, &manifest.keys)?;
+    let path = folder.root().join("cluster");
+    write_durably(&path, format!("{}\n", snapshot.cluster).as_bytes())
+        .map_err(|error| RepositoryError::Io(path, error))?;
+
+    let (group, options) = (snapshot.group(), Stagger::default().state_options(CACHE_LEN));
+    let mut stored = open_stored(group, open_disk(folder.ledger())?, &folder.state(), options, true)?;
+    successor::keep_handovers(folder, &stored, &snapshot.handovers)?;
+    let epoch = successor::take_over(folder, &mut stored, ReplicaId(wanted.replica_above), |replica| PutNode {
+        member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
+        region: wanted.region.clone(),
+        mesh: wanted.mesh.clone(),
+        label: wanted.name.clone(),
+    })?;
+    let rows = stored.state.as_ref();
+    let restored = Restored {
+        backup: manifest.summary(),
+        group: group.0,
+        replica: epoch.members[0].0,
+        epoch: epoch.epoch.0,
+        objects: 0,
+        resumed: directory.is_resumed,
+        downloaded_bytes: 0,
+        missing,
+        vaults: query::storage(rows)?.vaults.into_iter().map(|vault| vault.spec.name).collect(),
+        quarantined: query::storage(rows)?.quarantine.is_some(),
+        genesis: successor::genesis(rows)?,
+        nodes: query::nodes(rows)?.into_iter().map(|row| row.node).collect(),
+        administrator: administrator(rows, &keys)?,
+    };
+    drop(stored);
+
+    let verified =
+        verify_but_bodies((folder, group), &keys, !restored.missing.is_empty(), report).map_err(BackupError::from)?;
+    if let Some(finding) = verified.findings.first() {
+        return Err(unverified(format_args!("{}: {}", finding.place, finding.what)));
+    }
+    Ok(Restored { objects: verified.objects, ..restored })
+}
+
+fn write_keys(wanted: &Restore, keys: &ClusterKeys) -> Result<Keys, RepositoryError> {
+    open_node_key(&wanted.keys, true)?;
+    write_cluster_key(&wanted.keys, &keys.first)?;
+    RotatedKeys::parse(&keys.rotated)
+        .ok_or_else(|| unverified("its rotated keys are malformed"))?
+        .write(&wanted.keys)?;
+    Ok(Keys::open(&wanted.keys, false)?)
+}
+
+fn administrator(rows: &dyn StateRead, keys: &Keys) -> Result<Option<(String, Secret)>, RepositoryError> {
+    let administrators = query::access_keys(rows)?.into_iter().filter(|(_, row)| row.is_permanent_administrator());
+    let Some((id, row)) = administrators.min_by_key(|(_, row)| row.order) else { return Ok(None) };
+    let secret = keys.cluster.open(&id, &row.sealed).map_err(unverified)?;
+    Ok(Some((id, secret)))
+}

@@ -1,0 +1,96 @@
+//! Makes a new node the only member of a restored state.
+//!
+//! A backup has no journal, so there is no undecided command and no need for consensus. One block adds the node to the directory
+//! and begins an epoch. Nothing is signed in the name of an old member.
+
+use bodies::keys::random;
+use bytes::Bytes;
+use catalog::query;
+use dace::{Membership, Reconfig};
+use ledger::Handover;
+use minicbor::bytes::ByteVec;
+use node::clock;
+use node::error::StartError;
+use node::stopped::{
+    DataFolder, EpochFolders, Executor, FIRST, FIRST_LOGIC, HANDOVERS, Stored, handover_holds, stored_membership,
+    submission, write_durably,
+};
+use types::command::{Genesis, PutNode};
+use types::groups::GroupOp;
+use types::state::StateRead;
+use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, Refusal, ReplicaId, Timestamp};
+
+use super::{RepositoryError, unverified};
+use crate::rescue::successor;
+
+/// Seals the block, and returns the new epoch. The new node's number is above `highest`.
+pub(super) fn take_over(
+    folder: &DataFolder,
+    stored: &mut Stored,
+    highest: ReplicaId,
+    node: impl FnOnce(ReplicaId) -> PutNode,
+) -> Result<Membership, RepositoryError> {
+    let rows = stored.state.as_ref();
+    let (epoch, logic) = stored_membership(rows)?.map_or((FIRST, FIRST_LOGIC), |last| (last.epoch, last.logic));
+    let replica = successor::next_replica(rows, &genesis(rows)?, highest)?;
+    let node = node(replica.ok_or_else(|| unverified("the replica numbers are used up"))?);
+    let restored = successor::has_groups(rows)?.then(|| Op::from(GroupOp::Restored { founder: node.member.replica }));
+    if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
+        return Err(RepositoryError::Name(taken.node.member.replica, node.label));
+    }
+    let reconfig = Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic }.to_body());
+    // A node that had joined and was no member belongs to the source. Without an address it is not dialed.
+    let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
+    let founders = genesis(rows)?.members;
+    let was_member = |replica| ever.contains(&replica) || founders.iter().any(|founder| founder.replica == replica);
+    let known = query::nodes(rows)?.into_iter().map(|row| row.node);
+    let waiting = known.filter(|node| !node.mesh.is_empty() && !was_member(node.member.replica));
+    let puts = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]);
+    let ops: Vec<Op> = puts.map(Op::PutNode).chain(restored).collect();
+
+    // No node is replica 0, and the epoch tells the commands of several restores apart.
+    let mut id = CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter: 1 };
+    let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
+    let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
+    for op in ops {
+        let (principal, judged) = (String::new(), Vec::new());
+        let logic = successor::logic_of(&op);
+        let command = Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None };
+        let body = submission(&command).map_err(unverified)?.body;
+        match &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
+            Outcome::Refused(Refusal::Invalid(reason)) => return Err(RepositoryError::Node(reason.to_string())),
+            Outcome::Refused(refusal) => {
+                return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());
+            }
+            _ => {}
+        }
+        (at, id.counter) = (at.next(), id.counter + 1);
+    }
+    let (_, begun) = executor.execute(epoch, (at, id), &reconfig).map_err(unverified)?;
+    let (begun, block) = begun.zip(executor.close(epoch, at)).ok_or_else(|| unverified("no epoch began"))?;
+    stored.sealer.seal(&block).and_then(|_| stored.sealer.checkpoint()).map_err(StartError::from)?;
+    EpochFolders::new(folder.root()).set_over(epoch)?;
+    Ok(begun)
+}
+
+/// Writes the handovers that belong to the restored ledger. The member may have had a later or a damaged one.
+pub(super) fn keep_handovers(
+    folder: &DataFolder,
+    stored: &Stored,
+    texts: &[(Epoch, ByteVec)],
+) -> Result<(), RepositoryError> {
+    let directory = folder.root().join(HANDOVERS);
+    for (epoch, text) in texts {
+        let holds = |handover| handover_holds(&handover, *epoch, stored.state.as_ref(), &stored.log);
+        if Handover::from_bytes(text).is_ok_and(holds) {
+            let path = directory.join(epoch.to_string());
+            let written = std::fs::create_dir_all(&directory).and_then(|()| write_durably(&path, text));
+            written.map_err(|error| RepositoryError::Io(path, error))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn genesis(rows: &dyn StateRead) -> Result<Genesis, RepositoryError> {
+    Ok(query::genesis(rows)?.ok_or_else(|| unverified("it has no genesis"))?.genesis)
+}

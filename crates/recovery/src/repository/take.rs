@@ -1,0 +1,340 @@
+//! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::pin::Pin;
+use std::time::Duration;
+
+use async_recursion::async_recursion as boxed;
+use bytes::Bytes;
+use catalog::digest::StateDigest;
+use futures::future::try_join_all;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use minicbor::bytes::ByteVec;
+use node::export::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
+use node::export::snapshot::{Kind, Reference};
+use parking_lot::Mutex;
+use serde::Serialize;
+use types::{ClusterId, GroupId};
+
+use super::blobs::Repository;
+use super::bodies::{Body, BodyFinder, Rows};
+use super::lock::{Lock, Purpose};
+use super::manifest::{GroupBackup, Manifest, Scope, Summary};
+use super::verify::Checked;
+use super::{RepositoryError, unverified};
+use crate::progress::{Phase, Report, Unit};
+
+/// Segments or chunks that are copied at once.
+pub(super) const BLOBS_AT_ONCE: usize = 8;
+const RENEW_EVERY: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(10);
+/// References in an index: at least, on average beyond that, and at most.
+const INDEX_REFERENCES: (usize, u16, usize) = (64, 1024, 16_384);
+
+/// Why a [`Source`] returned no response.
+pub type SourceError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Carries requests to `Node::export` of any member.
+pub trait Source {
+    /// Returns the response to a request. Every request may be repeated.
+    fn call(&self, request: Bytes) -> Pin<Box<dyn Future<Output = Result<Bytes, SourceError>> + '_>>;
+}
+
+/// How to take a backup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TakeOptions {
+    /// Read back the blobs that the repository already has, and replace damaged ones.
+    pub verify: bool,
+    /// Recorded in the manifest.
+    pub scope: Scope,
+    /// Whether the cluster is a restored copy in quarantine; recorded in the manifest.
+    pub is_quarantined: bool,
+    /// Continue when a large body cannot be read.
+    pub without_bodies: bool,
+}
+
+/// A completed backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Taken {
+    /// The backup.
+    #[serde(flatten)]
+    pub backup: Summary,
+    /// Bytes that were written to the repository. The rest was there already.
+    pub written_bytes: u64,
+    /// Damaged blobs of earlier backups that were replaced.
+    pub repaired: u64,
+    /// Objects whose bodies could not be read.
+    pub missing: BTreeSet<String>,
+    #[serde(skip)]
+    pub(super) checked: Checked,
+}
+
+/// Takes a backup.
+pub async fn take(
+    repository: &Repository,
+    source: &dyn Source,
+    options: TakeOptions,
+    report: Report<'_>,
+) -> Result<Taken, RepositoryError> {
+    take_with_groups(repository, source, (options, Vec::new()), report).await
+}
+
+/// Takes a backup of the root, whose manifest names the backups that were just taken of the other groups.
+#[boxed(?Send)]
+pub async fn take_with_groups<'a>(
+    repository: &'a Repository,
+    source: &dyn Source,
+    options: (TakeOptions, Vec<GroupBackup>),
+    report: Report<'a>,
+) -> Result<Taken, RepositoryError> {
+    let lock = Lock::new(&repository.store, Purpose::Backup);
+    lock.hold(Box::pin(take_locked(repository, &lock, source, options, report))).await
+}
+
+async fn take_locked(
+    repository: &Repository,
+    lock: &Lock<'_>,
+    source: &dyn Source,
+    (options, groups): (TakeOptions, Vec<GroupBackup>),
+    report: Report<'_>,
+) -> Result<Taken, RepositoryError> {
+    let lens = repository.blobs().await?;
+    let (owner, previous_ms) = newest(repository, &lens).await?;
+    let stored = Mutex::new(Stored { lens, ..Stored::default() });
+    let (recipient, public) = Recipient::generate().ok_or(RepositoryError::Interrupted)?;
+    let begun = source.call(encode(&Request::Begin(public))).await.map_err(RepositoryError::Source)?;
+    let begun: Begun = decode(&begun).ok_or_else(malformed)?;
+    let copier = Copier { repository, source, session: begun.session, options, stored };
+    let copy = async {
+        let expected = begun.snapshot.group();
+        match owner {
+            Some((other, _)) if other != begun.snapshot.cluster => return Err(RepositoryError::OtherCluster(other)),
+            // `--keep` would delete the backups of one group in favour of the other's.
+            Some((_, found)) if found != expected => return Err(RepositoryError::OtherGroup { found, expected }),
+            _ => {}
+        }
+        begun.snapshot.check(None)?;
+        let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
+        Ok((keys, copier.copy(&begun.snapshot.state, report).await?))
+    };
+    let copied = tokio::select! {
+        copied = Box::pin(copy) => copied,
+        never = copier.keep_session() => match never {},
+    };
+    // A session that stays behind expires.
+    let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
+    let (keys, Index { indexes, bytes, .. }) = copied?;
+    let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
+    let groups = Some(groups).filter(|groups| !groups.is_empty());
+    let manifest = Manifest {
+        snapshot: begun.snapshot,
+        keys,
+        indexes: indexes.into(),
+        bytes,
+        sequence_ms,
+        groups,
+        scope: Some(options.scope),
+        quarantined: Some(options.is_quarantined),
+    };
+    lock.check()?;
+    repository.put_manifest(&manifest).await?;
+    let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
+    let complete =
+        if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
+    let checked = Checked { blobs: verified, complete };
+    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, checked })
+}
+
+/// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one
+/// repository has one key.
+async fn newest(
+    repository: &Repository,
+    blobs: &HashMap<u128, u32>,
+) -> Result<(Option<(ClusterId, GroupId)>, u64), RepositoryError> {
+    let (backups, mut closed) = (repository.backups().await?, None);
+    let latest_ms = backups.keys().next_back().and_then(|id| id.split_once('-')?.0.parse().ok()).unwrap_or(0);
+    for (id, len) in backups.into_iter().rev() {
+        match repository.manifest(&id, len).await {
+            Ok(manifest) => return Ok((Some((manifest.snapshot.cluster, manifest.snapshot.group())), latest_ms)),
+            Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
+            Err(error) => return Err(error),
+        }
+    }
+    match closed {
+        Some(error) if !repository.has_own_blob(blobs).await? => Err(error),
+        _ => Ok((None, latest_ms)),
+    }
+}
+
+/// What the repository holds.
+#[derive(Default)]
+struct Stored {
+    /// The plain length of each blob.
+    lens: HashMap<u128, u32>,
+    /// With `verify`: the blobs that this backup has read back or written.
+    verified: HashSet<u128>,
+    written_bytes: u64,
+    repaired: u64,
+    missing: BTreeSet<String>,
+}
+
+/// The references of a backup.
+#[derive(Default)]
+struct Index {
+    /// The references that are in no index yet.
+    open: Vec<u8>,
+    /// The references of the indexes.
+    indexes: Vec<u8>,
+    bytes: u64,
+}
+
+struct Copier<'a> {
+    repository: &'a Repository,
+    source: &'a dyn Source,
+    session: SessionId,
+    options: TakeOptions,
+    stored: Mutex<Stored>,
+}
+
+impl Copier<'_> {
+    /// Copies all sections and bodies, and compares the catalog with the snapshot's state digest.
+    async fn copy(&self, state: &[u8; 32], report: Report<'_>) -> Result<Index, RepositoryError> {
+        let mut phase = Phase::new(report, "backing up", 0, Unit::Bytes);
+        let (mut index, mut digest, mut finder) = (Index::default(), StateDigest::new(), BodyFinder::default());
+        let mut inline = 0_u64;
+        for kind in Kind::SECTIONS {
+            let mut after: Option<ByteVec> = None;
+            loop {
+                let page = self.call(Step::Segments(kind, after.clone())).await.map_err(RepositoryError::Source)?;
+                let page: Vec<Segment> = decode(&page).ok_or_else(malformed)?;
+                if page.is_empty() {
+                    break;
+                }
+                inline = page.iter().fold(inline, |sum, segment| sum.wrapping_add(segment.inline));
+                for batch in page.chunks(BLOBS_AT_ONCE) {
+                    let copies: Vec<_> =
+                        batch.iter().map(|next| self.segment(kind, after.replace(next.last.clone()), next)).collect();
+                    for (blob, rows) in try_join_all(copies).await? {
+                        phase.add(blob.len.into());
+                        self.record(&mut index, blob).await?;
+                        let Some(rows) = rows else { continue };
+                        rows.0.iter().for_each(|(key, value)| digest.add(key, value));
+                        self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
+                    }
+                }
+            }
+        }
+        if digest.sha256() != *state || inline != finder.inline {
+            return Err(unverified(
+                "the member's rows or small bodies do not match its ledger; back up from another member",
+            ));
+        }
+        self.close(&mut index).await?;
+        Ok(index)
+    }
+
+    /// Copies a segment if it is new. One of the catalog is always read and returned, because it names the bodies.
+    async fn segment(
+        &self,
+        kind: Kind,
+        after: Option<ByteVec>,
+        segment: &Segment,
+    ) -> Result<(Reference, Option<Rows>), RepositoryError> {
+        let blob = Reference::parse(&segment.reference)?;
+        let is_new = !self.has(blob).await?;
+        if !is_new && kind != Kind::Catalog {
+            return Ok((blob, None));
+        }
+        let bytes = self.call(Step::Rows(kind, after, segment.last.clone())).await.map_err(RepositoryError::Source)?;
+        if is_new {
+            self.put(blob, bytes.clone()).await?;
+        }
+        Ok((blob, (kind == Kind::Catalog).then(|| Rows::parse(bytes.into())).transpose()?))
+    }
+
+    async fn bodies(&self, bodies: &[Body], index: &mut Index, phase: &mut Phase<'_>) -> Result<(), RepositoryError> {
+        let chunks = || bodies.iter().flat_map(|body| body.chunks().map(move |(chunk, blob)| (body, chunk, blob)));
+        let copies = stream::iter(chunks()).map(|(body, chunk, blob)| async move {
+            if !self.has(blob).await? {
+                match self.call(Step::Chunk(chunk, body.owner.bucket.clone())).await {
+                    Ok(bytes) => self.put(blob, bytes).await?,
+                    // The reference stays, so a restore finds the blob missing and names the object.
+                    Err(_) if self.options.without_bodies => {
+                        self.stored.lock().missing.insert(body.owner.to_string());
+                    }
+                    Err(error) => return Err(RepositoryError::Body(body.owner.to_string(), error)),
+                }
+            }
+            Ok::<_, RepositoryError>(blob.len)
+        });
+        let mut copies = copies.buffer_unordered(BLOBS_AT_ONCE);
+        while let Some(len) = copies.try_next().await? {
+            phase.add(len.into());
+        }
+        for (_, _, blob) in chunks() {
+            self.record(index, blob).await?;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, index: &mut Index, blob: Reference) -> Result<(), RepositoryError> {
+        index.open.extend(blob.to_bytes());
+        index.bytes += u64::from(blob.len);
+        let ((least, mean, most), count) = (INDEX_REFERENCES, index.open.len() / Reference::LEN);
+        let is_boundary = u16::from_be_bytes([blob.digest[0], blob.digest[1]]).is_multiple_of(mean);
+        if count >= most || (count >= least && is_boundary) { self.close(index).await } else { Ok(()) }
+    }
+
+    async fn close(&self, index: &mut Index) -> Result<(), RepositoryError> {
+        let references = std::mem::take(&mut index.open);
+        let blob = Reference::of(Kind::Index, &references);
+        index.indexes.extend(blob.to_bytes());
+        if self.has(blob).await? { Ok(()) } else { self.put(blob, references.into()).await }
+    }
+
+    /// Whether the repository has a blob that can be reused.
+    async fn has(&self, blob: Reference) -> Result<bool, RepositoryError> {
+        let name = self.repository.name_of(blob);
+        let Some(len) = self.stored.lock().lens.get(&name).copied() else { return Ok(false) };
+        let is_trusted = !self.options.verify || self.stored.lock().verified.contains(&name);
+        if len == blob.len && is_trusted {
+            return Ok(true);
+        }
+        match self.repository.get(blob).await {
+            Ok(_) => {
+                self.stored.lock().verified.insert(name);
+                Ok(true)
+            }
+            Err(RepositoryError::Damaged(_)) => {
+                self.stored.lock().repaired += 1;
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn put(&self, blob: Reference, bytes: Bytes) -> Result<(), RepositoryError> {
+        self.repository.put(blob, bytes).await?;
+        let (name, mut stored) = (self.repository.name_of(blob), self.stored.lock());
+        stored.lens.insert(name, blob.len);
+        stored.verified.extend(self.options.verify.then_some(name));
+        stored.written_bytes += u64::from(blob.len);
+        Ok(())
+    }
+
+    async fn call(&self, step: Step) -> Result<Bytes, SourceError> {
+        self.source.call(encode(&Request::Continue(self.session, step))).await
+    }
+
+    /// Keeps the snapshot while only the repository is busy. If that fails, so does the next read.
+    async fn keep_session(&self) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            let _ = self.call(Step::Renew).await;
+        }
+    }
+}
+
+fn malformed() -> RepositoryError {
+    unverified("the node's response is malformed; use the same release of entangle as the node")
+}

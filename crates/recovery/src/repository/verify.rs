@@ -1,0 +1,150 @@
+//! Checks that the backups in a repository can be restored. Data that several backups share is read once.
+
+use std::collections::{HashMap, HashSet};
+
+use async_recursion::async_recursion as boxed;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use node::export::snapshot::{Kind, Reference};
+use serde::Serialize;
+
+use super::RepositoryError;
+use super::blobs::Repository;
+use super::manifest::Manifest;
+use super::take::{BLOBS_AT_ONCE, Taken};
+use crate::progress::{Phase, Report, Unit};
+
+/// The result of checking the backups that a repository keeps.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Verified {
+    /// The IDs of the backups that can be restored, oldest first.
+    pub intact: Vec<String>,
+    /// The other backups, oldest first.
+    pub damaged: Vec<DamagedBackup>,
+}
+
+/// A backup that cannot be restored completely.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct DamagedBackup {
+    /// Its ID.
+    pub id: String,
+    /// Whether only large bodies are affected, so that it can be restored without them.
+    pub only_bodies: bool,
+    /// What is wrong.
+    pub reason: String,
+}
+
+/// Checks every manifest, and the blobs of the backups whose IDs `is_kept` selects. What the backup `taken` has just checked
+/// in this repository is not read again. The caller holds a lock against pruning.
+#[boxed(?Send)]
+pub async fn verify<'a>(
+    repository: &'a Repository,
+    taken: Option<&Taken>,
+    is_kept: &dyn Fn(&str) -> bool,
+    report: Report<'a>,
+) -> Result<Verified, RepositoryError> {
+    let Checked { blobs, complete } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
+    let indexes = complete.iter().map(|index| (index.digest, Damage::default())).collect();
+    Verifier { repository, intact: blobs, damaged: HashSet::new(), indexes }.run(is_kept, report).await
+}
+
+/// What a new backup has read back or written.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Checked {
+    pub(super) blobs: HashSet<u128>,
+    /// Indexes whose blobs are all among those.
+    pub(super) complete: Vec<Reference>,
+}
+
+/// References to missing or damaged blobs.
+#[derive(Clone, Copy, Default)]
+struct Damage {
+    metadata: u64,
+    chunks: u64,
+}
+
+struct Verifier<'a> {
+    repository: &'a Repository,
+    /// The blobs that this process has read back or written.
+    intact: HashSet<u128>,
+    damaged: HashSet<u128>,
+    /// The damage below each index that was visited.
+    indexes: HashMap<[u8; 32], Damage>,
+}
+
+impl Verifier<'_> {
+    async fn run(mut self, is_kept: &dyn Fn(&str) -> bool, report: Report<'_>) -> Result<Verified, RepositoryError> {
+        let (mut phase, mut verified) =
+            (Phase::new(report, "verifying older backups", 0, Unit::Bytes), Verified::default());
+        for (id, len) in self.repository.backups().await?.into_iter().rev() {
+            let damage = match self.repository.manifest(&id, len).await {
+                Ok(_) if !is_kept(&id) => continue,
+                Ok(manifest) => self.backup(&manifest, &mut phase).await,
+                Err(error) => Err(error),
+            };
+            let (only_bodies, reason) = match damage {
+                Ok(Damage { metadata: 0, chunks: 0 }) => {
+                    verified.intact.push(id);
+                    continue;
+                }
+                Ok(Damage { metadata: 0, chunks }) => {
+                    (true, format!("missing or damaged chunks of large bodies: {chunks}"))
+                }
+                Ok(Damage { metadata, .. }) => (false, format!("missing or damaged metadata files: {metadata}")),
+                Err(RepositoryError::WrongKey(_)) => {
+                    (false, "its manifest is damaged, or was made with another key".to_owned())
+                }
+                Err(error @ (RepositoryError::TooNew | RepositoryError::Unverified(_))) => (false, error.to_string()),
+                // An operator has deleted it since the listing.
+                Err(RepositoryError::NoSuchBackup(_)) => continue,
+                Err(error) => return Err(error),
+            };
+            verified.damaged.push(DamagedBackup { id, only_bodies, reason });
+        }
+        verified.intact.reverse();
+        verified.damaged.reverse();
+        Ok(verified)
+    }
+
+    async fn backup(&mut self, manifest: &Manifest, phase: &mut Phase<'_>) -> Result<Damage, RepositoryError> {
+        manifest.snapshot.check(None)?;
+        let mut total = Damage::default();
+        for index in Reference::parse_all(&manifest.indexes)? {
+            let damage = match self.indexes.get(&index.digest) {
+                Some(damage) => *damage,
+                None => self.index(index, phase).await?,
+            };
+            self.indexes.insert(index.digest, damage);
+            total = Damage { metadata: total.metadata + damage.metadata, chunks: total.chunks + damage.chunks };
+        }
+        Ok(total)
+    }
+
+    async fn index(&mut self, index: Reference, phase: &mut Phase<'_>) -> Result<Damage, RepositoryError> {
+        let repository = self.repository;
+        let blobs = match repository.index(index).await {
+            Err(RepositoryError::Damaged(_)) => return Ok(Damage { metadata: 1, chunks: 0 }),
+            blobs => blobs?,
+        };
+        let blobs: HashMap<u128, Reference> = blobs.into_iter().map(|blob| (repository.name_of(blob), blob)).collect();
+        let is_unread = |name: &u128| !self.intact.contains(name) && !self.damaged.contains(name);
+        let unread: Vec<_> = blobs.iter().filter(|(name, _)| is_unread(name)).collect();
+        let reads = stream::iter(unread).map(|(name, blob)| async move {
+            match repository.get(*blob).await {
+                Ok(_) => Ok((*name, blob.len, true)),
+                Err(RepositoryError::Damaged(_)) => Ok((*name, blob.len, false)),
+                Err(error) => Err(error),
+            }
+        });
+        let mut reads = reads.buffer_unordered(BLOBS_AT_ONCE);
+        while let Some((name, len, is_intact)) = reads.try_next().await? {
+            phase.add(len.into());
+            let names = if is_intact { &mut self.intact } else { &mut self.damaged };
+            names.insert(name);
+        }
+        let mut damage = Damage::default();
+        for (_, blob) in blobs.iter().filter(|(name, _)| self.damaged.contains(name)) {
+            *if blob.kind == Kind::Chunk { &mut damage.chunks } else { &mut damage.metadata } += 1;
+        }
+        Ok(damage)
+    }
+}

@@ -1,0 +1,138 @@
+//! Collects the bodies of large objects from the vaults of the surviving members.
+
+use core::fmt;
+use core::ops::ControlFlow;
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+
+use bodies::chunk::WireChunk;
+use catalog::query;
+use catalog::rows::BodyAt;
+use node::stopped::DataFolder;
+use serde::Serialize;
+use store::state::FjallState;
+use store::vault::{ChunkName, Vault};
+use types::object::Placement;
+use types::state::ReadError;
+
+use super::RescueError;
+use crate::progress::{Phase, Report, Unit};
+use crate::verify::Chunks;
+
+/// An object, or a part of an upload, whose bytes are in none of the vaults.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Missing {
+    /// Its bucket; empty for a part.
+    pub bucket: String,
+    /// Its key; of a part, which upload it is of.
+    pub key: String,
+    /// The version.
+    pub version: String,
+    /// Its length in bytes.
+    pub len: u64,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
+    }
+}
+
+/// What was found.
+pub(super) struct Gathered {
+    pub(super) missing: Vec<Missing>,
+    /// The disks of the old members that could not be read.
+    pub(super) outages: Vec<String>,
+}
+
+/// A body that the state refers to, and what it is called.
+struct Wanted {
+    name: Missing,
+    placement: Placement,
+}
+
+/// Copies every body that the state refers to into the vault of the new folder. Each chunk is compared with its digest.
+/// A chunk without a good copy is decoded from the shards of all the members together.
+pub(super) fn gather(
+    state: &FjallState,
+    source: &DataFolder,
+    also: &[PathBuf],
+    target: &DataFolder,
+    report: Report<'_>,
+) -> Result<Gathered, RescueError> {
+    let storage = query::storage(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
+    let mut outages = Vec::new();
+    let mut open = |path: PathBuf| {
+        let vault = Vault::existing(&path).map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
+        outages.extend(vault.outage());
+        let chunks = Chunks::new(vault).map_err(super::io_at(&path))?.with_codes(storage.codes());
+        let names = chunks.list().map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
+        Ok::<_, RescueError>((chunks, names))
+    };
+    let mut vaults = Vec::new();
+    let mut places: HashMap<ChunkName, Vec<usize>> = HashMap::new();
+    for path in core::iter::once(source.vault()).chain(also.iter().map(|data| data.join("vault"))) {
+        let (chunks, names) = open(path)?;
+        names.into_iter().for_each(|name| places.entry(name).or_default().push(vaults.len()));
+        vaults.push(chunks);
+    }
+    let vault = Vault::local(target.vault()).map_err(|error| node::error::StartError::Vault(error.to_string()))?;
+    let new = Chunks::new(vault).map_err(super::io_at(target.root()))?;
+    let wanted = wanted(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
+    let total = wanted.iter().map(|wanted| wanted.placement.len()).sum();
+    let mut phase = Phase::new(report, "bodies", total, Unit::Bytes);
+    let mut missing = Vec::new();
+    for Wanted { name, placement } in wanted {
+        let mut is_whole = true;
+        for (index, chunk) in (0..).zip(&placement.chunks) {
+            let (id, placed_at) = (placement.id, placement.placed_at);
+            let chunk_name = ChunkName { placement: id, placed_at, index, digest: chunk.digest };
+            let places = places.get(&chunk_name).map(Vec::as_slice).unwrap_or_default();
+            let found = places.iter().find_map(|at| vaults[*at].get(chunk_name, chunk.len).ok());
+            let assemble = || vaults[0].assemble(&vaults[1..], WireChunk::new(id, placed_at, index, *chunk));
+            let Some(bytes) = found.or_else(assemble) else {
+                is_whole = false;
+                break;
+            };
+            phase.add(bytes.len() as u64);
+            let put = new.put(id, placed_at, index, bytes);
+            put.map_err(|error| super::io_at(target.root())(std::io::Error::other(error.to_string())))?;
+        }
+        if !is_whole {
+            missing.push(name);
+        }
+    }
+    Ok(Gathered { missing, outages })
+}
+
+/// Every placement once, with the first that refers to it.
+fn wanted(state: &FjallState) -> Result<Vec<Wanted>, ReadError> {
+    let (mut seen, mut wanted) = (HashSet::new(), Vec::new());
+    let mut want = |body: &BodyAt, name: &dyn Fn() -> Missing| {
+        if let BodyAt::Placed(placement) = body
+            && seen.insert(placement.id)
+        {
+            wanted.push(Wanted { name: name(), placement: placement.clone() });
+        }
+        ControlFlow::Continue(())
+    };
+    query::each_object(state, |place, row| {
+        let name = || Missing {
+            bucket: place.bucket.clone(),
+            key: place.key.clone(),
+            version: row.version_text(),
+            len: row.len,
+        };
+        want(&row.body, &name)
+    })?;
+    query::each_part(state, |holder, number, row| {
+        let name = || Missing {
+            bucket: String::new(),
+            key: format!("part {number} of {}", holder.to_hex()),
+            version: row.order.to_hex(),
+            len: row.len,
+        };
+        want(&row.body, &name)
+    })?;
+    Ok(wanted)
+}

@@ -1,0 +1,319 @@
+//! Checks the bytes of objects and parts against their digests, and finds stored bodies that nothing refers to.
+
+use core::ops::ControlFlow;
+use std::collections::HashSet;
+
+use bodies::chunk::content_digest;
+use bodies::keys::{BodyKey, BodyKeyError, ClusterKey};
+use bytes::Bytes;
+use catalog::query;
+use catalog::rows::{BodyAt, ObjectRow, PartRow, body_key};
+use md5::{Digest as _, Md5};
+use store::state::FjallState;
+use store::vault::VaultError;
+use types::OrderKey;
+use types::limits::CHUNK_LEN;
+use types::object::{Placement, PlacementId, SealedKey};
+use types::state::{ReadError, StateRead, Table};
+
+use super::{Chunks, Found, hex};
+use crate::progress::{Phase, Report, Unit};
+
+/// `is_shared`: other members have bodies, too, so that one that is not here is no defect.
+pub(super) fn check(
+    state: &FjallState,
+    cluster: &ClusterKey,
+    (chunks, is_shared): (&Chunks, bool),
+    found: &mut Found,
+    progress: Report<'_>,
+) {
+    let phase = Phase::new(progress, "bodies", 0, Unit::Bytes);
+    let is_shared = is_shared || query::storage(state).is_ok_and(|storage| !storage.vaults.is_empty());
+    let mut bodies = Bodies {
+        state,
+        cluster,
+        chunks,
+        is_shared,
+        found,
+        phase,
+        seen: HashSet::new(),
+        inline: Tally::default(),
+        references: Tally::default(),
+    };
+    if let Err(error) = bodies.walk() {
+        bodies.found.finding("state, table catalog", error);
+        return;
+    }
+    if let Err(error) = bodies.check_reverse() {
+        bodies.found.finding("state", error);
+    }
+    if let Err(error) = bodies.check_shards() {
+        bodies.found.finding("vault", error);
+    }
+    let elsewhere = bodies.found.report.bodies_elsewhere;
+    if elsewhere > 0 {
+        let what = format!(
+            "{elsewhere} bodies of large objects are missing or incomplete here, and were not checked: they may be \
+             on other members or in external vaults; `entangle scrub` checks them on the running cluster"
+        );
+        bodies.found.note("vault", what);
+    }
+}
+
+/// Compares two sets without holding them: how many, and the sum of their hashes.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct Tally {
+    count: u64,
+    sum: u128,
+}
+
+impl Tally {
+    fn add(&mut self, item: &[u8]) {
+        let mut word = [0; 16];
+        word.copy_from_slice(&blake3::hash(item).as_bytes()[..16]);
+        self.count += 1;
+        self.sum = self.sum.wrapping_add(u128::from_be_bytes(word));
+    }
+}
+
+/// Adds the plain bytes of a chunk to a hash.
+fn update(md5: &mut Md5, key: Option<&BodyKey>, index: u32, bytes: &[u8]) {
+    let Some(key) = key else { return md5.update(bytes) };
+    let mut plain = bytes.to_vec();
+    key.apply(u64::from(index) * CHUNK_LEN as u64, &mut plain);
+    md5.update(&plain);
+}
+
+/// A body as a row describes it.
+struct Described<'a> {
+    order: OrderKey,
+    number: u16,
+    len: u64,
+    digest: [u8; 32],
+    /// MD5 of the plain bytes.
+    md5: [u8; 16],
+    at: &'a BodyAt,
+    sealed_key: Option<&'a SealedKey>,
+}
+
+struct Bodies<'a> {
+    state: &'a FjallState,
+    cluster: &'a ClusterKey,
+    chunks: &'a Chunks,
+    is_shared: bool,
+    found: &'a mut Found,
+    phase: Phase<'a>,
+    /// Placements that were read.
+    seen: HashSet<PlacementId>,
+    /// Keys in the table of bodies that rows refer to.
+    inline: Tally,
+    /// Reference rows that there must be.
+    references: Tally,
+}
+
+impl Bodies<'_> {
+    fn walk(&mut self) -> Result<(), ReadError> {
+        let state = self.state;
+        query::each_object(state, |place, row| {
+            self.found.report.objects += 1;
+            let kept = if place.is_history { " in the bucket's history" } else { "" };
+            let name = format!("object {}/{}, version {}{kept}", place.bucket, place.key, row.version_text());
+            self.object(&name, &row);
+            ControlFlow::Continue(())
+        })?;
+        query::each_part(state, |holder, number, row| {
+            self.part(holder, number, &row);
+            ControlFlow::Continue(())
+        })
+    }
+
+    fn object(&mut self, name: &str, row: &ObjectRow) {
+        if let BodyAt::Parts(_) = row.body {
+            // The bytes are checked with the parts; here, that all of them are there.
+            match query::layout(self.state, row, 0..row.len) {
+                Ok(segments) if segments.iter().map(|segment| segment.len).sum::<u64>() == row.len => {}
+                Ok(_) => self.found.finding(name, "its parts do not add up to its length"),
+                Err(error) => self.found.finding(name, error),
+            }
+            return;
+        }
+        let body = Described {
+            order: row.order,
+            number: 0,
+            len: row.len,
+            digest: row.digest,
+            md5: row.md5,
+            at: &row.body,
+            sealed_key: row.sealed_key.as_ref(),
+        };
+        // The tag of what was uploaded in parts is no MD5 of the bytes.
+        self.body(name, &body, row.parts == 0 && !row.marker);
+    }
+
+    fn part(&mut self, holder: OrderKey, number: u16, row: &PartRow) {
+        let name = format!("part {number} of {}", holder.to_hex());
+        let body = Described {
+            order: row.order,
+            number,
+            len: row.len,
+            digest: row.digest,
+            md5: row.md5,
+            at: &row.body,
+            sealed_key: row.sealed_key.as_ref(),
+        };
+        self.body(&name, &body, true);
+    }
+
+    fn body(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
+        match body.at {
+            BodyAt::Nothing if body.len == 0 => {}
+            BodyAt::Nothing => self.found.finding(name, "it has a length but no bytes"),
+            BodyAt::Parts(_) => self.found.finding(name, "a part has parts"),
+            BodyAt::Inline => self.inline(name, body, has_md5),
+            BodyAt::Placed(placement) => {
+                let key = [&placement.id.0[..], &body_key(body.order, body.number)].concat();
+                self.references.add(&key);
+                self.placed(name, body, placement, has_md5);
+            }
+        }
+    }
+
+    fn inline(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
+        let key = body_key(body.order, body.number);
+        self.inline.add(&key);
+        match query::inline_body(self.state, &key) {
+            Err(error) => self.found.finding(name, error),
+            Ok(bytes) => {
+                let mut md5 = Md5::new();
+                let is_whole = *blake3::hash(&bytes).as_bytes() == body.digest && bytes.len() as u64 == body.len;
+                if !is_whole {
+                    self.found.finding(name, "its bytes do not match its digest");
+                } else if let Ok(key) = self.key(name, body) {
+                    update(&mut md5, key.as_ref(), 0, &bytes);
+                    self.compare(name, body, has_md5, md5);
+                }
+                self.count(&bytes);
+                self.found.report.bodies += 1;
+            }
+        }
+    }
+
+    fn placed(&mut self, name: &str, body: &Described<'_>, placement: &Placement, has_md5: bool) {
+        if content_digest(&placement.chunks) != body.digest || placement.len() != body.len {
+            self.found.finding(name, "its chunks do not match its digest");
+        }
+        let key = self.key(name, body);
+        if !self.seen.insert(placement.id) {
+            return;
+        }
+        let mut md5 = Md5::new();
+        let (mut whole, mut missing) = (key.is_ok(), false);
+        let key = key.ok().flatten();
+        let chunks = self.chunks;
+        chunks.each(placement, |index, read| match read {
+            Ok(bytes) => {
+                update(&mut md5, key.as_ref(), index, &bytes);
+                self.count(&bytes);
+            }
+            Err(VaultError::Missing(_)) if self.is_shared => (whole, missing) = (false, true),
+            Err(error) => {
+                whole = false;
+                self.found.finding(format!("{name}, chunk {index}"), error);
+            }
+        });
+        if missing {
+            self.found.report.bodies_elsewhere += 1;
+            return;
+        }
+        if whole {
+            self.compare(name, body, has_md5, md5);
+        }
+        self.found.report.bodies += 1;
+    }
+
+    /// What the bytes of a body are encrypted with, if they are. A key that does not open is a finding.
+    fn key(&mut self, name: &str, body: &Described<'_>) -> Result<Option<BodyKey>, BodyKeyError> {
+        let open = |sealed| self.cluster.open_body_key(sealed, &body.digest);
+        let key = body.sealed_key.map(open).transpose();
+        key.inspect_err(|error| self.found.finding(name, error))
+    }
+
+    fn compare(&mut self, name: &str, body: &Described<'_>, has_md5: bool, md5: Md5) {
+        if has_md5 && body.md5 != <[u8; 16]>::from(md5.finalize()) {
+            self.found.finding(name, "its ETag is not the MD5 of its bytes");
+        }
+    }
+
+    fn count(&mut self, bytes: &Bytes) {
+        self.found.report.body_bytes += bytes.len() as u64;
+        self.phase.add(bytes.len() as u64);
+    }
+
+    /// What is stored and referred to by nothing.
+    fn check_reverse(&mut self) -> Result<(), ReadError> {
+        let mut stored = Tally::default();
+        self.state.scan(Table::Bodies, b"", b"", &mut |key, _| {
+            stored.add(key);
+            ControlFlow::Continue(())
+        })?;
+        if stored != self.inline {
+            self.name_strays()?;
+        }
+        let mut references = Tally::default();
+        query::each_placement(self.state, |placement, order, number| {
+            references.add(&[&placement.0[..], &body_key(order, number)].concat());
+            ControlFlow::Continue(())
+        })?;
+        if references != self.references {
+            let what = "the references to bodies in the vault do not match those of the objects and parts";
+            self.found.finding("state, table catalog", what);
+        }
+        match self.chunks.list() {
+            Err(error) => self.found.finding("vault", error),
+            Ok(names) => {
+                let orphans = names.iter().filter(|name| !self.seen.contains(&name.placement)).count();
+                if orphans > 0 {
+                    let what =
+                        format!("{orphans} chunks belong to unreferenced bodies; garbage collection will remove them");
+                    self.found.note("vault", what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads each shard of a referenced body, including those that no chunk needed or that are too few to give one.
+    fn check_shards(&mut self) -> Result<(), VaultError> {
+        for prefix in 0..=u8::MAX {
+            for (name, _) in self.chunks.list_shards(prefix)? {
+                if self.seen.contains(&name.placement)
+                    && let Err(error) = self.chunks.check_shard(name)
+                {
+                    self.found.finding("vault", error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Names rows in the table of bodies that no object or part refers to.
+    fn name_strays(&mut self) -> Result<(), ReadError> {
+        let mut referred: HashSet<Vec<u8>> = HashSet::new();
+        query::each_object(self.state, |_, row| {
+            referred.extend(row.body_key().map(|key| key.to_vec()));
+            ControlFlow::Continue(())
+        })?;
+        query::each_part(self.state, |_, number, row| {
+            if matches!(row.body, BodyAt::Inline) {
+                referred.insert(body_key(row.order, number).to_vec());
+            }
+            ControlFlow::Continue(())
+        })?;
+        self.state.scan(Table::Bodies, b"", b"", &mut |key, _| {
+            if !referred.contains(key) {
+                self.found.finding(format!("state, table bodies, row {}", hex(key)), "no object refers to it");
+            }
+            ControlFlow::Continue(())
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Blocking access to the vault's chunks, with read-ahead on a private runtime.
+
+use std::io;
+use std::sync::mpsc;
+
+use bodies::chunk::WireChunk;
+use bodies::shards::assemble;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use store::external::PieceName;
+use store::vault::{ChunkName, Vault, VaultError};
+use types::Timestamp;
+use types::object::{Chunk, Placement, PlacementId};
+
+/// Chunks of one body that are read ahead.
+const READ_AHEAD: usize = 4;
+
+/// A vault for blocking callers.
+pub(crate) struct Chunks {
+    vault: Vault,
+    /// The codes of the shards that may stand in for a full copy.
+    codes: Vec<(u8, u8)>,
+    /// `None` only while it is dropped.
+    runtime: Option<tokio::runtime::Runtime>,
+}
+
+impl Chunks {
+    pub(crate) fn new(vault: Vault) -> io::Result<Self> {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("vault").enable_time().build()?;
+        Ok(Self { vault, codes: Vec::new(), runtime: Some(runtime) })
+    }
+
+    /// Makes [`Chunks::each`] and [`Chunks::assemble`] read shards of these codes.
+    pub(crate) fn with_codes(mut self, codes: &[(u8, u8)]) -> Self {
+        self.codes = codes.to_vec();
+        self
+    }
+
+    /// A verified chunk, from the shards in this vault and in others.
+    pub(crate) fn assemble(&self, others: &[Self], chunk: WireChunk) -> Option<Bytes> {
+        let vaults: Vec<Vault> = [self].into_iter().chain(others).map(|chunks| chunks.vault.clone()).collect();
+        let codes = self.codes.clone();
+        self.run(async move { assemble(&vaults, chunk, &codes).await }).ok()?
+    }
+
+    /// The names of the shards whose placement ID begins with this byte.
+    pub(crate) fn list_shards(&self, prefix: u8) -> Result<Vec<(PieceName, u64)>, VaultError> {
+        let vault = self.vault.clone();
+        self.run(async move { vault.list_shards(prefix).await }).unwrap_or_else(|error| Err(failed(&error)))
+    }
+
+    /// Compares a shard with its checksum.
+    pub(crate) fn check_shard(&self, name: PieceName) -> Result<(), VaultError> {
+        let vault = self.vault.clone();
+        self.run(async move { vault.get_shard(name).await.map(drop) }).unwrap_or_else(|error| Err(failed(&error)))
+    }
+
+    /// Runs a future to its end, wherever the caller is.
+    fn run<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
+        let (sender, receiver) = mpsc::sync_channel(1);
+        let runtime = self.runtime.as_ref().expect("it is there until this is dropped");
+        runtime.spawn(async move {
+            // Nobody waits any more only when the caller panicked.
+            let _ = sender.send(future.await);
+        });
+        receiver.recv().map_err(|_| io::Error::other("a task of the vault panicked"))
+    }
+
+    /// Gives each chunk of a body, checked against its digest, in order; goes on after one that fails.
+    pub(crate) fn each(&self, placement: &Placement, mut visit: impl FnMut(u32, Result<Bytes, VaultError>)) {
+        let count = u32::try_from(placement.chunks.len()).unwrap_or(u32::MAX);
+        let (sender, receiver) = mpsc::sync_channel(READ_AHEAD);
+        let (vault, placement, codes) = (self.vault.clone(), placement.clone(), self.codes.clone());
+        let runtime = self.runtime.as_ref().expect("it is there until this is dropped");
+        runtime.spawn(async move {
+            let chunk =
+                |index| WireChunk::new(placement.id, placement.placed_at, index, placement.chunks[index as usize]);
+            let reads = (0..count).map(|index| read(&vault, chunk(index), &codes));
+            let mut reads = futures::stream::iter(reads).buffered(READ_AHEAD);
+            while let Some(read) = reads.next().await {
+                // Waiting here holds up this runtime's one task only.
+                if tokio::task::block_in_place(|| sender.send(read)).is_err() {
+                    return;
+                }
+            }
+        });
+        for index in 0..count {
+            let lost =
+                || VaultError::Io { file: "the vault".to_owned(), reason: "one of its tasks panicked".to_owned() };
+            visit(index, receiver.recv().unwrap_or_else(|_| Err(lost())));
+        }
+    }
+
+    /// The bytes of one chunk, checked against its digest.
+    pub(crate) fn get(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
+        let vault = self.vault.clone();
+        self.run(async move { vault.get_named(name, len).await }).unwrap_or_else(|error| Err(failed(&error)))
+    }
+
+    /// The names of all chunks.
+    pub(crate) fn list(&self) -> Result<Vec<ChunkName>, VaultError> {
+        let vault = self.vault.clone();
+        self.run(async move { vault.list().await }).unwrap_or_else(|error| Err(failed(&error)))
+    }
+
+    /// Places a chunk, durably.
+    pub(crate) fn put(
+        &self,
+        id: PlacementId,
+        placed_at: Timestamp,
+        index: u32,
+        bytes: Bytes,
+    ) -> Result<Chunk, VaultError> {
+        let vault = self.vault.clone();
+        self.run(async move { vault.put_chunk(id, placed_at, index, bytes).await })
+            .unwrap_or_else(|error| Err(failed(&error)))
+    }
+}
+
+/// A damaged copy stays an error even if shards could replace it, so that verification reports it.
+async fn read(vault: &Vault, chunk: WireChunk, codes: &[(u8, u8)]) -> Result<Bytes, VaultError> {
+    match vault.get_named(chunk.name(), chunk.chunk.len).await {
+        Err(missing @ VaultError::Missing(_)) => {
+            assemble(std::slice::from_ref(vault), chunk, codes).await.ok_or(missing)
+        }
+        copy => copy,
+    }
+}
+
+fn failed(error: &io::Error) -> VaultError {
+    VaultError::Io { file: "the vault".to_owned(), reason: error.to_string() }
+}
+
+impl Drop for Chunks {
+    fn drop(&mut self) {
+        // A runtime must not be dropped, and so waited for, inside another one.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
