@@ -1,4 +1,5 @@
-//! The few S3 requests that load and crash tests make.
+//! The few S3 requests of the load generator. It does not use `client::Client` or its XML parser, whose CPU time would
+//! count against the server that is measured.
 
 use std::io;
 use std::sync::Arc;

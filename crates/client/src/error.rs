@@ -109,6 +109,10 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Connect { .. } | Self::TimedOut { .. } | Self::Http { .. } => true,
+            // An error in the body of a slow completion has no status of its own.
+            Self::Refused(Refused { status: 200, code, .. }) => {
+                matches!(code.as_str(), "InternalError" | "ServiceUnavailable" | "SlowDown")
+            }
             Self::Refused(refused) => matches!(refused.status, 429 | 500 | 502 | 503 | 504),
             _ => false,
         }

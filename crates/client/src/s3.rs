@@ -1,9 +1,13 @@
 //! The S3 calls that the command line needs, path style.
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
-use http::Method;
+use http::{HeaderMap, Method};
 
 use crate::{Client, Error, Request, Response};
+
+/// A page of 1,000 percent-encoded keys of 1 KiB fits, with their metadata.
+const DOCUMENT_LEN_MAX: usize = 32 << 20;
 
 /// Answer of a PUT.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -14,6 +18,13 @@ pub struct Put {
     pub version_id: String,
     /// The commit receipt (`x-entangle-receipt`); empty if the node gives none.
     pub receipt: String,
+}
+
+impl Put {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+        Self { etag: text("etag"), version_id: text("x-amz-version-id"), receipt: text("x-entangle-receipt") }
+    }
 }
 
 impl Client {
@@ -35,11 +46,7 @@ impl Client {
     pub async fn put_object(&self, bucket: &str, key: &str, body: impl Into<Bytes>) -> Result<Put, Error> {
         let request = Request::new(Method::PUT, format!("/{bucket}/{key}")).body(body);
         let response = self.send_ok(request).await?;
-        let put = Put {
-            etag: response.header("etag").to_owned(),
-            version_id: response.header("x-amz-version-id").to_owned(),
-            receipt: response.header("x-entangle-receipt").to_owned(),
-        };
+        let put = Put::from_headers(&response.headers);
         response.bytes(1 << 16).await?;
         Ok(put)
     }
@@ -64,5 +71,12 @@ impl Client {
     #[must_use]
     pub fn presign_read(&self, bucket: &str, key: &str, expiry_seconds: u32) -> Option<String> {
         self.presign(&Method::GET, &format!("/{bucket}/{key}"), &[], expiry_seconds)
+    }
+
+    /// The headers and the body of a successful response.
+    #[boxed]
+    pub(crate) async fn s3_document(&self, request: Request) -> Result<(HeaderMap, Bytes), Error> {
+        let mut response = self.send_ok(request).await?;
+        Ok((std::mem::take(&mut response.headers), response.bytes(DOCUMENT_LEN_MAX).await?))
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use client::{Client, Credentials, Error, Options, Request};
-use http::Method;
+use client::{Client, Credentials, Error, List, MultipartUpload, Options, Request};
+use http::{HeaderMap, Method};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -197,4 +197,31 @@ async fn https_trusts_the_named_certificate_and_no_other() {
     assert!(matches!(with_ca(&broken), Err(Error::Certificates { .. })));
     assert!(matches!(with_ca(&folder.join("missing.pem")), Err(Error::Certificates { .. })));
     std::fs::remove_dir_all(&folder).unwrap();
+}
+
+#[tokio::test]
+async fn a_completion_can_fail_after_status_200() {
+    for (body, message, is_retryable) in [
+        (" <?xml version=\"1.0\"?> <Error><Code>BadDigest</Code><Message>no</Message></Error>", "BadDigest: no", false),
+        ("<Error><Code>InternalError</Code></Error>", "InternalError: ", true),
+        ("  ", "unexpected response: invalid XML: it ends early", false),
+    ] {
+        let (endpoint, _) = server(move |mut stream| async move {
+            read_request(&mut stream).await;
+            answer(&mut stream, "200 OK", body).await;
+        })
+        .await;
+        let (client, upload) = (Client::new(options(&endpoint)).unwrap(), MultipartUpload::new("b", "k", "1"));
+        let error = client.complete_multipart_upload(&upload, &[], HeaderMap::new()).await.unwrap_err();
+        assert_eq!((error.to_string().as_str(), error.is_retryable()), (message, is_retryable));
+    }
+}
+
+#[test]
+fn a_continuation_token_is_not_decoded_and_must_advance() {
+    let page = b"<R><IsTruncated>true</IsTruncated><EncodingType>url</EncodingType>\
+                 <NextContinuationToken>a+%41</NextContinuationToken></R>";
+    let next = List::objects("b").parse(page).unwrap().next.unwrap();
+    assert_eq!(next.marker, "a+%41");
+    assert!(matches!(List::objects("b").after(next).parse(page), Err(Error::Unexpected(_))));
 }

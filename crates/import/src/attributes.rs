@@ -5,6 +5,7 @@
 
 use api::import::{Attributes, Retention};
 use client::Request;
+use client::xml::Element;
 use http::HeaderMap;
 
 use crate::Source;
@@ -13,7 +14,6 @@ use crate::fact::Fact;
 use crate::job::Job;
 use crate::listing::Listed;
 use crate::store::Fault;
-use crate::xml::Element;
 
 const SUBRESOURCE_LEN_MAX: usize = 256 << 10;
 /// The error codes for a version without tags or without a lock.
@@ -85,7 +85,9 @@ pub(crate) async fn of_imported(
 }
 
 pub(crate) async fn read_tags(source: &Source, version: Request) -> Result<Tags, Fault> {
-    let tag = |tag: &Element| Ok((tag.required("Key")?.to_owned(), tag.value("Value").unwrap_or_default().to_owned()));
+    let tag = |tag: &Element| {
+        Ok((tag.required("Key").map_err(Fault::Source)?.to_owned(), tag.value("Value").unwrap_or_default().to_owned()))
+    };
     subresource(source, version, "tagging", "Tagging").await?.items("TagSet").iter().map(tag).collect()
 }
 
@@ -143,6 +145,6 @@ async fn subresource(source: &Source, version: Request, name: &str, root: &str) 
     let response = source.read(version.query(name, ""), SUBRESOURCE_LEN_MAX).await;
     let Some(body) = Fact::of(response, &UNSET).known().map_err(Fault::of_read)? else { return Ok(Element::default()) };
     // Some stores put `ObjectLock` before the names of the locks.
-    let document = Some(Element::parse(&body)?).filter(|document| document.name.ends_with(root));
+    let document = Some(Element::parse(&body).map_err(Fault::Source)?).filter(|document| document.name.ends_with(root));
     document.ok_or_else(|| Fault::malformed(format!("the response to ?{name} is not a <{root}>")))
 }

@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use api::import::{Attributes, Change, Changed, KeyState, Lookup, Page, Uploads, Version};
-use client::{Error, Request};
+use client::{Error, MultipartUpload, Request};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
 use serde::Serialize;
@@ -99,14 +99,16 @@ pub(crate) async fn abort_leftovers(job: &Job) -> Result<(), Fault> {
             return Ok(());
         }
         for upload in uploads {
-            abort(job, &upload.key, &upload.upload_id).await.map_err(Fault::Target)?;
+            abort(job, &MultipartUpload::new(&job.bucket, &upload.key, &upload.upload_id))
+                .await
+                .map_err(Fault::Target)?;
         }
     }
 }
 
 /// Aborts a multipart upload, unless it is gone already.
-pub(crate) async fn abort(job: &Job, key: &str, upload: &str) -> Result<(), Error> {
-    match job.import.target.send(Request::new(Method::DELETE, job.path(key)).query("uploadId", upload)).await {
+pub(crate) async fn abort(job: &Job, upload: &MultipartUpload) -> Result<(), Error> {
+    match job.import.target.send(upload.abort_request()).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchUpload" => Ok(()),
         result => result.map(drop),
     }

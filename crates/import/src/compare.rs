@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::import::{KeyState, Version};
 use client::Request;
+use client::xml::Element;
 use http::Method;
 
 use crate::job::Job;
@@ -12,7 +13,6 @@ use crate::listing::{Listed, NULL};
 use crate::plan::{self, Plan};
 use crate::store::{Fault, retry};
 use crate::walk::Pair;
-use crate::xml::Element;
 use crate::{Comparison, Mapping, Severity, attributes, cluster, copy, details, provenance, sync};
 
 /// Compares a key. A dry run reports the differences that the run would leave.
@@ -95,7 +95,7 @@ fn report_local(job: &Job, plan: &Plan<'_>, state: &KeyState) {
 async fn report_acl(job: &Job, key: &str, listed: &Listed, version: &Version) -> Result<(), Fault> {
     let query = [("acl", ""), ("versionId", version.version_id.as_str())];
     let acl = job.import.target.document(&job.path(key), &query).await.map_err(Fault::Target)?;
-    if attributes::grants_to_others(&Element::parse(&acl)?) {
+    if attributes::grants_to_others(&Element::parse(&acl).map_err(Fault::Target)?) {
         let message = format!("version {}: it has an ACL from Entangle that grants access to others", listed.id);
         job.report(Severity::Skipped, "kept_local", key, message);
     }

@@ -125,7 +125,7 @@ impl Transfer<'_> {
     async fn whole(self) -> Result<String, Fault> {
         let mut body = self.open(self.read()).await?;
         let (checks, source_headers) = (self.checks(&body.headers), body.headers.clone());
-        let mut request = self.write(Method::PUT, &source_headers, checks.etag).await?;
+        let mut request = self.write(self.put(), &source_headers, checks.etag).await?;
         if let Some(checksum) = checks.checksum {
             request.headers.insert(checksum.header, checksum.value);
         }
@@ -140,13 +140,17 @@ impl Transfer<'_> {
 
     async fn inspect(self) -> Result<(), Fault> {
         let headers = self.head(self.read()).await?;
-        self.write(Method::PUT, &headers, false).await?;
+        self.write(self.put(), &headers, false).await?;
         self.report_changes(&headers);
         Ok(())
     }
 
     fn read(self) -> Request {
         details::request(self.job, self.key, &self.listed.id)
+    }
+
+    fn put(self) -> Request {
+        Request::new(Method::PUT, self.job.path(self.key))
     }
 
     async fn open(self, request: Request) -> Result<Response, Fault> {
@@ -187,9 +191,8 @@ impl Transfer<'_> {
         }
     }
 
-    /// The request that writes the version, or that starts its upload. `headers` are those of the source's response.
-    async fn write(self, method: Method, headers: &HeaderMap, verify_etag: bool) -> Result<Request, Fault> {
-        let mut request = Request::new(method, self.job.path(self.key));
+    /// Completes the request that writes the version or starts its upload. `headers` are those of the source's response.
+    async fn write(self, mut request: Request, headers: &HeaderMap, verify_etag: bool) -> Result<Request, Fault> {
         request.headers = details::stored_headers(headers);
         let attributes = attributes::of_new(self.job, self.key, self.listed, headers).await?;
         check_limits(&request.headers, attributes.tags.len())?;

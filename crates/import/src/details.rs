@@ -161,8 +161,8 @@ pub(crate) fn date_ms(text: &str) -> Result<u64, Fault> {
     Ok(ms.saturating_add_signed(-ahead_ms))
 }
 
-/// Decodes a value of a query, or a key of a listing with `encoding-type=url`.
-pub(crate) fn url_decoded(text: &str) -> Result<String, Fault> {
+/// Decodes a value of a query.
+fn url_decoded(text: &str) -> Result<String, Fault> {
     let spaced = text.replace('+', " ");
     let decoded = percent_decode_str(&spaced).decode_utf8();
     Ok(decoded.map_err(|_| Fault::malformed(format!("{text} is not UTF-8")))?.into_owned())

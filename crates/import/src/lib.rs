@@ -37,7 +37,6 @@ mod store;
 mod survey;
 mod sync;
 mod walk;
-mod xml;
 
 pub use findings::{EXAMPLES_MAX, Finding, Findings, Severity, Summary};
 pub use job::{Comparison, Counts, Import, Mapping, MappingObserver, Options, Phase, Progress};

@@ -4,13 +4,14 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use api::import::KEY_VERSIONS_MAX;
-use client::Request;
+use client::xml::Element;
+use client::{Cursor, List, ListedObject, Request};
 use http::Method;
 
 use crate::Source;
 use crate::details::{self, Locks, Tags};
+use crate::source::DOCUMENT_LEN_MAX;
 use crate::store::{Fault, retry};
-use crate::xml::Element;
 
 /// The ID of a version that was written without versioning.
 pub(crate) const NULL: &str = "null";
@@ -43,14 +44,6 @@ pub(crate) struct SourceKey {
     pub(crate) is_split: bool,
 }
 
-/// Where the next page starts.
-#[derive(Clone, PartialEq, Debug, Default)]
-struct Marker {
-    /// The key marker, or the continuation token.
-    key: String,
-    version: Option<String>,
-}
-
 /// A listing in progress.
 pub(crate) struct Listing<'a> {
     source: &'a Source,
@@ -62,7 +55,7 @@ pub(crate) struct Listing<'a> {
     /// Only this key is wanted.
     only: Option<&'a str>,
     /// `None` after the last page.
-    next: Option<Marker>,
+    next: Option<Cursor>,
     /// The key in which the last page ended.
     open: Option<SourceKey>,
 }
@@ -77,7 +70,7 @@ impl<'a> Listing<'a> {
             is_minio,
             is_sample: false,
             only: None,
-            next: Some(Marker::default()),
+            next: Some(Cursor::default()),
             open: None,
         }
     }
@@ -128,34 +121,31 @@ impl<'a> Listing<'a> {
 
     /// The complete keys of the next page, in byte order. `None` only once the source has said that the listing is complete.
     pub(crate) async fn page(&mut self) -> Result<Option<Vec<SourceKey>>, Fault> {
-        let Some(marker) = self.next.clone() else { return Ok(None) };
-        let mut query = vec![("encoding-type", "url")];
+        let Some(cursor) = self.next.clone() else { return Ok(None) };
+        let mut list =
+            if self.versioned { List::versions(self.bucket) } else { List::objects(self.bucket) }.after(cursor);
         // MinIO's extension saves a request for each version. Cloudflare R2 refuses a listing that has it.
-        query.extend(self.is_minio.then_some(("metadata", "true")));
-        query.extend(self.is_sample.then_some(("max-keys", "20")));
-        query.push(if self.versioned { ("versions", "") } else { ("list-type", "2") });
-        if !marker.key.is_empty() {
-            query.push((if self.versioned { "key-marker" } else { "continuation-token" }, marker.key.as_str()));
+        if self.is_minio {
+            list = list.query("metadata", "true");
         }
-        query.extend(marker.version.as_deref().map(|version| ("version-id-marker", version)));
+        if self.is_sample {
+            list = list.page_len(20);
+        }
         if let Some(key) = self.only {
-            query.extend([("prefix", key), ("delimiter", "/")]);
+            list = list.prefix(key).delimiter("/");
         }
-        let body = self.source.document(&format!("/{}", self.bucket), &query).await.map_err(Fault::Source)?;
-        let (keys, open, next) = read_page(&body, self.versioned, self.open.take())?;
-        if next.as_ref() == Some(&marker) {
-            return Err(Fault::malformed("the listing does not advance"));
-        }
+        let body = self.source.read(list.request(), DOCUMENT_LEN_MAX).await.map_err(Fault::Source)?;
+        let (keys, open, next) = read_page(&list, &body, self.versioned, self.open.take())?;
         (self.open, self.next) = (open, next);
         Ok(Some(keys))
     }
 }
 
 /// The complete keys of a page, the key that may continue on the next page, and where that page starts.
-type Page = (Vec<SourceKey>, Option<SourceKey>, Option<Marker>);
+type Page = (Vec<SourceKey>, Option<SourceKey>, Option<Cursor>);
 
-fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Page, Fault> {
-    let root = Element::parse(body)?;
+fn read_page(list: &List<ListedObject>, body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Page, Fault> {
+    let mut root = Element::parse(body).map_err(Fault::Source)?;
     // A store that ignores `?versions` returns `Contents`, which would pass for versions with the ID `null`.
     let is_generation = |entry: &Element| {
         (entry.name == "Contents" || entry.child("Generation").is_some()) && entry.child("VersionId").is_none()
@@ -164,19 +154,12 @@ fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Pa
         let message = "the bucket has versioning but lists no S3 versions, so only its live objects are imported";
         return Err(Fault::Unsupported("generations", message.to_owned()));
     }
-    let is_encoded = root.value("EncodingType") == Some("url");
-    let name = |text: &str| if is_encoded { details::url_decoded(text) } else { Ok(text.to_owned()) };
-    let next = match root.required("IsTruncated")? {
-        "false" => None,
-        _ if versioned => Some(Marker {
-            key: name(root.required("NextKeyMarker")?)?,
-            version: root.value("NextVersionIdMarker").map(str::to_owned),
-        }),
-        _ => Some(Marker { key: root.required("NextContinuationToken")?.to_owned(), version: None }),
-    };
+    // The prefixes belong to other keys, so one that cannot be decoded must not fail this listing.
+    root.children.retain(|child| child.name != "CommonPrefixes");
+    let client::Page { entries, next, .. } = list.read(root).map_err(Fault::Source)?;
     let mut keys: BTreeMap<String, SourceKey> = open.into_iter().map(|open| (open.key.clone(), open)).collect();
-    for entry in root.children.iter().filter(|entry| matches!(&*entry.name, "Version" | "DeleteMarker" | "Contents")) {
-        let key = name(entry.required("Key")?)?;
+    for entry in &entries {
+        let key = entry.key.clone();
         let versions = &mut keys.entry(key.clone()).or_insert(SourceKey { key, ..SourceKey::default() }).versions;
         if versions.len() <= KEY_VERSIONS_MAX {
             versions.push(read_entry(entry)?);
@@ -184,30 +167,30 @@ fn read_page(body: &[u8], versioned: bool, open: Option<SourceKey>) -> Result<Pa
     }
     let open = next.as_ref().filter(|_| versioned).and_then(|next| {
         // MinIO appends its own position to the key.
-        let named = next.key.rsplit_once("[minio_cache:").map_or(next.key.as_str(), |(key, _)| key);
+        let named = next.marker.rsplit_once("[minio_cache:").map_or(next.marker.as_str(), |(key, _)| key);
         keys.remove(named).or_else(|| keys.pop_last().map(|(_, last)| last))
     });
     let keys = keys.into_values().map(|key| SourceKey { versions: newest_first(key.versions), ..key }).collect();
     Ok((keys, open.map(|open| SourceKey { is_split: true, ..open }), next))
 }
 
-fn read_entry(entry: &Element) -> Result<Listed, Fault> {
+fn read_entry(object: &ListedObject) -> Result<Listed, Fault> {
+    let entry = &object.xml;
     if ["VersionId", "ETag"].into_iter().filter_map(|name| entry.value(name)).any(|text| text.len() > FIELD_LEN_MAX) {
         return Err(Fault::malformed(format!("a version ID or an ETag is longer than {FIELD_LEN_MAX} bytes")));
     }
-    let marker = entry.name == "DeleteMarker";
     let mut listed = Listed {
-        id: entry.value("VersionId").unwrap_or(NULL).to_owned(),
-        marker,
-        is_latest: entry.value("IsLatest") == Some("true"),
-        modified_ms: details::date_ms(entry.required("LastModified")?)?,
+        id: object.version_id.as_deref().unwrap_or(NULL).to_owned(),
+        marker: object.is_delete_marker,
+        is_latest: object.is_latest,
+        modified_ms: details::date_ms(&object.last_modified)?,
+        size: object.size,
+        etag: object.etag.as_deref().unwrap_or_default().trim_matches('"').to_owned(),
         ..Listed::default()
     };
-    if marker {
+    if listed.marker {
         return Ok(listed);
     }
-    listed.size = entry.required("Size")?.parse().map_err(|_| Fault::malformed("a size is not a number"))?;
-    entry.value("ETag").unwrap_or_default().trim_matches('"').clone_into(&mut listed.etag);
     let metadata = |name: &str| entry.child("UserMetadata")?.value(name);
     let is_minio = entry.child("Internal").is_some();
     if is_minio || metadata("content-type").is_some() {
@@ -275,7 +258,7 @@ mod tests {
 
     fn page(head: &str, entries: &[String], open: Option<SourceKey>) -> Result<Page, Fault> {
         let body = format!("<ListVersionsResult>{head}{}</ListVersionsResult>", entries.concat());
-        read_page(body.as_bytes(), true, open)
+        read_page(&List::versions("b"), body.as_bytes(), true, open)
     }
 
     fn ids(key: &SourceKey) -> Vec<&str> {
@@ -289,7 +272,7 @@ mod tests {
         let first = [entry("Version", "a", "a1", 1), entry("Version", "b+%2B", "b4", 4)];
         let (keys, open, next) = page(head, &first, None).unwrap();
         assert_eq!((keys.len(), keys[0].versions[0].etag.as_str()), (1, "e"));
-        assert_eq!(next.unwrap().key, "b +[minio_cache:v2]");
+        assert_eq!(next.unwrap().marker, "b +[minio_cache:v2]");
         let second =
             [entry("Version", "b +", "b3", 3), entry("Version", "b +", "b1", 1), entry("DeleteMarker", "b +", "b2", 2)];
         let (keys, open, next) = page("<IsTruncated>false</IsTruncated>", &second, open).unwrap();
@@ -331,7 +314,10 @@ mod tests {
     fn a_listing_that_is_not_plainly_complete_is_an_error() {
         assert!(page("", &[], None).is_err());
         assert!(page("<IsTruncated>true</IsTruncated>", &[], None).is_err());
-        assert!(read_page(b"<ListVersionsResult><IsTruncated>false</IsTruncated>", true, None).is_err());
-        assert!(read_page(b"<html><body>Welcome</body></html>", false, None).is_err());
+        assert!(
+            read_page(&List::versions("b"), b"<ListVersionsResult><IsTruncated>false</IsTruncated>", true, None)
+                .is_err()
+        );
+        assert!(read_page(&List::objects("b"), b"<html><body>Welcome</body></html>", false, None).is_err());
     }
 }

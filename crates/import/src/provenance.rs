@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use api::import::{LOOKUP_KEYS_MAX, Version};
+use client::xml::Element;
 use tokio::sync::OnceCell;
 
 use crate::job::Job;
 use crate::plan::{self, Plan};
 use crate::store::Fault;
-use crate::xml::Element;
 use crate::{Import, Severity, cluster};
 
 /// The name of the source of versions that were imported before cluster version 7.
@@ -71,9 +71,10 @@ pub(crate) async fn foreign(job: &Job, versions: &[&Version]) -> Result<Option<S
 /// Reports the imported buckets that the source does not list any more. The import never deletes a bucket.
 pub(crate) async fn report_removed_buckets(import: &Import, listed: &BTreeSet<&str>) -> Result<(), Fault> {
     let ours = import.source.address();
-    let buckets = Element::parse(&import.target.document("/", &[]).await.map_err(Fault::Target)?)?;
+    let buckets =
+        import.target.document("/", &[]).await.and_then(|body| Element::parse(&body)).map_err(Fault::Target)?;
     for bucket in buckets.items("Buckets") {
-        let name = bucket.required("Name")?;
+        let name = bucket.required("Name").map_err(Fault::Target)?;
         if listed.contains(name) {
             continue;
         }

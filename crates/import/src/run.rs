@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
 use client::Error;
+use client::xml::Element;
 use serde::Serialize;
 
 use crate::fact::Fact;
@@ -13,7 +14,6 @@ use crate::provenance::{self, Provenance};
 use crate::store::{Fault, Transient as _, is_expired};
 use crate::survey::{self, Survey};
 use crate::walk::{Keys, walk};
-use crate::xml::Element;
 use crate::{Counts, Import, Phase, Severity, Summary, cluster, compare, settings, sync};
 
 /// What a run did.

@@ -8,12 +8,12 @@ mod minio;
 mod notifications;
 mod permissions;
 
+use client::xml::Element;
 use client::{Error, Refused};
 
 use crate::Severity;
 use crate::fact::Fact;
 use crate::store::retry;
-use crate::xml::Element;
 pub(crate) use bucket::Bucket;
 use bucket::{is_denied, parse};
 use document::{branch, find, leaf, meaning};

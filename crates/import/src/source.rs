@@ -21,7 +21,7 @@ use routes::Routes;
 use throttle::Throttle;
 
 /// The longest listing or setting that is read.
-const DOCUMENT_LEN_MAX: usize = 32 << 20;
+pub(crate) const DOCUMENT_LEN_MAX: usize = 32 << 20;
 /// Headers of a response. S3's 2 KiB of user metadata can be spread over about a thousand.
 const HEADERS_MAX: usize = 1200;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

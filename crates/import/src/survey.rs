@@ -1,5 +1,6 @@
 //! What a run reads before its first write: the source's buckets, and what its key may see of each.
 
+use client::xml::Element;
 use client::{Error, Request};
 use http::Method;
 
@@ -7,7 +8,6 @@ use crate::fact::Fact;
 use crate::listing::{Listed, Listing};
 use crate::source::{GOOGLE_HEADER, has_dot_segment};
 use crate::store::{Fault, Transient as _, get, retry};
-use crate::xml::Element;
 use crate::{Import, ImportError, Severity, Source, attributes, details, provenance};
 
 /// Buckets that a source may list, and pages of that list.
@@ -186,7 +186,7 @@ fn status(fault: &Fault) -> Option<u16> {
 /// decides whether the bucket can do without.
 async fn setting(source: &Source, path: &str, name: &str) -> Result<Element, Fault> {
     match Fact::of_setting(source.document(path, &[(name, "")]).await) {
-        Fact::Present(body) if !body.trim_ascii().is_empty() => Element::parse(&body),
+        Fact::Present(body) if !body.trim_ascii().is_empty() => Element::parse(&body).map_err(Fault::Source),
         Fact::Unknown(Error::Refused(mut refused)) if refused.code != "AccessDenied" => {
             refused.message = format!("{} (for ?{name})", refused.message);
             Err(Fault::Source(refused.into()))
@@ -200,13 +200,13 @@ async fn all_buckets(source: &Source) -> Result<Vec<Bucket>, Fault> {
     let (mut buckets, mut token) = (Vec::new(), None::<String>);
     for _ in 0..BUCKETS_MAX {
         let query: Vec<(&str, &str)> = token.iter().map(|token| ("continuation-token", token.as_str())).collect();
-        let root = Element::parse(&source.document("/", &query).await.map_err(Fault::Source)?)?;
+        let root = source.document("/", &query).await.and_then(|body| Element::parse(&body)).map_err(Fault::Source)?;
         if root.name != "ListAllMyBucketsResult" {
             return Err(Fault::malformed("it is not a list of buckets; name the S3 port of the source"));
         }
         let is_minio = root.child("Owner").and_then(|owner| owner.value("ID")) == Some(MINIO_OWNER);
         for bucket in root.items("Buckets") {
-            let name = bucket.required("Name")?.to_owned();
+            let name = bucket.required("Name").map_err(Fault::Source)?.to_owned();
             if name.len() > BUCKET_NAME_LEN_MAX || name.contains('/') {
                 return Err(Fault::malformed("the list of buckets has an invalid name"));
             }

@@ -1,6 +1,7 @@
 //! The S3 requests that create, recognise and delete a tenant's bucket.
 
-use client::{Client, Request};
+use client::xml::Element;
+use client::{Client, List, Request};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 use kube::ResourceExt as _;
@@ -10,7 +11,6 @@ use crate::error::Error;
 
 /// The bucket tag with the UID of the resource that created the bucket.
 const OWNER_TAG: &str = "entangle.io/owner";
-/// A page of 1,000 encoded keys of the greatest length fits.
 const DOCUMENT_LEN_MAX: usize = 8 << 20;
 const CONCURRENT_DELETES: usize = 16;
 
@@ -25,8 +25,10 @@ pub async fn ownership(client: &Client, bucket: &EntangleBucket) -> Result<Owner
     let uid = bucket.uid().unwrap_or_default();
     match read(client, Request::new(Method::GET, format!("/{}", bucket.bucket_name())).query("tagging", "")).await {
         Ok(tags) => {
-            let is_owner = |tag: &str| element(tag, "Key") == Some(OWNER_TAG) && element(tag, "Value") == Some(&uid);
-            Ok(if elements(&tags, "Tag").any(is_owner) { Ownership::Own } else { Ownership::Foreign })
+            let is_owner =
+                |tag: &Element| tag.value("Key") == Some(OWNER_TAG) && tag.value("Value").unwrap_or_default() == uid;
+            let tags = Element::parse(tags.as_bytes())?;
+            Ok(if tags.items("TagSet").iter().any(is_owner) { Ownership::Own } else { Ownership::Foreign })
         }
         Err(error) if error.is_refusal("NoSuchTagSet") => Ok(Ownership::Foreign),
         Err(error) if error.is_refusal("NoSuchBucket") || error.is_refusal("InvalidBucketName") => {
@@ -53,24 +55,19 @@ pub async fn create(client: &Client, bucket: &EntangleBucket) -> Result<(), Erro
 
 /// Deletes one page of versions or uploads, or else the bucket. Returns whether the bucket is gone.
 pub async fn delete_some(client: &Client, bucket: &str) -> Result<bool, Error> {
-    let listings: [(&str, &[&str], &str, &str); 2] = [
-        ("versions", &["Version", "DeleteMarker"], "VersionId", "versionId"),
-        ("uploads", &["Upload"], "UploadId", "uploadId"),
-    ];
-    for (listing, kinds, id_element, id_parameter) in listings {
-        let request = Request::new(Method::GET, format!("/{bucket}")).query(listing, "").query("encoding-type", "url");
-        let page = read(client, request).await?;
-        let mut requests = Vec::new();
-        for kind in kinds {
-            for (key, id) in entries(&page, kind, id_element) {
-                requests.push(Request::new(Method::DELETE, format!("/{bucket}/{key}")).query(id_parameter, id));
-            }
-        }
-        if !requests.is_empty() {
-            let requests = stream::iter(requests).map(Ok);
-            requests.try_for_each_concurrent(CONCURRENT_DELETES, |request| send(client, request)).await?;
-            return Ok(false);
-        }
+    let mut requests = Vec::new();
+    for version in client.list(&List::versions(bucket)).await?.entries {
+        let request = Request::new(Method::DELETE, format!("/{bucket}/{}", version.key));
+        requests.extend(version.version_id.map(|id| request.query("versionId", id)));
+    }
+    if requests.is_empty() {
+        let uploads = client.list(&List::uploads(bucket)).await?.entries;
+        requests.extend(uploads.iter().map(|listed| listed.upload.abort_request()));
+    }
+    if !requests.is_empty() {
+        let requests = stream::iter(requests).map(Ok);
+        requests.try_for_each_concurrent(CONCURRENT_DELETES, |request| send(client, request)).await?;
+        return Ok(false);
     }
     send(client, Request::new(Method::DELETE, format!("/{bucket}"))).await.map(|()| true)
 }
@@ -82,37 +79,4 @@ async fn send(client: &Client, request: Request) -> Result<(), Error> {
 async fn read(client: &Client, request: Request) -> Result<String, Error> {
     let body = client.send_ok(request).await?.bytes(DOCUMENT_LEN_MAX).await?;
     Ok(String::from_utf8_lossy(&body).into_owned())
-}
-
-/// The decoded key and the ID of each entry of a listing.
-fn entries(page: &str, kind: &str, id_element: &str) -> Vec<(String, String)> {
-    let entry = |entry: &str| {
-        let (key, _) = form_urlencoded::parse(element(entry, "Key")?.as_bytes()).next()?;
-        Some((key.into_owned(), element(entry, id_element)?.to_owned()))
-    };
-    elements(page, kind).filter_map(entry).collect()
-}
-
-/// The contents of each element `name`. The store writes these without attributes, and escapes `<` in all text.
-fn elements<'a>(document: &'a str, name: &str) -> std::vec::IntoIter<&'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-    let contents = document.split(open.as_str()).skip(1).filter_map(|rest| Some(rest.split_once(close.as_str())?.0));
-    contents.collect::<Vec<_>>().into_iter()
-}
-
-fn element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
-    elements(document, name).next()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_of_a_listing_are_decoded() {
-        let page = "<KeyMarker></KeyMarker><Version><Key>a+b/%2B%26%3D%3C</Key><VersionId>null</VersionId></Version>\
-                    <DeleteMarker><VersionId>7</VersionId><Key>c</Key></DeleteMarker>";
-        assert_eq!(entries(page, "Version", "VersionId"), [("a b/+&=<".to_owned(), "null".to_owned())]);
-        assert_eq!(entries(page, "DeleteMarker", "VersionId"), [("c".to_owned(), "7".to_owned())]);
-    }
 }

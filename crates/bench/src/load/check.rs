@@ -3,6 +3,8 @@
 //! Every body is marked, so a read tells which write it saw. Then no search is needed (Gibbons and Korach, Testing Shared Memories, SIAM J.
 //! Comput. 1997, section 4): the write of a mark and the reads that saw it lie together in any order. Between the first end and the last
 //! beginning of them the object had that mark and no other.
+//!
+//! This checker is independent of `testkit::linearizability` on purpose: a test in `chaos` compares their verdicts.
 
 use std::collections::{BTreeMap, HashMap};
 

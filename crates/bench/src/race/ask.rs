@@ -2,9 +2,9 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
-use client::{Client, Error, Request, Response};
+use client::{Client, Error, List, Request, Response};
 use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use md5::{Digest as _, Md5};
 
 use super::Op;
@@ -70,21 +70,8 @@ pub(super) async fn prepare(
             (request, Some(etag_of(body)))
         }
         Op::Multipart => {
-            let begin = Request::new(Method::POST, place.path()).query("uploads", "");
-            let begun = client.send_ok(begin).await?.bytes(ANSWER_LEN_MAX).await?;
-            let upload = text_of(&begun, "UploadId")?;
-            let part = Request::new(Method::PUT, place.path())
-                .query("partNumber", "1")
-                .query("uploadId", &upload)
-                .body(body.clone());
-            let stored = client.send_ok(part).await?;
-            let etag = stored.header(ETAG.as_str()).to_owned();
-            stored.bytes(ANSWER_LEN_MAX).await?;
-            let document = format!(
-                "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
-                etag.replace('"', "&quot;")
-            );
-            let request = Request::new(Method::POST, place.path()).query("uploadId", upload).body(document);
+            let upload = client.create_multipart_upload(place.bucket, place.key, HeaderMap::new()).await?;
+            let request = upload.complete_request(&[client.upload_part(&upload, 1, body.clone()).await?]);
             let of_parts = hex::encode(Md5::digest(Md5::digest(body)));
             (request, Some(format!("\"{of_parts}-1\"")))
         }
@@ -153,12 +140,9 @@ pub(super) async fn read(client: &Client, place: Place<'_>) -> Result<State, Err
 
 /// How many versions and delete markers a key has.
 pub(super) async fn versions(client: &Client, place: Place<'_>) -> Result<usize, Error> {
-    let list = Request::new(Method::GET, format!("/{}", place.bucket)).query("versions", "").query("prefix", place.key);
-    let body = client.send_ok(list).await?.bytes(ANSWER_LEN_MAX).await?;
-    let wanted = format!("<Key>{}</Key>", place.key);
-    let text = String::from_utf8_lossy(&body);
+    let page = client.list(&List::versions(place.bucket).prefix(place.key)).await?;
     // Other keys may begin with this one.
-    Ok(text.matches(&wanted).count())
+    Ok(page.entries.iter().filter(|entry| entry.key == place.key).count())
 }
 
 /// Makes the bucket, if it is not there, and with `versioned` turns its versioning on.

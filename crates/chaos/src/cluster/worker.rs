@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bench::random::Random;
 use bytes::Bytes;
-use client::{Client, Credentials, Error, Options, Request, Response};
+use client::{Client, Credentials, Error, List, Options, Request, Response};
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderValue, Method};
 use parking_lot::{Mutex, RwLock};
@@ -228,23 +228,24 @@ impl Shared {
 
     /// The keys and ETags under a prefix, or the outcome of the page that failed.
     async fn list_pages(&self, place: usize, prefix: &str) -> Result<Vec<(String, String)>, Outcome> {
-        let mut first =
-            Request::new(Method::GET, format!("/{}", self.bucket)).query("list-type", "2").query("prefix", prefix);
+        let mut list = List::objects(self.bucket).prefix(prefix);
         if let Some(keys) = self.page_keys {
-            first = first.query("max-keys", keys.to_string());
+            list = list.page_len(keys as usize);
         }
-        let (mut found, mut request) = (Vec::new(), first.clone());
+        let mut found = Vec::new();
         loop {
-            let body = match self.ask(place, request).await {
+            let body = match self.ask(place, list.request()).await {
                 Asked::Answered(200, _, body) => body,
                 other => return Err(other.outcome(self, place, "LIST")),
             };
-            found.extend(rows(&String::from_utf8_lossy(&body)));
+            let page = list.parse(&body).map_err(|error| {
+                self.violated(format!("a listing at place {}: {error}", place + 1));
+                Outcome::Unknown
+            })?;
+            found.extend(page.entries.into_iter().map(|row| (row.key, row.etag.unwrap_or_default().replace('"', ""))));
             // More rows than keys are repetitions, which the caller reports.
-            if element(&body, "IsTruncated") != "true" || found.len() > KEYS as usize {
-                return Ok(found);
-            }
-            request = first.clone().query("continuation-token", element(&body, "NextContinuationToken"));
+            let Some(next) = page.next.filter(|_| found.len() <= KEYS as usize) else { return Ok(found) };
+            list = list.after(next);
         }
     }
 }
@@ -263,15 +264,6 @@ impl Known {
     fn value(&self, tag: &str) -> Option<Value> {
         self.values.lock().get(tag).copied()
     }
-}
-
-/// Keys and ETags of a listing.
-fn rows(text: &str) -> Vec<(String, String)> {
-    let element = |part: &str, name: &str| {
-        let (_, rest) = part.split_once(&format!("<{name}>"))?;
-        Some(rest.split_once(&format!("</{name}>"))?.0.replace("&quot;", "").replace('"', ""))
-    };
-    text.split("<Contents>").skip(1).filter_map(|part| Some((element(part, "Key")?, element(part, "ETag")?))).collect()
 }
 
 /// An element of an answer that says no: its S3 code or its message.

@@ -16,8 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use bench::random::Random;
-use bench::s3::{Client, Target};
-use bench::sign::{Identity, Payload};
+use client::Client;
 use tokio::task::JoinSet;
 
 use crate::promises::Promises;
@@ -73,7 +72,7 @@ pub async fn run(options: &Options, say: &mut (dyn FnMut(&str) + Send)) -> anyho
     let mut random = Random::new(options.seed);
     let mut summary = Summary::default();
     let mut node = Node::start(options).await.context("the first start")?;
-    client(&node).create_bucket(BUCKET).await?;
+    client(&node)?.create_bucket(BUCKET).await?;
     let promises = Arc::new(Promises::default());
     let new = |number| Writer::new(number, random.word(), promises.clone());
     let mut writers: Vec<Writer> = (0..options.writers).map(new).collect();
@@ -98,24 +97,10 @@ pub async fn run(options: &Options, say: &mut (dyn FnMut(&str) + Send)) -> anyho
     Ok(summary)
 }
 
-fn client(node: &Node) -> Client {
-    Client::new(&target(node))
-}
-
-/// A client for the native routes.
-fn native(node: &Node) -> anyhow::Result<client::Client> {
+fn client(node: &Node) -> anyhow::Result<Client> {
     let mut options = client::Options::new(format!("http://{}", node.s3_address()).parse()?);
     options.credentials = Some(client::Credentials::new(node::ACCESS_KEY, node::SECRET_KEY));
-    Ok(client::Client::new(options)?)
-}
-
-fn target(node: &Node) -> Target {
-    Target {
-        address: node.s3_address(),
-        identity: Identity::new(node::ACCESS_KEY, node::SECRET_KEY),
-        payload: Payload::Unsigned,
-        tls: None,
-    }
+    Ok(Client::new(options)?)
 }
 
 async fn one_round(
@@ -140,10 +125,10 @@ async fn one_round(
         summary.kills_at_start += 1;
     }
     node.start_again().await.context("the start after the kill")?;
-    let checked = check::all(&target(node), writers, &contests).await?;
+    let checked = check::all(&client(node)?, writers, &contests).await?;
     summary.checked += checked.keys;
     summary.unanswered_written += checked.unanswered_written;
-    summary.promises_kept += promises.check(&native(node)?).await? as u64;
+    summary.promises_kept += promises.check(&client(node)?).await? as u64;
     if round.is_multiple_of(options.verify_every) || round == options.rounds {
         node.stop().await.context("the stop after the check")?;
         node.verify().await?;
@@ -160,16 +145,15 @@ async fn write_and_kill(
     (writers, promises): (&mut Vec<Writer>, &Arc<Promises>),
     node: &mut Node,
 ) -> anyhow::Result<Vec<Contest>> {
-    let target = target(node);
     let mut running = JoinSet::new();
     for mut writer in writers.drain(..) {
-        let target = target.clone();
+        let client = client(node)?;
         running.spawn(async move {
-            let outcome = writer.write_until_no_answer(&target, round).await;
+            let outcome = writer.write_until_no_answer(&client, round).await;
             (writer, outcome)
         });
     }
-    let (client, seen) = (native(node)?, promises.clone());
+    let (client, seen) = (client(node)?, promises.clone());
     let heads = tokio::spawn(async move { seen.follow(&client).await });
     tokio::time::sleep(life).await;
     node.kill().await?;

@@ -1,14 +1,15 @@
 //! One of the writers: makes requests on keys of its own, remembers what was acknowledged, and competes for keys of all.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use bench::random::{Random, bytes};
-use bench::s3::{Answer, Client, Target};
-use bench::sign::Request;
+use bench::s3::Answer;
+use client::{Client, MultipartUpload, Part, Payload, Request};
+use http::Method;
+use http::header::{IF_MATCH, IF_NONE_MATCH};
 
 use super::BUCKET;
 use super::model::{Content, Known, Value};
@@ -18,6 +19,8 @@ use crate::promises::Promises;
 const KEYS: u64 = 24;
 /// A request without an answer after this long hangs: a violation.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// Longer than any object that a writer makes.
+const BODY_LEN_MAX: usize = 64 << 20;
 /// Smallest part of an upload but the last.
 const PART_LEN_MIN: usize = 5 * 1024 * 1024;
 
@@ -35,16 +38,10 @@ pub(super) struct Writer {
 /// A multipart upload whose completion was not sent yet: its acknowledged parts must survive.
 #[derive(Clone, Debug)]
 pub(super) struct Upload {
-    pub(super) key: String,
-    pub(super) id: String,
+    pub(super) target: MultipartUpload,
     pub(super) parts: Vec<Part>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Part {
-    pub(super) seed: u64,
-    pub(super) len: usize,
-    pub(super) etag: String,
+    /// One piece for each part.
+    pub(super) content: Content,
 }
 
 /// What one writer saw when it tried to be the first to write a key.
@@ -92,19 +89,18 @@ impl Writer {
     }
 
     /// Writes until a request gets no answer. An error is a violation: an answer that cannot be.
-    pub(super) async fn write_until_no_answer(&mut self, target: &Target, round: u64) -> anyhow::Result<()> {
-        let mut client = Client::new(target);
+    pub(super) async fn write_until_no_answer(&mut self, client: &Client, round: u64) -> anyhow::Result<()> {
         let mut contest = 0;
         loop {
             let goes_on = match self.random.below(100) {
-                0..50 => self.put(&mut client).await?,
-                50..65 => self.delete(&mut client).await?,
-                65..80 => self.replace(&mut client).await?,
+                0..50 => self.put(client).await?,
+                50..65 => self.delete(client).await?,
+                65..80 => self.replace(client).await?,
                 80..92 => {
                     contest += 1;
-                    self.compete(&mut client, round, contest).await?
+                    self.compete(client, round, contest).await?
                 }
-                _ => self.upload(&mut client).await?,
+                _ => self.upload(client).await?,
             };
             if !goes_on {
                 return Ok(());
@@ -113,7 +109,7 @@ impl Writer {
     }
 
     /// Sends a request. The receipt in its answer is a promise, also that of a refusal.
-    async fn send(&self, client: &mut Client, request: &Request<'_>) -> anyhow::Result<Ended> {
+    async fn send(&self, client: &Client, request: &Request) -> anyhow::Result<Ended> {
         let ended = send(client, request).await?;
         if let Ended::Answered(Answer { receipt: Some(receipt), .. }) = &ended {
             self.promises.note(receipt)?;
@@ -144,8 +140,8 @@ impl Writer {
     /// Sends a write of `key` that makes `value` of it, and notes what came of it. `Some` is the answer.
     async fn write(
         &mut self,
-        client: &mut Client,
-        request: &Request<'_>,
+        client: &Client,
+        request: &Request,
         key: &str,
         value: Value,
     ) -> anyhow::Result<Option<Answer>> {
@@ -172,36 +168,32 @@ impl Writer {
         }
     }
 
-    async fn put(&mut self, client: &mut Client) -> anyhow::Result<bool> {
+    async fn put(&mut self, client: &Client) -> anyhow::Result<bool> {
         let (key, content) = (self.pick(), self.content());
-        let (path, body) = (path_of(&key), content.bytes());
-        let request = Request { method: "PUT", path: &path, query: "", headers: &[], body: &body };
+        let request = object(Method::PUT, &key).body(content.bytes());
         Ok(self.write(client, &request, &key, Value::Present(content)).await?.is_some())
     }
 
-    async fn delete(&mut self, client: &mut Client) -> anyhow::Result<bool> {
+    async fn delete(&mut self, client: &Client) -> anyhow::Result<bool> {
         let key = self.pick();
-        let path = path_of(&key);
-        let request = Request { method: "DELETE", path: &path, query: "", headers: &[], body: b"" };
+        let request = object(Method::DELETE, &key);
         Ok(self.write(client, &request, &key, Value::Absent).await?.is_some())
     }
 
     /// A conditional write on a key of its own: the outcome is known beforehand, a success or a refusal.
-    async fn replace(&mut self, client: &mut Client) -> anyhow::Result<bool> {
+    async fn replace(&mut self, client: &Client) -> anyhow::Result<bool> {
         let (key, content) = (self.pick(), self.content());
-        let (path, body) = (path_of(&key), content.bytes());
         let current = self.known(&key).etag.clone();
         let must_fail = self.random.chance(30);
         let stale = "\"0123456789abcdef0123456789abcdef\"".to_owned();
         let header = match (&current, must_fail) {
-            (Some(etag), false) => ("if-match", etag.clone()),
-            (Some(_), true) if self.random.chance(50) => ("if-match", stale),
-            (Some(_), true) => ("if-none-match", "*".to_owned()),
-            (None, false) => ("if-none-match", "*".to_owned()),
-            (None, true) => ("if-match", stale),
+            (Some(etag), false) => (IF_MATCH, etag.clone()),
+            (Some(_), true) if self.random.chance(50) => (IF_MATCH, stale),
+            (Some(_), true) => (IF_NONE_MATCH, "*".to_owned()),
+            (None, false) => (IF_NONE_MATCH, "*".to_owned()),
+            (None, true) => (IF_MATCH, stale),
         };
-        let headers = [(header.0, header.1.as_str())];
-        let request = Request { method: "PUT", path: &path, query: "", headers: &headers, body: &body };
+        let request = object(Method::PUT, &key).body(content.bytes()).header(header.0.clone(), header.1.parse()?);
         if !must_fail {
             return Ok(self.write(client, &request, &key, Value::Present(content)).await?.is_some());
         }
@@ -217,11 +209,9 @@ impl Writer {
     }
 
     /// Tries to be the first to write a key that all writers try.
-    async fn compete(&mut self, client: &mut Client, round: u64, number: u64) -> anyhow::Result<bool> {
+    async fn compete(&mut self, client: &Client, round: u64, number: u64) -> anyhow::Result<bool> {
         let (key, content) = (format!("contest/{round:05}/{number:05}"), self.content());
-        let (path, body) = (path_of(&key), content.bytes());
-        let request =
-            Request { method: "PUT", path: &path, query: "", headers: &[("if-none-match", "*")], body: &body };
+        let request = object(Method::PUT, &key).body(content.bytes()).header(IF_NONE_MATCH, "*".parse()?);
         let outcome = match self.send(client, &request).await? {
             Ended::Answered(answer) if answer.is_success() => ContestOutcome::Won,
             Ended::Answered(answer) if answer.status == 412 => ContestOutcome::Lost,
@@ -239,40 +229,36 @@ impl Writer {
     }
 
     /// A step of a multipart upload: start it, send a part, complete it.
-    async fn upload(&mut self, client: &mut Client) -> anyhow::Result<bool> {
+    async fn upload(&mut self, client: &Client) -> anyhow::Result<bool> {
         let Some(upload) = self.upload.clone() else { return self.start_upload(client).await };
         let parts_max = if self.random.chance(20) { 2 } else { 1 };
-        let last_is_short = upload.parts.last().is_some_and(|part| part.len < PART_LEN_MIN);
+        let last_is_short = upload.content.0.last().is_some_and(|(_, len)| *len < PART_LEN_MIN);
         if upload.parts.len() < parts_max && !last_is_short {
             return self.send_part(client, &upload, parts_max).await;
         }
-        let content = Content(upload.parts.iter().map(|part| (part.seed, part.len)).collect());
-        let (path, query, body) = (path_of(&upload.key), format!("uploadId={}", upload.id), completion(&upload.parts));
-        let request = Request { method: "POST", path: &path, query: &query, headers: &[], body: body.as_bytes() };
+        let (request, content) = (upload.target.complete_request(&upload.parts), upload.content.clone());
         // Once it is sent, whether it is still there depends on the answer.
         self.upload = None;
-        let answer = self.write(client, &request, &upload.key, Value::Present(content)).await?;
+        let answer = self.write(client, &request, &upload.target.key, Value::Present(content)).await?;
         match &answer {
             Some(answer) if answer.status == 503 => self.upload = Some(upload),
-            Some(answer) => {
-                self.known(&upload.key).etag = answer.element("ETag").map(|etag| etag.replace("&quot;", "\""));
-            }
+            Some(answer) => self.known(&upload.target.key).etag = Some(MultipartUpload::parse_completed(&answer.body)?),
             None => {}
         }
         Ok(answer.is_some())
     }
 
-    async fn start_upload(&mut self, client: &mut Client) -> anyhow::Result<bool> {
+    async fn start_upload(&mut self, client: &Client) -> anyhow::Result<bool> {
         let key = self.pick();
-        let path = path_of(&key);
-        let request = Request { method: "POST", path: &path, query: "uploads=", headers: &[], body: b"" };
+        let request = MultipartUpload::create_request(BUCKET, &key);
         match self.send(client, &request).await? {
             Ended::Answered(answer) => {
-                let Some(id) = answer.element("UploadId").filter(|_| answer.is_success()) else {
+                let created = MultipartUpload::parse_created(BUCKET, &key, &answer.body);
+                let Some(target) = created.ok().filter(|_| answer.is_success()) else {
                     bail!("an upload was not started: {}", describe(&answer));
                 };
                 self.acknowledged += 1;
-                self.upload = Some(Upload { key, id, parts: Vec::new() });
+                self.upload = Some(Upload { target, parts: Vec::new(), content: Content(Vec::new()) });
                 Ok(true)
             }
             Ended::Unanswered => Ok(false),
@@ -280,13 +266,12 @@ impl Writer {
         }
     }
 
-    async fn send_part(&mut self, client: &mut Client, upload: &Upload, parts_max: usize) -> anyhow::Result<bool> {
+    async fn send_part(&mut self, client: &Client, upload: &Upload, parts_max: usize) -> anyhow::Result<bool> {
         let is_last = upload.parts.len() + 1 == parts_max;
         let len = if is_last { self.random.below(300_000) } else { self.random.below(1_000_000) + PART_LEN_MIN as u64 };
         let (seed, len) = (self.random.word(), usize::try_from(len).unwrap_or(0));
-        let query = format!("partNumber={}&uploadId={}", upload.parts.len() + 1, upload.id);
-        let (path, body) = (path_of(&upload.key), bytes(seed, len));
-        let request = Request { method: "PUT", path: &path, query: &query, headers: &[], body: &body };
+        let number = u16::try_from(upload.parts.len() + 1)?;
+        let request = upload.target.part_request(number).body(bytes(seed, len));
         match self.send(client, &request).await? {
             Ended::Answered(answer) => {
                 let Some(etag) = answer.etag.clone().filter(|_| answer.is_success()) else {
@@ -294,7 +279,8 @@ impl Writer {
                 };
                 self.acknowledged += 1;
                 if let Some(upload) = &mut self.upload {
-                    upload.parts.push(Part { seed, len, etag });
+                    upload.parts.push(Part::new(number, etag));
+                    upload.content.0.push((seed, len));
                 }
                 Ok(true)
             }
@@ -307,25 +293,24 @@ impl Writer {
     }
 }
 
-/// The body that completes an upload of these parts.
-pub(super) fn completion(parts: &[Part]) -> String {
-    let parts: String = (1..)
-        .zip(parts)
-        .map(|(number, part)| format!("<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>", part.etag))
-        .collect();
-    format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>")
+pub(super) fn object(method: Method, key: &str) -> Request {
+    Request::new(method, format!("/{BUCKET}/{key}"))
 }
 
-pub(super) fn path_of(key: &str) -> String {
-    format!("/{BUCKET}/{key}")
+/// Sends a request and reads the whole response, whatever its status.
+pub(super) async fn ask(client: &Client, request: Request) -> Result<Answer, client::Error> {
+    let response = client.send(Request { payload: Payload::Unsigned, ..request }).await?;
+    let header = |name| Some(response.header(name).to_owned()).filter(|value| !value.is_empty());
+    let (status, etag, receipt) = (response.status.as_u16(), header("etag"), header("x-entangle-receipt"));
+    Ok(Answer { status, etag, receipt, body: response.bytes(BODY_LEN_MAX).await?.into() })
 }
 
 pub(super) fn describe(answer: &Answer) -> String {
     format!("{} {}", answer.status, String::from_utf8_lossy(&answer.body[..answer.body.len().min(600)]))
 }
 
-async fn send(client: &mut Client, request: &Request<'_>) -> anyhow::Result<Ended> {
-    let asked: io::Result<Answer> = match tokio::time::timeout(ANSWER_WITHIN, client.ask(request)).await {
+async fn send(client: &Client, request: &Request) -> anyhow::Result<Ended> {
+    let asked = match tokio::time::timeout(ANSWER_WITHIN, ask(client, request.clone())).await {
         Ok(asked) => asked,
         Err(_) => bail!("no answer to {} {} within {} s", request.method, request.path, ANSWER_WITHIN.as_secs()),
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::objects::{Erase, Erasure};
-use client::{Error, Parsed, Request};
+use client::{Error, List, Parsed, Request};
 use http::Method;
 use types::{GroupId, OrderKey};
 
@@ -16,8 +16,6 @@ use crate::settings::Environment;
 
 /// How often the members are asked how far they are.
 const EVERY: Duration = Duration::from_millis(500);
-/// Bytes of a listing of one version.
-const LISTING_LEN_MAX: usize = 64 * 1024;
 
 pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, key) = split_object(&args.object)?;
@@ -90,11 +88,8 @@ async fn begin(remote: &Remote, request: &Erase, also: Option<&str>) -> Result<P
 /// Looks for a sign that the user meant something else: the bucket does not exist, or the key names a folder.
 async fn find_mistake(remote: &Remote, Erase { bucket, key }: &Erase) -> Result<Option<String>, Failure> {
     let prefix = format!("{}/", key.strip_suffix('/').unwrap_or(key));
-    let request = Request::new(Method::GET, format!("/{bucket}")).query("versions", "");
-    let request = request.query("prefix", prefix.as_str()).query("max-keys", "1").query("encoding-type", "url");
-    let listing = async { remote.client.send_ok(request).await?.bytes(LISTING_LEN_MAX).await };
-    match listing.await {
-        Ok(listing) => Ok(String::from_utf8_lossy(&listing).contains("<Key>").then(|| {
+    match remote.client.list(&List::versions(bucket).prefix(&prefix).page_len(1)).await {
+        Ok(page) => Ok((!page.entries.is_empty()).then(|| {
             format!("Objects below s3://{bucket}/{prefix} remain. An erasure covers one key: erase each of them.")
         })),
         Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => {

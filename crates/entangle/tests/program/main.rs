@@ -10,6 +10,7 @@ mod autopilot;
 mod backup;
 mod backup_faults;
 mod bench;
+mod client_calls;
 mod clocks;
 mod cluster;
 mod compatibility;

@@ -1,12 +1,11 @@
 //! Copies a version in parts: those that it has in the source, or ranges if it is too large for one PUT.
 
-use std::fmt::Write as _;
 use std::ops::Range;
 
-use client::{Error, Request};
+use client::{Error, MultipartUpload, Part, Request};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::RANGE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, HeaderValue};
 use types::limits::PARTS_MAX;
 
 use super::{Checks, RESPONSE_LEN_MAX, Transfer, order_of};
@@ -14,7 +13,6 @@ use crate::cluster;
 use crate::details::text;
 use crate::source::Response;
 use crate::store::{Fault, retry};
-use crate::xml::Element;
 
 /// The least length of a part that the import chooses itself.
 const RANGE_LEN_MIN: u64 = 64 << 20;
@@ -37,7 +35,8 @@ pub(super) async fn copy(copy: Transfer<'_>) -> Result<String, Fault> {
         None => Layout::Ranges(size.div_ceil(u64::from(PARTS_MAX)).max(RANGE_LEN_MIN)),
     };
     let checks = copy.checks(&headers);
-    let mut start = copy.write(Method::POST, &headers, checks.etag).await?.query("uploads", "");
+    let mut start =
+        copy.write(MultipartUpload::create_request(&copy.job.bucket, copy.key), &headers, checks.etag).await?;
     if let Some(checksum) = &checks.checksum {
         // Only a single PUT can check the SHA of a whole object.
         if !checksum.is_composite && checksum.algorithm.starts_with("SHA") {
@@ -48,13 +47,13 @@ pub(super) async fn copy(copy: Transfer<'_>) -> Result<String, Fault> {
         start.headers.insert("x-amz-checksum-type", HeaderValue::from_static(kind));
     }
     let started = copy.job.import.target.send(start).await.map_err(Fault::of_write)?;
-    let id = Element::parse(&started)?.required("UploadId")?.to_owned();
-    let result = Upload { copy, id: &id, layout, checks: &checks }.run().await;
+    let target = MultipartUpload::parse_created(&copy.job.bucket, copy.key, &started).map_err(Fault::Target)?;
+    let result = Upload { copy, target: &target, layout, checks: &checks }.run().await;
     if result.is_ok() {
         copy.report_changes(&headers);
     } else {
         // If this fails too, the next run aborts the upload.
-        let _ = cluster::abort(copy.job, copy.key, &id).await;
+        let _ = cluster::abort(copy.job, &target).await;
     }
     result
 }
@@ -62,7 +61,7 @@ pub(super) async fn copy(copy: Transfer<'_>) -> Result<String, Fault> {
 #[derive(Clone, Copy)]
 struct Upload<'a> {
     copy: Transfer<'a>,
-    id: &'a str,
+    target: &'a MultipartUpload,
     layout: Layout,
     checks: &'a Checks,
 }
@@ -71,51 +70,51 @@ impl Upload<'_> {
     async fn run(self) -> Result<String, Fault> {
         let (size, import) = (self.copy.listed.size, &self.copy.job.import);
         let count = match self.layout {
-            Layout::Numbered(parts) => u64::from(parts),
-            Layout::Ranges(len) => size.div_ceil(len).max(1),
+            Layout::Numbered(parts) => parts,
+            Layout::Ranges(len) => u16::try_from(size.div_ceil(len).max(1)).map_err(|_| Fault::Layout)?,
         };
         let parts = stream::iter(1..=count)
             .map(|number| self.part(number))
             .buffer_unordered(import.options.parallel.div_ceil(4));
-        let mut parts: Vec<(u64, Range<u64>, String)> = parts.try_collect().await?;
-        parts.sort_unstable_by_key(|(number, ..)| *number);
-        let (mut document, mut end) = ("<CompleteMultipartUpload>".to_owned(), 0);
-        for (number, bytes, etag) in parts {
+        let mut parts: Vec<(Part, Range<u64>)> = parts.try_collect().await?;
+        parts.sort_unstable_by_key(|(part, _)| part.number);
+        let (parts, ranges): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
+        let mut end = 0;
+        for bytes in ranges {
             // An ETag that cannot be computed would not reveal a gap or an overlap.
             if bytes.start != end {
                 return Err(Fault::Layout);
             }
             end = bytes.end;
-            let _ = write!(document, "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
         }
         if end != size {
             return Err(Fault::Layout);
         }
-        let mut request = self.request(Method::POST).body(document + "</CompleteMultipartUpload>");
+        let mut request = self.target.complete_request(&parts);
         if let Some(checksum) = &self.checks.checksum {
             request.headers.insert(checksum.header, checksum.value.clone());
         }
         retry(|| self.complete(request.clone())).await
     }
 
-    /// Copies a part. Returns its number, its place in the object and its ETag.
-    async fn part(self, number: u64) -> Result<(u64, Range<u64>, String), Fault> {
+    /// Copies a part. Also returns its place in the object.
+    async fn part(self, number: u16) -> Result<(Part, Range<u64>), Fault> {
         let _stream = self.copy.job.import.streams.acquire().await;
         retry(|| self.try_part(number)).await
     }
 
-    async fn try_part(self, number: u64) -> Result<(u64, Range<u64>, String), Fault> {
-        let mut request = self.request(Method::PUT).query("partNumber", number.to_string());
+    async fn try_part(self, number: u16) -> Result<(Part, Range<u64>), Fault> {
+        let mut request = self.target.part_request(number);
         if self.checks.reads_twice {
             let (body, bytes) = self.open_part(number).await?;
             request.headers.insert("content-md5", self.copy.md5_of(body, bytes.end - bytes.start).await?);
         }
         let (body, bytes) = self.open_part(number).await?;
         let written = self.copy.relay(body, bytes.end - bytes.start, request).await?;
-        Ok((number, bytes, text(&written, "etag").unwrap_or_default().to_owned()))
+        Ok((Part::new(number, text(&written, "etag").unwrap_or_default()), bytes))
     }
 
-    async fn open_part(self, number: u64) -> Result<(Response, Range<u64>), Fault> {
+    async fn open_part(self, number: u16) -> Result<(Response, Range<u64>), Fault> {
         let (copy, size) = (self.copy, self.copy.listed.size);
         Ok(match self.layout {
             Layout::Numbered(_) => {
@@ -126,7 +125,7 @@ impl Upload<'_> {
             }
             Layout::Ranges(len) if len >= size => (copy.open(copy.read()).await?, 0..size),
             Layout::Ranges(len) => {
-                let bytes = (number - 1) * len..(number * len).min(size);
+                let bytes = u64::from(number - 1) * len..(u64::from(number) * len).min(size);
                 let range = HeaderValue::try_from(format!("bytes={}-{}", bytes.start, bytes.end - 1));
                 let range = range.map_err(|error| Fault::Source(Error::Malformed(error.to_string())))?;
                 let body = copy.open(copy.read().header(RANGE, range)).await?;
@@ -143,14 +142,10 @@ impl Upload<'_> {
         let order = order_of(&response.headers);
         let body = response.bytes(RESPONSE_LEN_MAX).await.map_err(Fault::Target)?;
         // A slow completion sends its headers early and its result late. The key's state tells whether it succeeded.
-        if Element::parse(&body).is_ok_and(|root| root.value("Code") == Some("BadDigest")) {
+        if matches!(MultipartUpload::parse_completed(&body), Err(Error::Refused(late)) if late.code == "BadDigest") {
             return Err(Fault::Damaged);
         }
         order.map_err(|_| Fault::Changed)
-    }
-
-    fn request(self, method: Method) -> Request {
-        Request::new(method, self.copy.job.path(self.copy.key)).query("uploadId", self.id)
     }
 }
 

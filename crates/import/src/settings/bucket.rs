@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use client::xml::Element;
 use client::{Error, Request};
 use http::Method;
 use parking_lot::Mutex;
@@ -14,7 +15,6 @@ use crate::fact::Fact;
 use crate::job::Job;
 use crate::store::retry;
 use crate::survey::{MINIO_OWNER, Survey};
-use crate::xml::Element;
 use crate::{Import, Severity};
 
 /// Bytes of a setting in the source.

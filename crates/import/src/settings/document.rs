@@ -1,9 +1,8 @@
 //! Builds, writes and compares the XML documents of bucket settings.
 
+use client::xml::Element;
 use percent_encoding::percent_decode_str;
 use quick_xml::escape::escape;
-
-use crate::xml::Element;
 
 pub(super) fn leaf(name: &str, text: &str) -> Element {
     Element { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }

@@ -1,7 +1,8 @@
 //! Reduces the source's lifecycle rules to what Entangle supports. The result never deletes more than the source's rules.
 
+use client::xml::Element;
+
 use super::document::{branch, leaf};
-use crate::xml::Element;
 
 /// The most noncurrent versions that a rule can keep.
 const KEEP_MAX: u32 = 100;

@@ -1,28 +1,26 @@
 //! Finds objects in the cluster's bucket that are not copies from this source.
 
 use api::import::{KeyState, LOOKUP_KEYS_MAX, Lookup, Page};
-use client::{Error, Request};
+use client::{Cursor, Error, List, Request};
 use http::Method;
 
-use super::bucket::{Bucket, parse};
-use super::document::url_decoded;
+use super::bucket::Bucket;
 use crate::provenance;
 
 /// The first key with such a version. Reads the whole listing if there is none.
 pub(super) async fn find(bucket: &Bucket<'_>) -> Result<Option<String>, Error> {
     let (import, name) = (bucket.import, bucket.name);
     let invalid = |error: serde_json::Error| Error::Unexpected(error.to_string());
-    let (mut after, page_len) = (String::new(), LOOKUP_KEYS_MAX.to_string());
+    let mut after = String::new();
     loop {
-        let query = [("versions", ""), ("encoding-type", "url"), ("max-keys", &page_len), ("key-marker", &after)];
-        let listing = match import.target.document(&bucket.path(), &query).await {
+        let list = List::versions(name).page_len(LOOKUP_KEYS_MAX).after(Cursor { marker: after.clone(), id: None });
+        let listing = match import.target.send(list.request()).await {
             Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => return Ok(None),
-            body => parse(&body?)?,
+            body => list.parse(&body?)?,
         };
-        let mut keys: Vec<String> =
-            listing.children.iter().filter_map(|entry| entry.value("Key")).map(url_decoded).collect();
+        let mut keys: Vec<String> = listing.entries.into_iter().map(|entry| entry.key).collect();
         if keys.is_empty() {
-            match listing.value("NextKeyMarker").map(url_decoded).filter(|next| *next > after) {
+            match listing.next.map(|next| next.marker).filter(|next| *next > after) {
                 Some(next) => after = next,
                 None => return Ok(None),
             }

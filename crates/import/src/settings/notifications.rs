@@ -1,6 +1,7 @@
 //! Translates notification rules. A rule selects the same keys as in the source, or is left out.
 
 use client::Error;
+use client::xml::Element;
 use events::Support;
 
 use super::bucket::parse;
@@ -8,7 +9,6 @@ use super::document::{self, branch, find, leaf, meaning, url_decoded};
 use super::{Bucket, Setting};
 use crate::Severity;
 use crate::store::retry;
-use crate::xml::Element;
 
 const NOTIFICATION: Setting = ("notification", "NotificationConfiguration");
 

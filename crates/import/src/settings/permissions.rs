@@ -1,6 +1,7 @@
 //! The settings that decide who may use a bucket: the public access block, ownership controls, the policy and the ACL.
 
 use access::Policy;
+use client::xml::Element;
 use client::{Error, Request};
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
@@ -9,7 +10,6 @@ use super::bucket::is_denied;
 use super::document::find;
 use super::{Bucket, Setting, conflict, local};
 use crate::minio_policy::{Translation, Untranslatable, is_translation};
-use crate::xml::Element;
 use crate::{Severity, cluster};
 
 const BLOCK: Setting = ("publicAccessBlock", "PublicAccessBlockConfiguration");

@@ -5,11 +5,11 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use client::xml::Element;
 use client::{Endpoint, Error, Refused, Request};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use crate::details::{USER_METADATA, text};
-use crate::xml::Element;
 
 const REFUSAL_LEN_MAX: usize = 64 << 10;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);

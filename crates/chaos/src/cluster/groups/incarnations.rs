@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use client::Request;
+use client::{List, MultipartUpload, Request};
 use http::Method;
 
 use super::probe::{Answer, CHANGE_TIMEOUT, OBJECT_TIMEOUT, Probe, send};
@@ -104,13 +104,9 @@ impl Incarnations {
 
     /// Lists objects and uploads, checks them, and returns the objects.
     async fn list(&mut self) -> Option<Vec<String>> {
-        let request = Request::new(Method::GET, format!("/{}", self.bucket));
-        let (objects, _) = self.probe.insist(&request.clone().query("list-type", "2"), OBJECT_TIMEOUT).await?;
-        self.expect_bucket("a listing", &objects)?;
-        let (uploads, _) = self.probe.insist(&request.query("uploads", ""), OBJECT_TIMEOUT).await?;
-        self.expect_bucket("a listing of uploads", &uploads)?;
-        let keys = |answer: &Answer| if answer.is_success() { answer.elements("Key") } else { Vec::new() };
-        let (objects, uploads) = (keys(&objects), keys(&uploads));
+        let objects = self.keys_of("a listing", List::objects(self.bucket), |listed| listed.key).await?;
+        let uploads =
+            self.keys_of("a listing of uploads", List::uploads(self.bucket), |listed| listed.upload.key).await?;
         let is_possible =
             |key: &&String| [&self.present, &self.uploads, &self.uncertain].iter().any(|set| set.contains(*key));
         if let Some(key) = objects.iter().chain(&uploads).find(|key| !is_possible(key)) {
@@ -123,9 +119,19 @@ impl Incarnations {
         Some(objects)
     }
 
+    async fn keys_of<T>(&mut self, what: &str, list: List<T>, key: fn(T) -> String) -> Option<Vec<String>> {
+        let (answer, _) = self.probe.insist(&list.request(), OBJECT_TIMEOUT).await?;
+        self.expect_bucket(what, &answer)?;
+        match list.parse(answer.body.as_bytes()) {
+            _ if !answer.is_success() => Some(Vec::new()),
+            Ok(page) => Some(page.entries.into_iter().map(key).collect()),
+            Err(error) => self.probe.violated(&format!("{what} of {}: {error}", self.bucket)),
+        }
+    }
+
     async fn start_upload(&mut self) -> Option<()> {
         let key = self.new_key("upload");
-        let request = self.object(Method::POST, &key).query("uploads", "");
+        let request = MultipartUpload::create_request(self.bucket, &key);
         match send(&self.probe.client(), request, OBJECT_TIMEOUT).await {
             None => _ = self.uncertain.insert(key),
             Some(answer) if answer.is_success() => _ = self.uploads.insert(key),

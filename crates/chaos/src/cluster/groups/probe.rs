@@ -33,12 +33,6 @@ impl Answer {
     pub(super) fn is(&self, code: &str) -> bool {
         !self.is_success() && self.body.contains(code)
     }
-
-    /// The text of each XML element of a name.
-    pub(super) fn elements(&self, name: &str) -> Vec<String> {
-        let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-        self.body.split(&open).skip(1).filter_map(|rest| Some(rest.split_once(&close)?.0.to_owned())).collect()
-    }
 }
 
 /// Sends a request once. `None` if its outcome is unknown, and the request may still take effect at any time.

@@ -4,9 +4,8 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::{Error, Refused, Request};
+use client::{Error, List, MultipartUpload, Page, Refused, Request};
 use http::{HeaderName, HeaderValue, Method};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::console::Console;
@@ -34,15 +33,16 @@ impl<'a> Target<'a> {
         Self { remote, bucket, console, noticed: Cell::new(None) }
     }
 
-    /// A request for a key, or for the bucket if the key is empty. A write gets an ID, so that a retry adds no second version.
+    /// A request for a key, or for the bucket if the key is empty. A write gets an ID.
     pub(super) fn request(&self, method: Method, key: &str) -> Request {
         let path = if key.is_empty() { format!("/{}", self.bucket) } else { format!("/{}/{key}", self.bucket) };
-        if method == Method::GET {
-            return Request::new(method, path);
-        }
-        let id = format!("restore-{:032x}", u128::from_be_bytes(node::keys::random()));
-        let id = HeaderValue::try_from(id).expect("hex digits are valid in a header");
-        Request::new(method, path).header(HeaderName::from_static("x-entangle-request-id"), id)
+        let request = Request::new(method, path);
+        if request.method == Method::GET { request } else { with_id(request) }
+    }
+
+    /// Reads a page of a listing.
+    pub(super) async fn list<T>(&self, list: &List<T>) -> Result<Page<T>, Failure> {
+        list.parse(&self.call(list.request()).await?).map_err(malformed)
     }
 
     /// [`Target::send`], for requests whose refusal ends the command.
@@ -65,22 +65,12 @@ impl<'a> Target<'a> {
         let is_long = request.method == Method::POST;
         let body = self.remote.client.send_ok(request).await?.bytes(DOCUMENT_LEN_MAX).await?;
         // A slow CompleteMultipartUpload sends status 200 first, and may then fail.
-        match is_long.then(|| parse::<LateError>(&body).ok()).flatten() {
-            Some(LateError { code, message }) => {
-                let status = if code == "PreconditionFailed" { 412 } else { 503 };
-                Err(Refused { status, code, message, request_id: String::new() }.into())
-            }
-            None => Ok(body),
+        if is_long && let Err(Error::Refused(late)) = MultipartUpload::parse_completed(&body) {
+            let status = if late.code == "PreconditionFailed" { 412 } else { 503 };
+            return Err(Refused { status, ..late }.into());
         }
+        Ok(body)
     }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct LateError {
-    code: String,
-    #[serde(default)]
-    message: String,
 }
 
 /// The retries of one request.
@@ -109,11 +99,18 @@ impl Retries {
     }
 }
 
+/// Gives a write an ID, so that a retry adds no second version.
+pub(super) fn with_id(request: Request) -> Request {
+    let id = format!("restore-{:032x}", u128::from_be_bytes(node::keys::random()));
+    let id = HeaderValue::try_from(id).expect("hex digits are valid in a header");
+    request.header(HeaderName::from_static("x-entangle-request-id"), id)
+}
+
 /// Reads an XML document of S3.
 pub(super) fn parse<T: DeserializeOwned>(document: &[u8]) -> Result<T, Failure> {
-    quick_xml::de::from_reader(document).map_err(|error| {
-        Failure::failed(format!(
-            "the node's response is malformed ({error}); use the same release of entangle as the node"
-        ))
-    })
+    quick_xml::de::from_reader(document).map_err(malformed)
+}
+
+pub(super) fn malformed(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(format!("the node's response is malformed ({error}); use the same release of entangle as the node"))
 }

@@ -4,16 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
 use catalog::rows::ObjectRow;
-use client::Request;
+use client::{MultipartUpload, Request};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::Method;
 use recovery::repository::{BackupBucket, Part, RepositoryError};
-use serde::Deserialize;
 use tokio::sync::Semaphore;
 use types::object::{Checksum, ChecksumKind};
 
 use super::destination::Destination;
-use super::target::{Retries, Target, parse};
+use super::target::{Retries, Target, malformed, with_id};
 use super::{headers, listing};
 use crate::exit::Failure;
 use crate::progress::Progress;
@@ -102,7 +101,7 @@ impl<'a> Transfer<'a> {
             Some(unfinished) => unfinished,
             None => (self.create_upload(key, row, &parts).await?, HashMap::new()),
         };
-        let written = self.parts((key, &upload), &parts, &stored, current).await;
+        let written = self.parts(&upload, &parts, &stored, current).await;
         let is_final = match &written {
             Ok(()) => return Ok(()),
             Err(TransferError::Backup(error)) => matches!(error, RepositoryError::Damaged(_)),
@@ -111,7 +110,7 @@ impl<'a> Transfer<'a> {
         };
         if is_final || !self.destination.is_own {
             // The first error is the one to report.
-            let _ = self.target.send_once(self.target.request(Method::DELETE, key).query("uploadId", upload)).await;
+            let _ = self.target.send_once(with_id(upload.abort_request())).await;
         }
         written
     }
@@ -126,13 +125,13 @@ impl<'a> Transfer<'a> {
         Ok(self.target.send(delete).await.map(drop)?)
     }
 
-    async fn create_upload(&self, key: &str, row: &ObjectRow, parts: &[Part]) -> Result<String, TransferError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Created {
-            upload_id: String,
-        }
-        let mut create = self.target.request(Method::POST, key).query("uploads", "");
+    async fn create_upload(
+        &self,
+        key: &str,
+        row: &ObjectRow,
+        parts: &[Part],
+    ) -> Result<MultipartUpload, TransferError> {
+        let mut create = with_id(MultipartUpload::create_request(self.target.bucket, key));
         create.headers.extend(headers::of_version(row, self.destination.keeps_locks)?);
         match &row.checksum {
             Some(checksum) if follows_from_parts(checksum, parts) => {
@@ -141,13 +140,14 @@ impl<'a> Transfer<'a> {
             Some(_) => self.without_checksum.set(self.without_checksum.get() + 1),
             None => {}
         }
-        Ok(parse::<Created>(&self.target.send(create).await?)?.upload_id)
+        let created = self.target.send(create).await?;
+        Ok(MultipartUpload::parse_created(self.target.bucket, key, &created).map_err(malformed)?)
     }
 
     /// Uploads the parts that are not `stored` yet, and completes the upload.
     async fn parts(
         &self,
-        (key, upload): (&str, &str),
+        upload: &MultipartUpload,
         parts: &[Part],
         stored: &HashMap<u16, String>,
         current: Option<&str>,
@@ -158,19 +158,13 @@ impl<'a> Transfer<'a> {
                 self.advance(row.len);
                 return Ok(());
             }
-            let put = self.target.request(Method::PUT, key).query("uploadId", upload);
-            self.body(put.query("partNumber", number.to_string()), part).await
+            self.body(with_id(upload.part_request(*number)), part).await
         };
         let _: Vec<()> = stream::iter(parts).map(&send).buffer_unordered(STREAMS_MAX).try_collect().await?;
-        let element = |part: &Part| {
-            format!("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", part.number, part.row.etag())
-        };
-        let elements: String = parts.iter().map(element).collect();
-        let mut complete = self.target.request(Method::POST, key).query("uploadId", upload);
+        let parts: Vec<_> = parts.iter().map(|part| client::Part::new(part.number, part.row.etag())).collect();
+        let mut complete = with_id(upload.complete_request(&parts));
         complete.headers.extend(headers::condition(current)?);
-        self.target
-            .send(complete.body(format!("<CompleteMultipartUpload>{elements}</CompleteMultipartUpload>")))
-            .await?;
+        self.target.send(complete).await?;
         Ok(())
     }
 

@@ -1,27 +1,30 @@
-//! Reads the source's XML responses into a tree. Text is kept exactly, because keys and tags may begin or end with spaces.
+//! Reads S3's XML responses into a tree. Text is kept exactly, because keys and tags may begin or end with spaces.
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesStart, Event};
 
-use crate::store::Fault;
+use crate::Error;
 
 const DEPTH_MAX: usize = 16;
 /// An element takes many times more memory than its tags do. A page of a listing has about 20,000.
 const ELEMENTS_MAX: usize = 500_000;
 
-/// An element without its attributes.
-#[derive(Debug, Default)]
-pub(crate) struct Element {
-    pub(crate) name: String,
-    pub(crate) text: String,
-    pub(crate) children: Vec<Self>,
+/// An element without its attributes. Lookups ignore the case of names.
+#[derive(Clone, Debug, Default)]
+pub struct Element {
+    /// Without a namespace prefix.
+    pub name: String,
+    /// The text directly inside it, with entities resolved.
+    pub text: String,
+    /// In the order of the document.
+    pub children: Vec<Self>,
 }
 
 impl Element {
-    /// The root of a document. A document that is cut short is an error.
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Fault> {
-        let invalid = |error: &dyn std::fmt::Display| Fault::malformed(format!("invalid XML: {error}"));
+    /// The root of a document. A document that is cut short, too deep or too large gives [`Error::Unexpected`].
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let invalid = |error: &dyn std::fmt::Display| Error::Unexpected(format!("invalid XML: {error}"));
         let mut reader = Reader::from_str(std::str::from_utf8(bytes).map_err(|error| invalid(&error))?);
         reader.config_mut().expand_empty_elements = true;
         let mut open: Vec<Self> = Vec::new();
@@ -30,7 +33,7 @@ impl Element {
             let text = match reader.read_event().map_err(|error| invalid(&error))? {
                 Event::Start(_) if open.len() == DEPTH_MAX => return Err(invalid(&"it is nested too deeply")),
                 Event::Start(_) if elements == ELEMENTS_MAX => {
-                    return Err(Fault::malformed(format!("the XML document has more than {ELEMENTS_MAX} elements")));
+                    return Err(Error::Unexpected(format!("the XML document has more than {ELEMENTS_MAX} elements")));
                 }
                 Event::Start(start) => {
                     elements += 1;
@@ -62,22 +65,25 @@ impl Element {
     }
 
     /// The first child of this name.
-    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+    #[must_use]
+    pub fn child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name.eq_ignore_ascii_case(name))
     }
 
     /// The text of the first child of this name, unless it is empty.
-    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+    #[must_use]
+    pub fn value(&self, name: &str) -> Option<&str> {
         self.child(name).map(|child| child.text.as_str()).filter(|text| !text.is_empty())
     }
 
     /// The same, for a child that must be there.
-    pub(crate) fn required(&self, name: &str) -> Result<&str, Fault> {
-        self.value(name).ok_or_else(|| Fault::malformed(format!("<{}> has no <{name}>", self.name)))
+    pub fn required(&self, name: &str) -> Result<&str, Error> {
+        self.value(name).ok_or_else(|| Error::Unexpected(format!("<{}> has no <{name}>", self.name)))
     }
 
     /// The children of the first child of this name.
-    pub(crate) fn items(&self, name: &str) -> &[Self] {
+    #[must_use]
+    pub fn items(&self, name: &str) -> &[Self] {
         self.child(name).map_or(&[], |list| list.children.as_slice())
     }
 
