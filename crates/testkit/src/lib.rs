@@ -4,6 +4,7 @@
 #[cfg(feature = "nodes")]
 pub mod cluster;
 pub mod disk;
+pub mod linearizability;
 pub mod ports;
 #[cfg(feature = "nodes")]
 pub mod requests;

@@ -1,66 +1,20 @@
-//! Linearizability per key: a search for an order of the calls that explains what every client was told (Wing and Gong
-//! 1993, with the memory of Lowe 2017).
-//!
-//! A write of unknown outcome may take effect at any time after it began, or never. A read, and a write that was refused,
-//! changes nothing: as soon as it may come next and fits, it comes next, and nothing else has to be tried.
+//! Linearizability per key: translates the calls of a run for [`testkit::linearizability`].
 
-use std::collections::HashSet;
+pub(super) use testkit::linearizability::Verdict;
+use testkit::linearizability::{self, Effect, Event};
 
-use super::history::{Action, Call, Condition, Micros, Outcome, Value};
+use super::history::{Action, Call, Condition, Outcome, Value};
 
 /// States looked at before a search is given up.
 const STATES_MAX: usize = 3_000_000;
 
-/// What a search found.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// There is an order.
-    Linearizable,
-    /// There is none. The call that no order gets past: that which began first of those left over in the longest one.
-    Violated(Option<usize>),
-    /// That would take too long.
-    GivenUp,
-}
-
-/// What a call did, as its client knows it.
-#[derive(Clone, Copy, Debug)]
-enum Effect {
-    Saw(Option<Value>),
-    Wrote(Condition, Option<Value>),
-    Refused(Condition, bool),
-    Maybe(Condition, Option<Value>),
-}
-
-struct Event {
-    begin: Micros,
-    /// `Micros::MAX` for what may happen at any time.
-    end: Micros,
-    effect: Effect,
-    /// Index of the call.
-    call: usize,
-}
-
-impl Event {
-    fn is_due(&self) -> bool {
-        !matches!(self.effect, Effect::Maybe(..))
-    }
-
-    /// A deletion of what is not there is none of these: it may be needed later.
-    fn changes_nothing(&self) -> bool {
-        matches!(self.effect, Effect::Saw(_) | Effect::Refused(..))
-    }
-
-    /// The value behind it; `None` if it cannot come here.
-    fn apply(&self, value: Option<Value>) -> Option<Option<Value>> {
-        match self.effect {
-            Effect::Saw(seen) => (seen == value).then_some(value),
-            Effect::Wrote(condition, new) => holds(condition, value).then_some(new),
-            Effect::Refused(condition, present) => {
-                (!holds(condition, value) && value.is_some() == present).then_some(value)
-            }
-            // Where it would change nothing, it may as well never happen.
-            Effect::Maybe(condition, new) => (holds(condition, value) && new != value).then_some(new),
-        }
+/// Searches the calls of one key. A violation has the index of a call.
+pub(super) fn search(calls: &[Call]) -> Verdict {
+    let (indices, events): (Vec<_>, Vec<_>) =
+        calls.iter().enumerate().filter_map(|(index, call)| Some((index, event(call)?))).unzip();
+    match linearizability::search(&events, holds, STATES_MAX) {
+        Verdict::Violated(stuck) => Verdict::Violated(stuck.map(|event| indices[event])),
+        verdict => verdict,
     }
 }
 
@@ -72,103 +26,24 @@ fn holds(condition: Condition, value: Option<Value>) -> bool {
     }
 }
 
-fn event((call, seen): (usize, &Call)) -> Option<Event> {
+fn event(seen: &Call) -> Option<Event<Condition, Value>> {
     let written = match seen.action {
         Action::Put(condition, value) => (condition, Some(value)),
         Action::Delete | Action::Get | Action::List => (Condition::Always, None),
     };
-    let (end, effect) = match seen.outcome {
-        Outcome::Saw(value) => (seen.end, Effect::Saw(value)),
-        Outcome::Done => (seen.end, Effect::Wrote(written.0, written.1)),
-        Outcome::Refused { present } => (seen.end, Effect::Refused(written.0, present)),
-        Outcome::Unknown if seen.action.is_write() => (Micros::MAX, Effect::Maybe(written.0, written.1)),
+    let effect = match seen.outcome {
+        Outcome::Saw(value) => Effect::Saw(value),
+        Outcome::Done => Effect::Wrote(written.0, written.1),
+        Outcome::Refused { present } => Effect::Refused(written.0, present),
+        Outcome::Unknown if seen.action.is_write() => Effect::Unknown(written.0, written.1),
         Outcome::Unknown | Outcome::Declined => return None,
     };
-    Some(Event { begin: seen.begin, end, effect, call })
-}
-
-/// Which events have come, and the value behind them.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct State {
-    done: Box<[u64]>,
-    value: Option<Value>,
-}
-
-impl State {
-    fn has(&self, index: usize) -> bool {
-        self.done[index / 64] & (1 << (index % 64)) != 0
-    }
-
-    fn with(&self, index: usize, value: Option<Value>) -> Self {
-        let mut done = self.done.clone();
-        done[index / 64] |= 1 << (index % 64);
-        Self { done, value }
-    }
-}
-
-/// Searches the calls of one key.
-pub(super) fn search(calls: &[Call]) -> Verdict {
-    let mut events: Vec<Event> = calls.iter().enumerate().filter_map(event).collect();
-    events.sort_by_key(|event| (event.begin, event.end));
-    let due = events.iter().filter(|event| event.is_due()).count();
-    let start = State { done: vec![0; events.len().div_ceil(64)].into(), value: None };
-    let mut seen = HashSet::new();
-    // With each state: how many of those that are due have come, and below which index all events have.
-    let mut stack = vec![(start, 0_usize, 0_usize)];
-    let (mut furthest, mut stuck) = (0, None);
-    while let Some((state, count, mut first)) = stack.pop() {
-        if count == due {
-            return Verdict::Linearizable;
-        }
-        while state.has(first) {
-            first += 1;
-        }
-        let next = candidates(&events, &state, first);
-        if count >= furthest {
-            furthest = count;
-            stuck = (first..events.len()).find(|index| !state.has(*index) && events[*index].is_due());
-        }
-        let fits = |index: &usize| events[*index].apply(state.value).map(|value| (*index, value));
-        let free = |(index, _): &(usize, Option<Value>)| events[*index].changes_nothing();
-        let fitting: Vec<(usize, Option<Value>)> = next.iter().filter_map(fits).collect();
-        let chosen = match fitting.iter().find(|next| free(next)) {
-            Some(one) => std::slice::from_ref(one),
-            None => &fitting[..],
-        };
-        // What is due is tried first, so it is pushed last.
-        let (sure, unsure): (Vec<_>, Vec<_>) = chosen.iter().partition(|(index, _)| events[*index].is_due());
-        for (index, value) in unsure.into_iter().chain(sure.into_iter().rev()) {
-            let next = state.with(index, value);
-            let came = usize::from(events[index].is_due());
-            if seen.insert(next.clone()) {
-                stack.push((next, count + came, first));
-            }
-        }
-        if seen.len() > STATES_MAX {
-            return Verdict::GivenUp;
-        }
-    }
-    Verdict::Violated(stuck.map(|index| events[index].call))
-}
-
-/// Those that no other one has to come before: that began before any of those left ended.
-fn candidates(events: &[Event], state: &State, first: usize) -> Vec<usize> {
-    let mut bound = Micros::MAX;
-    let mut found = Vec::new();
-    for index in (first..events.len()).filter(|index| !state.has(*index)) {
-        if events[index].begin > bound {
-            break;
-        }
-        bound = bound.min(events[index].end);
-        found.push(index);
-    }
-    found.retain(|index| events[*index].begin <= bound);
-    found
+    Some(Event { invoked: seen.begin, answered: seen.end, effect })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::history::Key;
+    use super::super::history::{Key, Micros};
     use super::*;
     use bench::load::{Op, Seen};
     use bench::random::Random;

@@ -1,10 +1,11 @@
-//! Linearizability per key, from what clients saw alone: a search for an order that explains it (Wing and Gong
-//! 1993, with the memory of Lowe 2017). Knows nothing of timestamps, so it checks the other checkers too.
+//! Linearizability per key, from what clients saw alone: translates a history for [`testkit::linearizability`].
+//! It is independent of the other checkers on purpose: it knows nothing of timestamps, so it checks them too.
 
 mod transaction;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use testkit::linearizability::{self, Verdict};
 use types::command::{Command, Condition, EtagMatch, Op, PutObject};
 use types::transaction::Operation as Change;
 use types::{Outcome, Refusal};
@@ -30,27 +31,8 @@ pub(crate) struct Searched {
 
 /// The value of a key: the ETag of the current version.
 type Value<'a> = Option<&'a str>;
-
-/// What an operation did to a key, as its client knows it.
-#[derive(Clone, Debug)]
-enum Effect<'a> {
-    /// It saw this.
-    Saw(Value<'a>),
-    /// It found the condition true, and wrote nothing.
-    Held(&'a Condition),
-    /// It wrote this, having found the condition true.
-    Wrote(&'a Condition, Value<'a>),
-    /// It was refused since the condition is false; whether there is an object is known too.
-    Refused(&'a Condition, bool),
-    /// Nobody knows whether it was done.
-    Unknown(&'a Condition, Value<'a>),
-}
-
-struct Event<'a> {
-    invoked: Instant,
-    answered: Instant,
-    effect: Effect<'a>,
-}
+type Effect<'a> = linearizability::Effect<&'a Condition, &'a str>;
+type Event<'a> = linearizability::Event<&'a Condition, &'a str>;
 
 /// The keys that a command writes.
 pub(crate) fn written(command: &Command) -> Vec<(&str, &str)> {
@@ -73,7 +55,7 @@ pub(crate) fn linearizable(history: &History) -> Result<Searched, Box<Violation>
         for (key, event) in events(operation) {
             let events = keys.entry(key).or_insert_with(|| Some(Vec::new()));
             match event {
-                Some(event) => events.iter_mut().for_each(|events| events.push(event.clone())),
+                Some(event) => events.iter_mut().for_each(|events| events.push(event)),
                 None => *events = None,
             }
         }
@@ -83,10 +65,10 @@ pub(crate) fn linearizable(history: &History) -> Result<Searched, Box<Violation>
             searched.skipped += 1;
             continue;
         };
-        match Search::new(&events).run() {
-            Some(true) => searched.histories += 1,
-            None => searched.skipped += 1,
-            Some(false) => {
+        match linearizability::search(&events, holds, STATES_MAX) {
+            Verdict::Linearizable => searched.histories += 1,
+            Verdict::GivenUp => searched.skipped += 1,
+            Verdict::Violated(_) => {
                 let lines: Vec<String> = events
                     .iter()
                     .map(|event| format!("{}..{} {:?}", event.invoked, event.answered, event.effect))
@@ -99,12 +81,6 @@ pub(crate) fn linearizable(history: &History) -> Result<Searched, Box<Violation>
         }
     }
     Ok(searched)
-}
-
-impl Clone for Event<'_> {
-    fn clone(&self) -> Self {
-        Self { invoked: self.invoked, answered: self.answered, effect: self.effect.clone() }
-    }
 }
 
 static NO_CONDITION: Condition = Condition {
@@ -211,105 +187,4 @@ fn holds(condition: &Condition, value: Value<'_>) -> bool {
         (EtagMatch::OneOf(tags), Some(value)) => tags.iter().any(|tag| tag == value),
     };
     condition.if_match.as_ref().is_none_or(matches) && !condition.if_none_match.as_ref().is_some_and(matches)
-}
-
-/// The value behind an operation; `None` if it cannot have happened here.
-fn apply<'a>(effect: &Effect<'a>, value: Value<'a>) -> Option<Value<'a>> {
-    match effect {
-        Effect::Saw(seen) => (*seen == value).then_some(value),
-        Effect::Held(condition) => holds(condition, value).then_some(value),
-        Effect::Wrote(condition, new) => holds(condition, value).then_some(*new),
-        Effect::Refused(condition, exists) => (!holds(condition, value) && value.is_some() == *exists).then_some(value),
-        Effect::Unknown(condition, new) => Some(if holds(condition, value) { *new } else { value }),
-    }
-}
-
-struct Search<'a, 'e> {
-    events: &'e [Event<'a>],
-    all: u64,
-    dead: BTreeSet<(u64, Value<'a>)>,
-}
-
-impl<'a, 'e> Search<'a, 'e> {
-    fn new(events: &'e [Event<'a>]) -> Self {
-        let all = events
-            .iter()
-            .enumerate()
-            .filter(|(_, event)| event.answered != Instant::MAX)
-            .fold(0, |all, (index, _)| all | 1 << index);
-        Self { events, all, dead: BTreeSet::new() }
-    }
-
-    /// Whether there is an order; `None` if that would take too long.
-    fn run(mut self) -> Option<bool> {
-        let mut stack = vec![(0_u64, None)];
-        while let Some((done, value)) = stack.pop() {
-            if done & self.all == self.all {
-                return Some(true);
-            }
-            if !self.dead.insert((done, value)) {
-                continue;
-            }
-            if self.dead.len() > STATES_MAX {
-                return None;
-            }
-            let left = |index: &usize| done & (1 << *index) == 0;
-            let bound = (0..self.events.len()).filter(left).map(|index| self.events[index].answered).min();
-            for index in (0..self.events.len()).filter(left) {
-                let event = &self.events[index];
-                if Some(event.invoked) <= bound
-                    && let Some(next) = apply(&event.effect, value)
-                {
-                    stack.push((done | 1 << index, next));
-                }
-            }
-        }
-        Some(false)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn event<'a>(invoked: Instant, answered: Instant, effect: Effect<'a>) -> Event<'a> {
-        Event { invoked, answered, effect }
-    }
-
-    fn wrote(value: &str) -> Effect<'_> {
-        Effect::Wrote(&NO_CONDITION, Some(value))
-    }
-
-    #[test]
-    fn a_stale_read_has_no_explanation() {
-        let stale = [event(0, 10, wrote("a")), event(20, 30, wrote("b")), event(40, 50, Effect::Saw(Some("a")))];
-        assert_eq!(Search::new(&stale).run(), Some(false));
-        let concurrent = [event(0, 10, wrote("a")), event(20, 60, wrote("b")), event(40, 50, Effect::Saw(Some("a")))];
-        assert_eq!(Search::new(&concurrent).run(), Some(true));
-    }
-
-    #[test]
-    fn reads_do_not_go_back() {
-        let events =
-            [event(0, 100, wrote("a")), event(10, 20, Effect::Saw(Some("a"))), event(30, 40, Effect::Saw(None))];
-        assert_eq!(Search::new(&events).run(), Some(false));
-    }
-
-    #[test]
-    fn of_two_creations_one_is_refused() {
-        let create = Condition { if_none_match: Some(EtagMatch::Any), ..NO_CONDITION.clone() };
-        let both = [event(0, 10, Effect::Wrote(&create, Some("a"))), event(5, 15, Effect::Wrote(&create, Some("b")))];
-        assert_eq!(Search::new(&both).run(), Some(false));
-        let one = [event(0, 10, Effect::Wrote(&create, Some("a"))), event(5, 15, Effect::Refused(&create, true))];
-        assert_eq!(Search::new(&one).run(), Some(true));
-    }
-
-    #[test]
-    fn what_nobody_answered_may_have_happened_or_not() {
-        let unknown = event(0, Instant::MAX, Effect::Unknown(&NO_CONDITION, Some("a")));
-        let seen = [unknown.clone(), event(50, 60, Effect::Saw(Some("a")))];
-        assert_eq!(Search::new(&seen).run(), Some(true));
-        let unseen = [unknown, event(50, 60, Effect::Saw(None))];
-        assert_eq!(Search::new(&unseen).run(), Some(true));
-    }
 }
