@@ -12,6 +12,8 @@ tools=${ENTANGLE_TOOLS_DIR:-$HOME/.cache/entangle-tools}
 unset ENTANGLE_TARGET_DIR ENTANGLE_TOOLS_DIR
 # Test clients have explicit credentials and must never ask a cloud metadata service.
 export AWS_EC2_METADATA_DISABLED=true
+# For tests/harness.
+export PYTHONPATH=$PWD/tests
 
 debug=$CARGO_TARGET_DIR/debug
 release=$CARGO_TARGET_DIR/release

@@ -15,18 +15,13 @@ go over loopback while a raw socket records everything. Then:
 import base64
 import collections
 import contextlib
-import datetime
 import hashlib
 import hmac
-import http.client
-import json
 import os
 import pathlib
 import secrets
-import signal
 import socket
 import struct
-import subprocess
 import sys
 import tempfile
 import threading
@@ -38,6 +33,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from harness import signing
+from harness.nodes import Cluster, CommandError
+from harness.polling import until
 
 HYBRID, X25519, TLS13 = 0x11EC, 0x001D, 0x0304
 MESH = {1: 9701, 2: 9702, 3: 9703}
@@ -350,32 +348,15 @@ def knock(port, packets):
 # --- the nodes
 
 
-class Nodes:
+class Nodes(Cluster):
     def __init__(self, binary, folder):
-        self.binary, self.folder, self.processes = binary, folder, {}
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ENTANGLE_")}
-        self.environment |= {"ENTANGLE_ACCESS_KEY": ACCESS_KEY, "ENTANGLE_SECRET_KEY": SECRET_KEY}
-
-    def ask(self, *command, fails=False):
-        done = subprocess.run(
-            [self.binary, *map(str, command)],
-            env=self.environment, cwd=self.folder, capture_output=True, text=True, check=False,
-        )  # fmt: skip
-        if done.returncode and not fails:
-            raise SystemExit(f"entangle {' '.join(map(str, command))}: {done.stderr}")
-        return None if done.returncode else done.stdout.strip()
-
-    def serve(self, name, mesh, s3, *more):
-        log = open(self.folder / f"{name}.log", "ab")
-        self.processes[name] = subprocess.Popen(
-            [self.binary, "serve", "--data", name, "--name", name, "--admin", "off"]
-            + ["--mesh", f"127.0.0.1:{mesh}", "--s3", f"127.0.0.1:{s3}", *more],
-            env=self.environment, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-        )  # fmt: skip
+        super().__init__(folder, binary, (ACCESS_KEY, SECRET_KEY))
+        self.ports.update(one=S3[1], two=S3[2], three=S3[3], foreign=FOREIGN_S3)
+        self.mesh_ports.update(one=MESH[1], two=MESH[2], three=MESH[3], foreign=FOREIGN_MESH)
 
     def status(self, s3):
-        text = self.ask("status", "--json", "--endpoint", f"http://127.0.0.1:{s3}", fails=True)
-        return json.loads(text)["status"] if text else None
+        with contextlib.suppress(CommandError):
+            return self.json("status", "--endpoint", f"http://127.0.0.1:{s3}")["status"]
 
     def until_ready(self, s3, links=0):
         def ready():
@@ -386,53 +367,15 @@ class Nodes:
         until(f"the node at {s3} is ready", ready)
 
     def found(self):
-        self.ask("cluster", "init", "--data", "one", "--name", "one", "--mesh", f"127.0.0.1:{MESH[1]}")
-        self.serve("one", MESH[1], S3[1])
-        self.until_ready(S3[1])
-        for number, name in [(2, "two"), (3, "three")]:
-            token = self.ask("cluster", "token", "--data", "one")
-            self.serve(name, MESH[number], S3[number], "--join", token)
-            add = ["cluster", "add", name, "--endpoint", f"http://127.0.0.1:{S3[1]}"]
-            until(f"{name} is a member", lambda add=add: self.ask(*add, fails=True) is not None)
-            self.until_ready(S3[number])
-
-    def stop(self, name):
-        process = self.processes.pop(name)
-        process.send_signal(signal.SIGTERM)
-        check(process.wait(timeout=60) == 0, f"{name} ended with {process.returncode}")
-
-    def kill(self):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
-
-
-def until(what, ask):
-    deadline = time.monotonic() + 90
-    while not ask():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"it did not come about that {what}")
-        time.sleep(0.1)
+        for name in ["one", "two", "three"]:
+            self.add_member(name)
+            self.until_ready(self.ports[name])
 
 
 def request(method, port, path, body=b"", headers=None, query=""):
     """A signed S3 request (Signature Version 4, unsigned payload)."""
-    now = datetime.datetime.now(datetime.UTC)
-    stamp, day = now.strftime("%Y%m%dT%H%M%SZ"), now.strftime("%Y%m%d")
     path = urllib.parse.quote(path)
-    signed = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": stamp, **(headers or {})}
-    names = ";".join(sorted(signed))
-    canonical = "\n".join([method, path, query, *(f"{name}:{signed[name]}" for name in sorted(signed)), "", names, "UNSIGNED-PAYLOAD"])
-    scope = f"{day}/us-east-1/s3/aws4_request"
-    text = "\n".join(["AWS4-HMAC-SHA256", stamp, scope, hashlib.sha256(canonical.encode()).hexdigest()])
-    key = f"AWS4{SECRET_KEY}".encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    signature = hmac.digest(key, text.encode(), "sha256").hex()
-    signed["authorization"] = f"AWS4-HMAC-SHA256 Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={signature}"
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
-    connection.request(method, path + ("?" + query if query else ""), body, signed)
-    answer = connection.getresponse()
+    answer = signing.Connection(signing.Account(port, ACCESS_KEY, SECRET_KEY), 30).stream(method, path + ("?" + query if query else ""), body, headers)
     data = answer.read()
     check(answer.status < 300, f"{method} {path} at {port} was answered with {answer.status}: {data[:300]}")
     return data
@@ -460,11 +403,11 @@ def work(seconds):
 
 def foreigner(nodes):
     """A node of another cluster that believes node one to be of its own, dials it, and gives up."""
-    nodes.ask("cluster", "init", "--data", "foreign", "--name", "foreign", "--mesh", f"127.0.0.1:{FOREIGN_MESH}")
-    known = nodes.folder / "foreign-keys" / "cluster.toml"
+    nodes.run("cluster", "init", "--data", "foreign", "--name", "foreign", "--mesh", f"127.0.0.1:{FOREIGN_MESH}")
+    known = nodes.directory / "foreign-keys" / "cluster.toml"
     other = f'\n[[node]]\nreplica = 2\nname = "one"\nregion = "x"\nkey = "{"11" * 32}"\nmesh = "127.0.0.1:{MESH[1]}"\nfounder = false\n'
     known.write_text(known.read_text() + other)
-    nodes.serve("foreign", FOREIGN_MESH, FOREIGN_S3)
+    nodes.serve("foreign")
     nodes.until_ready(FOREIGN_S3)
     time.sleep(3)
     [peer] = nodes.status(FOREIGN_S3)["mesh"]["peers"]
@@ -496,7 +439,7 @@ def main():
             request("PUT", S3[1], f"/{BUCKET}")
             marks, count = work(seconds)
             nodes.stop("two")
-            nodes.serve("two", MESH[2], S3[2])
+            nodes.serve("two")
             for port in S3.values():
                 nodes.until_ready(port, links=2)
             more, again = work(1)
@@ -511,7 +454,7 @@ def main():
                 print(f"--- {log.name}\n" + "\n".join(log.read_text().splitlines()[-15:]), file=sys.stderr)
             raise
         finally:
-            nodes.kill()
+            nodes.close()
             capture.stop.set()
     packets = capture.end()
     udp, tcp = datagrams(packets)

@@ -33,4 +33,4 @@ if [[ -z "$binary" ]]; then
   binary="$target/release/entangle"
 fi
 # The namespace ends with its last process: nothing is left behind.
-exec unshare --net -- bash -c 'ip link set lo up && exec "$@"' - "$python" -B tests/cluster/capture.py "$binary"
+PYTHONPATH=tests exec unshare --net -- bash -c 'ip link set lo up && exec "$@"' - "$python" -B tests/cluster/capture.py "$binary"

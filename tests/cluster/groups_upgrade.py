@@ -1,6 +1,6 @@
 """Upgrades a cluster of an older release under load, adds a group, and restores the whole cluster from a backup.
 
-    groups_upgrade.py OLD_BINARY NEW_BINARY
+    PYTHONPATH=tests python3 tests/cluster/groups_upgrade.py OLD_BINARY NEW_BINARY
 
 Fails if an acknowledged write is missing at any stage, if a receipt of the old release no longer verifies with the policy
 of its time, or if the ledger of any group does not verify.
@@ -9,25 +9,14 @@ of its time, or if the ledger of any group does not verify.
 import contextlib
 import hashlib
 import http.client
-import json
 import random
 import shutil
-import socket
-import subprocess
 import sys
-import tempfile
 import threading
-import time
 from pathlib import Path
 
-from receipts import (
-    ENVIRONMENT,
-    TIMEOUT_S,
-    CommandError,
-    free_udp_address,
-    signed,
-    wait_until,
-)
+from harness.nodes import CommandError, Program, temporary_cluster
+from harness.polling import until
 
 ROOT = ["root-1", "root-2", "root-3"]
 EU = ["eu-1", "eu-2", "eu-3"]
@@ -41,8 +30,7 @@ def main():
     if len(sys.argv) != 3:
         raise SystemExit(__doc__)
     old, new = (Path(name).resolve() for name in sys.argv[1:])
-    with tempfile.TemporaryDirectory(prefix="entangle-groups-") as directory:
-        cluster = Cluster(old, Path(directory))
+    with temporary_cluster(old) as cluster:
         load = Load(cluster)
         try:
             start_old_cluster(cluster, load)
@@ -52,41 +40,33 @@ def main():
             check_receipts(cluster, receipts, old)
             backed_up = back_up(cluster, load)
             restore(cluster, backed_up, receipts)
-        except BaseException:
-            for log in sorted(cluster.directory.glob("*.log")):
-                print(f"--- {log.name}", *log.read_text().splitlines()[-8:], sep="\n", file=sys.stderr)
-            raise
         finally:
             load.stop()
-            cluster.kill_all()
 
 
 def start_old_cluster(cluster, load):
-    cluster.run("cluster", "init", "--data", ROOT[0], "--name", ROOT[0], "--mesh", cluster.mesh(ROOT[0]))
-    cluster.serve(ROOT[0])
-    for name in ROOT[1:]:
-        cluster.serve(name, "--name", name, "--join", cluster.run("cluster", "token", "--data", ROOT[0]).strip())
-        cluster.retry("cluster", "add", name)
-    cluster.request("PUT", "/old")
-    cluster.request("PUT", "/kept")
+    for name in ROOT:
+        cluster.add_member(name)
+    request(cluster, "PUT", "/old")
+    request(cluster, "PUT", "/kept")
     load.start("old")
     load.advance("the old release runs")
 
 
 def save_old_receipts(cluster):
     """Commit and inclusion receipts that the old release itself accepts."""
-    cluster.request("PUT", "/kept/included", b"a body", {"x-entangle-wait": "included"})
+    request(cluster, "PUT", "/kept/included", b"a body", {"x-entangle-wait": "included"})
     cluster.run("ledger", "policy", "--out", "old.policy")
     cluster.run("receipt", "get", "s3://kept/included", "--out", "included.receipt")
     cluster.run("ledger", "prove", "s3://kept/included", "--out", "history.receipt")
 
     def save_commit_receipt():
-        headers, _ = cluster.request("PUT", "/kept/committed", b"a body")
+        headers = request(cluster, "PUT", "/kept/committed", b"a body").headers
         (cluster.directory / "commit.receipt").write_text(headers["x-entangle-receipt"])
         with contextlib.suppress(CommandError):
             return cluster.json("receipt", "verify", "commit.receipt", "--policy", "old.policy")["level"] == "committed"
 
-    wait_until(save_commit_receipt, "a commit receipt with a quorum")
+    until("a commit receipt has a quorum", save_commit_receipt)
     return ["included.receipt", "history.receipt", "commit.receipt"]
 
 
@@ -118,11 +98,11 @@ def check_receipts(cluster, receipts, old):
     cluster.retry("ledger", "policy", "--from", "old.policy", "--out-dir", "policies")
     shutil.copy(cluster.directory / "commit.receipt", cluster.directory / "upgraded.receipt")
     cluster.run("receipt", "upgrade", "upgraded.receipt", "--policy", "policies")
-    cluster.request("PUT", "/placed/proved", b"a body")
+    request(cluster, "PUT", "/placed/proved", b"a body")
     cluster.run("receipt", "get", "s3://placed/proved", "--out", "placed.receipt")
     verified = cluster.json("receipt", "verify", "placed.receipt", "--policy", "policies")
     assert verified["group"] == 2, verified
-    cluster.run("receipt", "verify", "placed.receipt", "--policy", verified["policy"], binary=old)
+    Program(cluster.directory, old).run("receipt", "verify", "placed.receipt", "--policy", verified["policy"])
     check_ledgers(cluster, "policies")
     print("old receipts verify, and the old policy leads to those of both groups")
 
@@ -144,7 +124,7 @@ def back_up(cluster, load):
 
 
 def restore(cluster, objects, receipts):
-    cluster.kill_all()
+    cluster.kill(*ROOT, *EU)
     for name in ROOT + EU:
         shutil.rmtree(cluster.directory / name)
         shutil.rmtree(cluster.directory / f"{name}-keys")
@@ -155,11 +135,10 @@ def restore(cluster, objects, receipts):
         cluster.serve(name)
 
     restore_group("new-root")
-    token = cluster.run("cluster", "token", "--data", "new-root").strip()
-    restore_group("new-eu", "--group", "eu", "--region", "europe", "--join", token)
+    restore_group("new-eu", "--group", "eu", "--region", "europe", "--join", cluster.token())
     check_objects(cluster, objects)
     for bucket in ("old", "placed", "sharded"):
-        cluster.request("PUT", f"/{bucket}/after-the-restore", b"a body")
+        request(cluster, "PUT", f"/{bucket}/after-the-restore", b"a body")
     check_ledgers(cluster, "new-root-keys/policy")
     # The restored ledger continues the old one, so it proves the old writes too.
     for receipt in ("included.receipt", "placed.receipt"):
@@ -174,7 +153,7 @@ def restore(cluster, objects, receipts):
 def check_objects(cluster, paths):
     assert {path.split("/")[1] for path in paths} == {"old", "placed", "sharded"}, "a bucket got no writes"
     for path in paths:
-        assert cluster.request("GET", path)[1] == body_of(path), f"{path} differs"
+        assert request(cluster, "GET", path).body == body_of(path), f"{path} differs"
 
 
 def body_of(path):
@@ -202,8 +181,8 @@ class Load:
             number += 1
             path = f"/{self.buckets[number % len(self.buckets)]}/{writer}-{number}"
             try:
-                self.cluster.request("PUT", path, body_of(path), on_retry=self.count_retry)
-            except (AssertionError, SystemExit) as error:
+                request(self.cluster, "PUT", path, body_of(path), on_retry=self.count_retry)
+            except AssertionError as error:
                 self.failure = error
                 return
             self.acknowledged.append(path)
@@ -213,7 +192,7 @@ class Load:
 
     def advance(self, what):
         goal = len(self.acknowledged) + WRITES_PER_STEP
-        wait_until(lambda: self.failure or len(self.acknowledged) >= goal, f"writes after: {what}")
+        until(f"writes succeed after: {what}", lambda: self.failure or len(self.acknowledged) >= goal)
         assert not self.failure, self.failure
         print(f"{what}: {len(self.acknowledged)} writes so far", flush=True)
 
@@ -224,83 +203,19 @@ class Load:
             assert not self.failure, self.failure
 
 
-class Cluster:
-    """Nodes on loopback ports, which they keep over restarts."""
+def request(cluster, method, path, body=b"", headers=None, on_retry=lambda: None):
+    """Asks a random node. Only a lost connection or a 503 is retried."""
 
-    def __init__(self, binary, directory):
-        self.binary, self.directory = binary, directory
-        self.processes, self.meshes, self.addresses, self.serving = {}, {}, {}, []
+    def attempt():
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            reply = cluster.request(random.choice(list(cluster.processes)), method, path, body, headers)
+            assert reply.status in (200, 503), f"{method} {path}: {reply.status} {reply.body}"
+            if reply.status == 200:
+                return reply
+        on_retry()
+        return None
 
-    def mesh(self, name):
-        return self.meshes.setdefault(name, free_udp_address())
-
-    def serve(self, name, *flags):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = self.addresses.setdefault(name, f"127.0.0.1:{free.getsockname()[1]}")
-        command = [self.binary, "serve", "--data", name, "--s3", address, "--mesh", self.mesh(name), "--admin", "off", *flags]
-        with open(self.directory / f"{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen(command, env=ENVIRONMENT, cwd=self.directory, stdout=log, stderr=log)
-        wait_until(lambda: self.listens(name), f"the port of {name}")
-        self.serving = [*self.serving, address]
-
-    def listens(self, name):
-        assert self.processes[name].poll() is None, f"{name} has exited"
-        host, port = self.addresses[name].split(":")
-        with socket.socket() as probe:
-            return probe.connect_ex((host, int(port))) == 0
-
-    def stop(self, name):
-        """Clients keep sending requests to the node until it has exited."""
-        process = self.processes.pop(name)
-        process.terminate()
-        assert process.wait(TIMEOUT_S) == 0, f"{name} did not stop cleanly"
-        self.serving = [address for address in self.serving if address != self.addresses[name]]
-
-    def kill_all(self):
-        self.serving = []
-        while self.processes:
-            _, process = self.processes.popitem()
-            process.kill()
-            process.wait()
-
-    def run(self, *arguments, binary=None):
-        environment = ENVIRONMENT | ({"ENTANGLE_ENDPOINT": f"http://{self.serving[0]}"} if self.serving else {})
-        command = [binary or self.binary, *map(str, arguments)]
-        done = subprocess.run(command, env=environment, cwd=self.directory, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise CommandError(f"entangle {' '.join(command[1:3])}: {done.stderr}{done.stdout}")
-        return done.stdout
-
-    def json(self, *arguments):
-        return json.loads(self.run("--json", *arguments))
-
-    def retry(self, *arguments):
-        deadline = time.monotonic() + TIMEOUT_S
-        while True:
-            try:
-                return self.run(*arguments)
-            except CommandError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.5)
-
-    def request(self, method, path, body=b"", headers=None, on_retry=lambda: None):
-        """Returns the headers and the body of the response. Only a lost connection or a 503 is retried."""
-
-        def attempt():
-            address = random.choice(self.serving)
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
-                    connection.request(method, path, body, signed(method, path, body, {"host": address, **(headers or {})}))
-                    response = connection.getresponse()
-                    content = response.read()
-                assert response.status in (200, 503), f"{method} {path}: {response.status} {content}"
-                if response.status == 200:
-                    return response.headers, content
-            on_retry()
-            return None
-
-        return wait_until(attempt, f"{method} {path}")
+    return until(f"{method} {path} succeeds", attempt)
 
 
 if __name__ == "__main__":

@@ -1,17 +1,16 @@
 """Upgrades two groups of release 0.3.0 under load, beginning with a root of one member.
 
-    mixed_groups.py OLD_BINARY NEW_BINARY
+    PYTHONPATH=tests python3 tests/cluster/mixed_groups.py OLD_BINARY NEW_BINARY
 
 Fails if a change of keys or buckets does not reach the other group at any stage, if the root's version rises before that
 group's, if an acknowledged write is missing, or if pruning one group deletes a part of the old release's backup.
 """
 
 import sys
-import tempfile
 from pathlib import Path
 
-from groups_upgrade import BACKUP, Cluster, Load, body_of
-from receipts import CommandError
+from groups_upgrade import BACKUP, Load, body_of, request
+from harness.nodes import CommandError, temporary_cluster
 
 EU = ["eu-1", "eu-2"]
 NEW_FEATURE = ["bucket", "leading-slash", "plain", "ignore"]
@@ -21,8 +20,7 @@ def main():
     if len(sys.argv) != 3:
         raise SystemExit(__doc__)
     old, new = (Path(name).resolve() for name in sys.argv[1:])
-    with tempfile.TemporaryDirectory(prefix="entangle-mixed-") as directory:
-        cluster = Cluster(old, Path(directory))
+    with temporary_cluster(old) as cluster:
         load = Load(cluster)
         try:
             start_old_groups(cluster)
@@ -31,13 +29,10 @@ def main():
             upgrade(cluster, load)
             load.stop()
             for path in load.acknowledged:
-                assert cluster.request("GET", path)[1] == body_of(path), f"{path} differs"
+                assert request(cluster, "GET", path).body == body_of(path), f"{path} differs"
             prune_one_group(cluster)
         finally:
-            try:
-                load.stop()
-            finally:
-                cluster.kill_all()
+            load.stop()
 
 
 def start_old_groups(cluster):
@@ -84,7 +79,7 @@ def prune_one_group(cluster):
 def expect_refusal(cluster, advice, arguments):
     """Asks the root, because a node of the old release does not know the new routes."""
     try:
-        cluster.run(*arguments, "--endpoint", f"http://{cluster.addresses['root']}")
+        cluster.run(*arguments, "--endpoint", cluster.url("root"))
     except CommandError as error:
         if advice not in str(error):
             raise

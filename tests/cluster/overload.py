@@ -1,6 +1,6 @@
 """Kills all members of a saturated cluster, and checks that every acknowledged write and every receipt survives.
 
-    overload.py BINARY
+    PYTHONPATH=tests python3 tests/cluster/overload.py BINARY
 
 Only under overload do members hold puts for batches and seal blocks in groups. The other fault tests use light loads.
 """
@@ -8,20 +8,14 @@ Only under overload do members hold puts for batches and seal blocks in groups. 
 import contextlib
 import http.client
 import itertools
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from receipts import (
-    ENVIRONMENT,
-    TIMEOUT_S,
-    running_cluster,
-    signed,
-    verdict,
-    wait_until,
-)
+from harness import processes
+from harness.polling import TIMEOUT_S, until
+from receipts import running_cluster, verdict
 
 ROUNDS = 3
 LOAD_SECONDS = 4
@@ -32,75 +26,58 @@ def main():
     if len(sys.argv) != 2:
         raise SystemExit(__doc__)
     with running_cluster(Path(sys.argv[1]).resolve(), 3) as cluster:
-        addresses = [process.args[process.args.index("--s3") + 1] for process in cluster.processes]
+        names = list(cluster.processes)
         for number in range(ROUNDS):
-            acknowledged = write_until_killed(cluster, addresses, number)
-            restart(cluster, addresses)
+            acknowledged = write_until_killed(cluster, names, number)
+            restart(cluster, names)
             for path, receipt in acknowledged:
-                for address in addresses:
-                    assert request(address, "GET", path)[:2] == (200, path.encode()), f"{path} is lost at {address}"
+                for name in names:
+                    assert cluster.request(name, "GET", path)[:2] == (200, path.encode()), f"{path} is lost at {name}"
                 assert verdict(cluster.binary, cluster.policy, receipt) == "accepted", path
             print(f"round {number}: {len(acknowledged)} sampled writes and their receipts survived")
-        for address in addresses:
-            cluster.run("ledger", "verify", "--policy", cluster.policy, "--endpoint", f"http://{address}")
+        for name in names:
+            cluster.run("ledger", "verify", "--policy", cluster.policy, "--endpoint", cluster.url(name))
         print("the ledger of every member verifies")
 
 
-def write_until_killed(cluster, addresses, number):
+def write_until_killed(cluster, names, number):
     """Returns the path and the receipt of each write that was acknowledged beside the load."""
     command = [cluster.binary, "bench", "--api", "native", "--clients", "256", "--seconds", str(TIMEOUT_S)]
-    command += [f"--at=here=http://{address}" for address in addresses]
-    load = subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    command += [f"--at=here={cluster.url(name)}" for name in names]
+    load = processes.spawn(cluster.directory / "load.log", command, cluster.variables)
     with ThreadPoolExecutor(len(WAITS)) as pool:
         try:
-            clients = enumerate(zip(itertools.cycle(addresses), WAITS))
-            writers = [pool.submit(write, address, f"/plain/{number}-{at}", wait) for at, (address, wait) in clients]
+            clients = enumerate(zip(itertools.cycle(names), WAITS))
+            writers = [pool.submit(write, cluster, name, f"/plain/{number}-{at}", wait) for at, (name, wait) in clients]
             time.sleep(LOAD_SECONDS)
             assert load.poll() is None, "the load generator exited"
         finally:
-            for process in [*cluster.processes, load]:
-                process.kill()
-            for process in [*cluster.processes, load]:
-                process.wait()
+            cluster.kill(*names)
+            processes.kill(load)
     written = [writer.result() for writer in writers]
     assert all(written), "a client had no write acknowledged"
     return list(itertools.chain(*written))
 
 
-def write(address, prefix, wait):
+def write(cluster, name, prefix, wait):
     acknowledged = []
     with contextlib.suppress(OSError, http.client.HTTPException):
         for count in itertools.count():
             path = f"{prefix}-{count}"
-            status, _, receipt = request(address, "PUT", path, path.encode(), {"x-entangle-wait": wait})
-            if status == 200 and receipt:
+            reply = cluster.request(name, "PUT", path, path.encode(), {"x-entangle-wait": wait})
+            if reply.status == 200 and (receipt := reply.headers["x-entangle-receipt"]):
                 acknowledged.append((path, receipt))
     return acknowledged
 
 
-def restart(cluster, addresses):
-    for at, process in enumerate(cluster.processes):
-        command = list(process.args)
-        if "--join" in command:
-            del command[command.index("--join") : command.index("--join") + 2]
-        with open(cluster.directory / f"n{at}.log", "ab") as log:
-            cluster.processes[at] = subprocess.Popen(command, env=ENVIRONMENT, cwd=cluster.directory, stdout=log, stderr=log)
-    for address in addresses:
-        wait_until(lambda address=address: takes_writes(address), f"{address} to take writes")
+def restart(cluster, names):
+    def takes_writes(name):
+        return cluster.request(name, "PUT", "/plain/ready", headers={"x-entangle-wait": "included"}).status == 200
 
-
-def takes_writes(address):
-    with contextlib.suppress(OSError):
-        return request(address, "PUT", "/plain/ready", headers={"x-entangle-wait": "included"})[0] == 200
-    return False
-
-
-def request(address, method, path, body=b"", headers=None):
-    """Returns the status, the body and the receipt."""
-    with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
-        connection.request(method, path, body, signed(method, path, body, {"host": address, **(headers or {})}))
-        response = connection.getresponse()
-        return response.status, response.read(), response.getheader("x-entangle-receipt")
+    for name in names:
+        cluster.serve(name)
+    for name in names:
+        until(f"{name} takes writes", lambda name=name: takes_writes(name), ignoring=(OSError,))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Checks that the verifier of an older build accepts the receipts of this build, or refuses them by version.
 
-    receipts.py OLD_BINARY NEW_BINARY
+    PYTHONPATH=tests python3 tests/cluster/receipts.py OLD_BINARY NEW_BINARY
 
 Starts clusters of three and five members of the new build on loopback, collects receipts of each kind, and gives each to
 `receipt verify` of both builds. Fails if a kind is missing, if the new build refuses a receipt, or if the old build calls
@@ -10,32 +10,21 @@ one forged or damaged.
 import base64
 import collections
 import contextlib
-import hashlib
-import hmac
-import http.client
 import json
-import os
 import re
-import socket
 import subprocess
 import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ACCESS_KEY, SECRET_KEY = "RECEIPTTESTKEY", "receipt-test-secret-0123456789"
-ENVIRONMENT = {
-    "PATH": os.environ["PATH"],
-    "ENTANGLE_ACCESS_KEY": ACCESS_KEY,
-    "ENTANGLE_SECRET_KEY": SECRET_KEY,
-    "AWS_EC2_METADATA_DISABLED": "true",
-}
+from harness import nodes, processes
+from harness.polling import until
+
 UNKNOWN_VERSION = re.compile(r"version \d+ is not known to this build")
 VERIFICATION_FAILED = 3
 SAMPLES = 5
 WRITERS = 32
-TIMEOUT_S = 90
 
 
 def main():
@@ -60,7 +49,7 @@ def main():
 
 def verdict(binary, policy, receipt):
     command = [binary, "receipt", "verify", "-", "--policy", policy]
-    done = subprocess.run(command, input=receipt, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, input=receipt, env=processes.environment(), capture_output=True, text=True, check=False)
     if done.returncode == 0:
         return "accepted"
     if done.returncode == VERIFICATION_FAILED and UNKNOWN_VERSION.search(done.stderr):
@@ -113,7 +102,7 @@ def batches(cluster):
                     found[path] = receipt
         return len(found) >= SAMPLES
 
-    wait_until(write_concurrently, "a put that is a later item of a batch")
+    until("a put is a later item of a batch", write_concurrently)
     for path, receipt in list(found.items())[:SAMPLES]:
         yield "later item of a batch, commit", receipt
         yield "later item of a batch, inclusion", cluster.run("receipt", "get", f"s3:/{path}")
@@ -135,9 +124,7 @@ def ledger_proofs(cluster):
 def echo_commits(cluster):
     """Three of five members are no fast quorum, so a write that avoids the slow path was decided by echoes."""
     assert cluster.status()["faults"] == 2, "echo commit needs a cluster that tolerates two failures"
-    for process in cluster.processes[3:]:
-        process.kill()
-        process.wait()
+    cluster.kill("n3", "n4")
 
     def echo_commit():
         before = cluster.status()["counters"]["writes"]
@@ -146,7 +133,7 @@ def echo_commits(cluster):
         return receipt if after["count"] > before["count"] and after["slow"] == before["slow"] else None
 
     for _ in range(SAMPLES):
-        yield "echo commit, commit", wait_until(echo_commit, "an echo commit")
+        yield "echo commit, commit", until("echoes commit a write", echo_commit)
         yield "echo commit, inclusion", cluster.run("receipt", "get", "s3://plain/echoed")
 
 
@@ -163,114 +150,33 @@ def entry_of(commit_receipt):
 
 @contextlib.contextmanager
 def running_cluster(binary, members):
-    with tempfile.TemporaryDirectory(prefix="entangle-receipts-") as directory:
-        cluster = Cluster(binary, Path(directory))
-        try:
-            cluster.start(members)
-            yield cluster
-        except BaseException:
-            for log in sorted(cluster.directory.glob("*.log")):
-                print(f"--- {log.name}", *log.read_text().splitlines()[-5:], sep="\n", file=sys.stderr)
-            raise
-        finally:
-            for process in cluster.processes:
-                process.kill()
-                process.wait()
+    """A membership change raises the cluster version, so every feature of the build is on."""
+    with processes.workspace() as directory, contextlib.closing(Cluster(directory, binary)) as cluster:
+        for number in range(members):
+            cluster.add_member(f"n{number}")
+        cluster.receipt("PUT", "/plain", headers={"x-entangle-wait": "included"})
+        cluster.run("ledger", "policy", "--out", cluster.policy)
+        yield cluster
 
 
-class Cluster:
-    """Members on free loopback ports. All requests go to the first."""
+class Cluster(nodes.Cluster):
+    """Collects receipts from the first member."""
 
-    def __init__(self, binary, directory):
-        self.binary, self.directory, self.policy = binary, directory, directory / "policy"
-        self.processes, self.address = [], None
-
-    def start(self, members):
-        """A membership change raises the cluster version, so every feature of the build is on."""
-        self.run("cluster", "init", "--data", "n0", "--name", "n0", "--mesh", free_udp_address())
-        self.address = self.serve("n0")
-        for name in (f"n{number}" for number in range(1, members)):
-            token = self.run("cluster", "token", "--data", "n0").strip()
-            self.serve(name, "--name", name, "--mesh", free_udp_address(), "--join", token)
-            self.retry("cluster", "add", name)
-        self.receipt("PUT", "/plain", headers={"x-entangle-wait": "included"})
-        self.run("ledger", "policy", "--out", self.policy)
-
-    def serve(self, name, *flags):
-        """Returns the node's S3 address."""
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = f"127.0.0.1:{free.getsockname()[1]}"
-        command = [self.binary, "serve", "--data", name, "--s3", address, "--admin", "off", *flags]
-        with open(self.directory / f"{name}.log", "wb") as log:
-            process = subprocess.Popen(command, env=ENVIRONMENT, cwd=self.directory, stdout=log, stderr=log)
-        self.processes.append(process)
-        return address
-
-    def run(self, *arguments):
-        environment = ENVIRONMENT | ({"ENTANGLE_ENDPOINT": f"http://{self.address}"} if self.address else {})
-        command = [self.binary, *arguments]
-        done = subprocess.run(command, env=environment, cwd=self.directory, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise CommandError(f"entangle {' '.join(map(str, arguments))}: {done.stderr}{done.stdout}")
-        return done.stdout
-
-    def retry(self, *arguments):
-        deadline = time.monotonic() + TIMEOUT_S
-        while True:
-            try:
-                return self.run(*arguments)
-            except CommandError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.2)
+    @property
+    def policy(self):
+        return self.directory / "policy"
 
     def status(self):
-        return json.loads(self.run("status", "--json"))["status"]
+        return self.json("status")["status"]
 
     def commit_receipt(self, *request):
         """Repeats the request, because a node that has too few signatures in time returns an inclusion receipt."""
-        return wait_until(lambda: is_commit(receipt := self.receipt(*request)) and receipt, "a commit receipt")
+        return until("a write gets a commit receipt", lambda: is_commit(receipt := self.receipt(*request)) and receipt)
 
     def receipt(self, method, path, body=b"", headers=None, status=200):
-        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)) as connection:
-            connection.request(method, path, body, signed(method, path, body, {"host": self.address, **(headers or {})}))
-            response = connection.getresponse()
-            assert response.status == status, f"{method} {path}: {response.status} {response.read()}"
-            response.read()
-            return response.getheader("x-entangle-receipt") or sys.exit(f"{method} {path}: no receipt")
-
-
-class CommandError(Exception):
-    pass
-
-
-def signed(method, path, body, headers):
-    """The headers with a Signature Version 4."""
-    now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
-    scope = f"{now[:8]}/us-east-1/s3/aws4_request"
-    headers = dict(sorted({**headers, "x-amz-content-sha256": digest, "x-amz-date": now}.items()))
-    names, lines = ";".join(headers), "".join(f"{name}:{value}\n" for name, value in headers.items())
-    request = hashlib.sha256(f"{method}\n{path}\n\n{lines}\n{names}\n{digest}".encode()).hexdigest()
-    key = f"AWS4{SECRET_KEY}".encode()
-    for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{request}"]:
-        key = hmac.digest(key, part.encode(), "sha256")
-    signature = f"Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-    return {**headers, "authorization": f"AWS4-HMAC-SHA256 {signature}"}
-
-
-def free_udp_address():
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
-        free.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{free.getsockname()[1]}"
-
-
-def wait_until(attempt, what):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (result := attempt()):
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out waiting for {what}")
-        time.sleep(0.1)
-    return result
+        reply = self.request(self.first, method, path, body, headers)
+        assert reply.status == status, f"{method} {path}: {reply.status} {reply.body}"
+        return reply.headers["x-entangle-receipt"] or sys.exit(f"{method} {path}: no receipt")
 
 
 if __name__ == "__main__":

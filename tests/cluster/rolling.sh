@@ -30,6 +30,6 @@ elif [[ "$revision" != none ]]; then
 fi
 # Only releases must accept new receipts, and OLDEST is not a release.
 if [[ -n "$named_build" && ${#old[@]} -gt 0 ]]; then
-  python3 -B tests/cluster/receipts.py "${old[1]}" "$target/release/entangle"
+  PYTHONPATH=tests python3 -B tests/cluster/receipts.py "${old[1]}" "$target/release/entangle"
 fi
 "$target/release/rolling" "${old[@]}" "$@"

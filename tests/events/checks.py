@@ -1,6 +1,7 @@
 """Bucket notifications against real servers. run.sh starts this."""
 
 import base64
+import functools
 import json
 import os
 import random
@@ -17,9 +18,13 @@ from urllib.parse import unquote_plus
 
 import nkeys
 from botocore.exceptions import BotoCoreError, ClientError
-from servers import Member, Nats, Receiver, kill, processes, until
+from harness import polling
+from harness.nodes import Cluster
+from harness.processes import kill
+from servers import Member, Nats, Receiver, nats_processes
 
 SECRET = "whsec_" + base64.b64encode(os.urandom(32)).decode()
+until = functools.partial(polling.until, seconds=180, pause_s=0.25)
 
 
 def file(work, name, text):
@@ -53,7 +58,7 @@ class Load:
     def go_on(self, seconds):
         before = len(self.acknowledged)
         time.sleep(seconds)
-        until(lambda: len(self.acknowledged) > before + 50, "more writes are acknowledged")
+        until("more writes are acknowledged", lambda: len(self.acknowledged) > before + 50)
 
     def stop(self):
         self.is_stopped = True
@@ -73,10 +78,10 @@ def first_arrivals(messages):
     return events
 
 
-def outage(work):
+def outage(work, cluster):
     """Every acknowledged write reaches both targets, although the sender is killed twice and the targets are down."""
-    first = Member(work, "a")
-    members = [first, Member(work, "b", first), Member(work, "c", first)]
+    first = Member(cluster, "a")
+    members = [first, Member(cluster, "b"), Member(cluster, "c")]
     stream, webhook = Nats(work), Receiver(SECRET)
     first.add_target("stream", stream.url, "--subject", "events.s3")
     first.add_target("hook", webhook.url, "--signing-secret-file", file(work, "secret", SECRET))
@@ -93,17 +98,17 @@ def outage(work):
     print(f"from a write's timestamp to the webhook: p50 {median:.0f} ms, p99 {tail:.0f} ms, {len(delays)} events")
 
     # The first member sends. It is killed in the middle of delivering, and again while the targets are down.
-    kill(first.process)
+    cluster.kill("a")
     before = len(webhook.received)
-    until(lambda: len(webhook.received) > before + 200, "another member sends")
-    first.start()
-    until(lambda: first.run("status")["ok"], "the first member is back")
+    until("another member sends", lambda: len(webhook.received) > before + 200)
+    cluster.serve("a")
+    cluster.wait_ready("a")
     load.go_on(3)
     kill(stream.process)
     webhook.stop()
     seconds, before = int(os.environ.get("OUTAGE_SECONDS", "60")), len(load.acknowledged)
     load.go_on(seconds / 2)
-    kill(first.process)
+    cluster.kill("a")
     load.go_on(seconds / 2)
     for member in members[1:]:
         lagging = [target for target in member.targets() if target["trouble"] and target["lag_ms"] > 900 * seconds]
@@ -115,7 +120,7 @@ def outage(work):
     load.stop()
 
     for name, target in [("webhook", webhook), ("NATS", stream)]:
-        until(lambda t=target: load.acknowledged.keys() <= first_arrivals(t.messages()).keys(), f"{name} has all events")
+        until(f"{name} has all events", lambda t=target: load.acknowledged.keys() <= first_arrivals(t.messages()).keys())
         messages = target.messages()
         arrived = first_arrivals(messages)
         assert load.acknowledged.items() <= arrived.items()
@@ -123,7 +128,7 @@ def outage(work):
         assert target is webhook or repeats == 0, "the stream drops repeats by their message ID"
         print(f"{name}: all {len(load.acknowledged)} acknowledged writes, in order per key; {repeats} repeats")
     is_idle = lambda: [(target["lag_ms"], target["trouble"]) for target in members[2].targets()] == [(0, None)] * 2
-    until(is_idle, "the status shows no lag")
+    until("the status shows no lag", is_idle)
 
 
 def nkey(prefix):
@@ -156,9 +161,9 @@ def operator_mode(work):
     return settings, file(work, "user.creds", text)
 
 
-def credentials(work):
+def credentials(work, cluster):
     """Each way to authenticate works, and `target test` names the fault when it is missing."""
-    member = Member(work, "single")
+    member = Member(cluster, "single")
     cert, key = work / "cert.pem", work / "key.pem"
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
     request += " -addext basicConstraints=critical,CA:FALSE"
@@ -196,7 +201,7 @@ def credentials(work):
     check(None, webhook.url, "--target-ca", cert, *signed)
     assert len(webhook.received) == 1
     print("a signed webhook over HTTPS: ok")
-    for path in [member.log, *member.data.rglob("*")]:
+    for path in [work / "single.log", *(work / "single").rglob("*")]:
         assert not path.is_file() or SECRET.encode() not in path.read_bytes(), f"the secret is in {path}"
 
 
@@ -205,11 +210,12 @@ def main():
     for name in sys.argv[1:] or checks:
         work = Path(tempfile.mkdtemp(prefix="entangle-events-"))
         print(f"== {name}; a failure leaves its logs in {work}")
+        cluster = Cluster(work)
         try:
-            checks[name](work)
+            checks[name](work, cluster)
         finally:
-            while processes:
-                kill(processes.pop())
+            cluster.close()
+            kill(*nats_processes)
         shutil.rmtree(work)
 
 

@@ -6,7 +6,7 @@ set -euo pipefail
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 NODE_BINARY=$(realpath -m "${NODE_BINARY:-${CARGO_TARGET_DIR:-$here/../../target}/release/entangle}")
 tools=${EVENTS_TOOLS_DIR:-$HOME/.cache/entangle-events}
-export NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$PATH:$tools/nats/usr/sbin
+export NODE_BINARY PYTHONPATH=$here/.. AWS_EC2_METADATA_DISABLED=true PATH=$PATH:$tools/nats/usr/sbin
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
 mkdir -p "$tools"
 cd "$tools"

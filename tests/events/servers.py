@@ -3,10 +3,7 @@
 import asyncio
 import http.server
 import json
-import os
-import socket
 import ssl
-import subprocess
 import threading
 import time
 from pathlib import Path
@@ -14,70 +11,33 @@ from pathlib import Path
 import boto3
 import nats
 from botocore.config import Config
+from harness.polling import until
+from harness.ports import free_port, is_listening
+from harness.processes import spawn
 from standardwebhooks import Webhook
 
-ACCESS_KEY, SECRET_KEY = "EVENTTESTKEY", "event-test-secret-0123456789"
-ENVIRONMENT = {**os.environ, "ENTANGLE_ACCESS_KEY": ACCESS_KEY, "ENTANGLE_SECRET_KEY": SECRET_KEY}
-processes = []
-
-
-def free_port(kind=socket.SOCK_STREAM):
-    with socket.socket(socket.AF_INET, kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-def until(condition, what, seconds=180):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.25)
-
-
-def spawn(log, *command):
-    with open(log, "a") as output:
-        processes.append(subprocess.Popen(command, stdout=output, stderr=output, env=ENVIRONMENT))
-    return processes[-1]
-
-
-def kill(process):
-    process.kill()
-    process.wait()
-
-
-def entangle(*arguments):
-    """Runs a command, and returns its JSON, which has `ok`."""
-    command = [os.environ["NODE_BINARY"], "--json", *map(str, arguments)]
-    return json.loads(subprocess.run(command, capture_output=True, env=ENVIRONMENT, check=False).stdout)
+nats_processes = []
 
 
 class Member:
-    def __init__(self, work, name, first=None):
-        self.log, port = work / f"{name}.log", free_port()
-        self.endpoint = f"http://127.0.0.1:{port}"
-        mesh = f"127.0.0.1:{free_port(socket.SOCK_DGRAM)}"
-        self.data = work / name
-        self.flags = ["--data", self.data, "--name", name, "--s3", f"127.0.0.1:{port}", "--admin", "off", "--mesh", mesh]
-        if first:
-            self.start("--join", entangle("cluster", "token", "--data", first.data)["token"])
-            until(lambda: first.run("cluster", "add", name)["ok"], f"{name} is a member")
+    def __init__(self, cluster, name):
+        self.cluster, self.endpoint = cluster, cluster.url(name)
+        if cluster.processes:
+            cluster.add_member(name)
         else:
-            self.start("--bootstrap")
-        until(lambda: self.run("status")["ok"], f"{name} is ready")
+            cluster.serve(name, "--name", name, "--bootstrap")
+        cluster.wait_ready(name)
         self.s3 = boto3.client(
             "s3",
             endpoint_url=self.endpoint,
             region_name="us-east-1",
-            aws_access_key_id=ACCESS_KEY,
-            aws_secret_access_key=SECRET_KEY,
+            aws_access_key_id=cluster.keys[0],
+            aws_secret_access_key=cluster.keys[1],
             config=Config(retries={"max_attempts": 0}),
         )
 
-    def start(self, *flags):
-        self.process = spawn(self.log, os.environ["NODE_BINARY"], "serve", *self.flags, *flags)
-
     def run(self, *arguments):
-        return entangle(*arguments, "--endpoint", self.endpoint)
+        return self.cluster.json(*arguments, "--endpoint", self.endpoint, check=False)
 
     def add_target(self, *arguments):
         added = self.run("target", "add", *arguments)
@@ -100,12 +60,9 @@ class Nats:
         self.call(lambda stream: stream.add_stream(name="EVENTS", subjects=["events.>"], duplicate_window=600))
 
     def start(self):
-        self.process = spawn(self.work / "nats.log", "nats-server", "--config", self.configuration)
-        until(self.is_listening, "NATS listens")
-
-    def is_listening(self):
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+        self.process = spawn(self.work / "nats.log", ["nats-server", "--config", self.configuration])
+        nats_processes.append(self.process)
+        until("NATS listens", lambda: is_listening(self.port))
 
     def call(self, action):
         async def connected():

@@ -1,58 +1,55 @@
-"""A gateway is ready within 2 s, idles under 40 MiB, and leaves nothing behind in the cluster."""
+"""A gateway is ready within 2 s, idles under 40 MiB, and leaves nothing behind in the cluster. starts.sh runs this."""
 
-import atexit
-import json
+import contextlib
+import os
 import statistics
-import subprocess
-import sys
 import time
-import urllib.request
-from pathlib import Path
 
-binary, token, starts, *nodes = sys.argv[1:]
+from harness import nodes, processes
+from harness.polling import until
+
+STARTS = int(os.environ.get("STARTS", "1000"))
 
 
-def ask(node, *command):
-    return json.loads(subprocess.check_output([binary, "--json", *command, "--endpoint", node]))
+def ask_all(*command):
+    return [cluster.json(*command, "--endpoint", cluster.url(name)) for name in cluster.processes]
 
 
 def state():
     """The directory of nodes, and the size of the ledger, which every command makes longer."""
-    return [(ask(node, "cluster", "nodes")["nodes"], ask(node, "status")["status"]["ledger"]["size"]) for node in nodes]
-
-
-def start():
-    began = time.monotonic()
-    command = [binary, "--json", "gateway", "--join", f"@{token}", "--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
-    gateway = subprocess.Popen([*command, "--direct-vaults", "--log", "error"], stdout=subprocess.PIPE)
-    atexit.register(gateway.kill)
-    with gateway.stdout, urllib.request.urlopen(f"http://{json.loads(gateway.stdout.readline())['admin']}/readyz"):
-        return gateway, time.monotonic() - began
+    return [each["nodes"] for each in ask_all("cluster", "nodes")], [each["status"]["ledger"]["size"] for each in ask_all("status")]
 
 
 def connected():
-    return sum(len(ask(node, "status")["status"]["mesh"]["gateways"]) for node in nodes)
+    return sum(len(each["status"]["mesh"]["gateways"]) for each in ask_all("status"))
 
 
-gateway, _ = start()
-time.sleep(10)
-idle_mib = int(Path(f"/proc/{gateway.pid}/status").read_text().split("VmRSS:")[1].split()[0]) / 1024
-assert connected() == len(nodes)
-gateway.terminate()
-assert gateway.wait() == 0
+@contextlib.contextmanager
+def started():
+    began = time.monotonic()
+    with cluster.gateway(token, "--direct-vaults", "--log", "error") as server:
+        nodes.admin_get(server.admin, "/readyz")
+        yield server.process, time.monotonic() - began
 
-before, times = state(), []
-for number in range(int(starts)):
-    gateway, took = start()
-    times.append(took)
-    # Every tenth gateway crashes, and cannot say goodbye.
-    gateway.kill() if number % 10 == 0 else gateway.terminate()
-    gateway.wait()
-deadline = time.monotonic() + 60
-while connected():
-    assert time.monotonic() < deadline, "the members still list gateways"
-    time.sleep(1)
-print(f"{starts} starts: ready in {1000 * statistics.median(times):.0f} ms, at most {1000 * max(times):.0f} ms")
-print(f"idle: {idle_mib:.1f} MiB resident")
-assert state() == before, "the cluster's state has changed"
-assert max(times) < 2 and idle_mib < 40
+
+with nodes.temporary_cluster(members=3) as cluster:
+    token = cluster.token("--gateway")
+    with started() as (gateway, _):
+        time.sleep(10)
+        idle_mib = processes.resident_mib(gateway.pid)
+        assert connected() == len(cluster.processes)
+        gateway.terminate()
+        assert gateway.wait() == 0
+
+    before, times = state(), []
+    for number in range(STARTS):
+        with started() as (gateway, took):
+            times.append(took)
+            # Every tenth gateway crashes, and cannot say goodbye.
+            gateway.kill() if number % 10 == 0 else gateway.terminate()
+            gateway.wait()
+    until("the members list no gateway", lambda: not connected(), 60, pause_s=1)
+    print(f"{STARTS} starts: ready in {1000 * statistics.median(times):.0f} ms, at most {1000 * max(times):.0f} ms")
+    print(f"idle: {idle_mib:.1f} MiB resident")
+    assert state() == before, "the cluster's state has changed"
+    assert max(times) < 2 and idle_mib < 40

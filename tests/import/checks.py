@@ -19,10 +19,11 @@ import servers
 import users
 from compare import compare
 from faults import faults
+from harness.polling import until
 from later_runs import later_runs
 from rights import rights
 from s3 import Client
-from servers import Import, cli, until
+from servers import Import, cli
 from upgrade import upgrade
 
 KEYS = int(os.environ.get("IMPORT_KEYS", "2000"))
@@ -94,7 +95,7 @@ def kill_in(bucket, work, source, target):
         return listing.status == 200 and listing.xml().find("Contents") is not None
 
     running = Import(work, source, target, "--delete")
-    until(has_begun, f"the import reaches {bucket}")
+    until(f"the import reaches {bucket}", has_begun, 600)
     running.process.kill()
     running.process.wait()
     say(f"killed the import in the bucket {bucket}")

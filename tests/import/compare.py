@@ -1,6 +1,6 @@
 """Compares two stores through the S3 API alone. It shares no code with the importer, and does not use its records.
 
-Usage: compare.py PORT ACCESS_KEY SECRET_KEY PORT ACCESS_KEY SECRET_KEY
+Usage: PYTHONPATH=tests python3 tests/import/compare.py PORT ACCESS_KEY SECRET_KEY PORT ACCESS_KEY SECRET_KEY
 """
 
 import itertools
@@ -10,7 +10,8 @@ import sys
 from datetime import datetime
 from email.header import decode_header, make_header
 
-from s3 import Account, Client
+from harness.signing import Account
+from s3 import Client
 
 PROCESSES = 4
 HEADERS = {

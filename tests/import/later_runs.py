@@ -3,7 +3,8 @@
 import subprocess
 
 import servers
-from s3 import Account, Client
+from harness.signing import Account
+from s3 import Client
 
 
 def later_runs(work):

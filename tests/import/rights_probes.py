@@ -1,12 +1,9 @@
 """One request for each S3 operation. Most writes are invalid in a way that both stores notice only after the access check."""
 
-import base64
-import hmac
 import json
-import time
 from typing import NamedTuple
 
-from s3 import content_md5, signing_key
+from s3 import content_md5
 
 OBJECTS = {"open/a.txt": {}, "secret/b.csv": {"x-amz-tagging": "class=high"}}
 TAGS = "<Tagging><TagSet><Tag><Key>class</Key><Value>{}</Value></Tag></TagSet></Tagging>"
@@ -131,12 +128,7 @@ def beyond_minio(bucket):
 def post_form(client, bucket, key, headers):
     account, fields = client.account, {"key": key}
     if account.access_key:
-        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        scope = f"{now[:8]}/us-east-1/s3/aws4_request"
-        fields |= {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": f"{account.access_key}/{scope}", "x-amz-date": now}
-        conditions = [{name: value} for name, value in (fields | {"bucket": bucket}).items()]
-        policy = base64.b64encode(json.dumps({"expiration": "2200-01-01T00:00:00Z", "conditions": conditions}).encode())
-        fields |= {"policy": policy.decode(), "x-amz-signature": hmac.digest(signing_key(account.secret_key, scope), policy, "sha256").hex()}
+        fields = account.sign_form(bucket, fields)
     body = "".join(f'--cut\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
     body += '--cut\r\nContent-Disposition: form-data; name="file"; filename="f"\r\n\r\nx\r\n--cut--\r\n'
     unsigned = type(client)(account._replace(access_key=""))

@@ -26,7 +26,7 @@ if [[ $# == 0 || $* == *upgrade* ]]; then
     OLD_BINARY=${OLD_BINARY:-$(bash "$here/../cluster/old-binary.sh" 0.3.0)}
     export OLD_BINARY
 fi
-export NODE_BINARY AWS_EC2_METADATA_DISABLED=true PATH=$tools/bin:$PATH
+export NODE_BINARY PYTHONPATH=$here/.. AWS_EC2_METADATA_DISABLED=true PATH=$tools/bin:$PATH
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
 if [[ ${1:-} == applications ]]; then exec python3 -B "$here/applications.py" "${@:2}"; fi
 if [[ ${1:-} == speed ]]; then exec python3 -B "$here/speed.py"; fi

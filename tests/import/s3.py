@@ -1,24 +1,14 @@
 """A small S3 client on one kept-alive connection. An SDK costs more CPU for each call than the servers do."""
 
 import base64
-import functools
 import hashlib
-import hmac
 import socket
 import time
 from typing import NamedTuple
 from urllib.parse import quote, unquote_plus
 from xml.etree import ElementTree
 
-
-class Account(NamedTuple):
-    port: int
-    access_key: str
-    secret_key: str
-
-    @property
-    def url(self):
-        return f"http://127.0.0.1:{self.port}"
+from harness import signing
 
 
 class Response(NamedTuple):
@@ -48,11 +38,13 @@ class Client:
         self.account, self.connection = account, None
 
     def send(self, method, bucket="", key="", query=None, headers=None, body=b""):
-        path = "/" + bucket + ("/" + quote(key) if key else "")
-        parameters = "&".join(f"{name}={quote(str(value), safe='')}" for name, value in sorted((query or {}).items()))
-        headers = self.signed(method, path, parameters, headers or {})
+        target = "/" + bucket + ("/" + quote(key) if key else "") + signing.query(query or {})
+        if self.account.access_key:
+            headers = self.account.sign(method, target, headers)
+        else:
+            headers = {**(headers or {}), "host": f"127.0.0.1:{self.account.port}"}
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        head = f"{method} {path}{'?' if parameters else ''}{parameters} HTTP/1.1\r\n{lines}content-length: {len(body)}\r\n\r\n"
+        head = f"{method} {target} HTTP/1.1\r\n{lines}content-length: {len(body)}\r\n\r\n"
         is_reused = self.connection is not None
         try:
             return self.exchange(method, head.encode() + body)
@@ -97,21 +89,6 @@ class Client:
             if version := page.findtext("NextVersionIdMarker"):
                 markers["version-id-marker"] = version
 
-    def signed(self, method, path, parameters, headers):
-        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        headers = {**headers, "host": f"127.0.0.1:{self.account.port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
-        if not self.account.access_key:
-            return {name: value for name, value in headers.items() if name not in ("x-amz-content-sha256", "x-amz-date")}
-        names = sorted(headers)
-        lines = "".join(f"{name}:{headers[name]}\n" for name in names)
-        request = f"{method}\n{path}\n{parameters}\n{lines}\n{';'.join(names)}\nUNSIGNED-PAYLOAD"
-        scope = f"{now[:8]}/us-east-1/s3/aws4_request"
-        text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
-        signature = hmac.digest(signing_key(self.account.secret_key, scope), text.encode(), "sha256").hex()
-        credential = f"{self.account.access_key}/{scope}"
-        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={';'.join(names)}, Signature={signature}"
-        return headers
-
     def exchange(self, method, request):
         if self.connection is None:
             self.connection = socket.create_connection(("127.0.0.1", self.account.port), timeout=300)
@@ -143,11 +120,3 @@ class Client:
 
 def content_md5(body):
     return {"content-md5": base64.b64encode(hashlib.md5(body).digest()).decode()}
-
-
-@functools.cache
-def signing_key(secret_key, scope):
-    key = f"AWS4{secret_key}".encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    return key

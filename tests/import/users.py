@@ -3,7 +3,8 @@
 import json
 import subprocess
 
-from s3 import Account, Client, content_md5
+from harness.signing import Account
+from s3 import Client, content_md5
 from servers import mc_environment
 
 

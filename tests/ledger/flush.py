@@ -1,11 +1,10 @@
 """Every write is flushed before it is answered: what the kernel was asked for by a node under load, in order, tells.
 
-    flush.py path/to/entangle
+    PYTHONPATH=tests python3 tests/ledger/flush.py path/to/entangle
 
 Needs strace, and to be allowed to use it; ends with 77 where it is not.
 """
 
-import json
 import os
 import pathlib
 import re
@@ -14,6 +13,8 @@ import signal
 import subprocess
 import sys
 import tempfile
+
+from harness.nodes import Program
 
 # Who answers, what a journal is written with, and what makes it durable.
 CALLS = "read,readv,recvfrom,recvmsg,write,writev,sendto,sendmsg,pwrite64,fdatasync,fsync"
@@ -99,20 +100,17 @@ def main():
         print("there is no strace here, or it may not be used", file=sys.stderr)
         sys.exit(77)
     # A build with test hooks can be told to answer early (docs/testing.md): that has to be noticed.
-    foreign = lambda name: name.startswith(("ENTANGLE_", "AWS_")) and name != "ENTANGLE_FAULTS"
-    environment = {name: value for name, value in os.environ.items() if not foreign(name)}
+    hooks = {name: value for name, value in os.environ.items() if name == "ENTANGLE_FAULTS"}
     with tempfile.TemporaryDirectory(prefix="entangle-flush-") as folder:
         trace = pathlib.Path(folder) / "trace"
-        command = ["strace", "-f", "-y", "-s", "4096", "-e", f"trace={CALLS}", "-o", trace]
-        command += [binary, "--json", "serve", "--s3", "127.0.0.1:0", "--admin", "off", "--log", "off"]
-        node = subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True, start_new_session=True)
-        try:
-            endpoint = json.loads(node.stdout.readline())["endpoint"]
-            load = ["bench", "--endpoint", endpoint, "--clients", "1", "--seconds", "2", "--op", "put", "--size", "100B"]
-            subprocess.run([binary, *load], cwd=folder, env=environment, check=True, stdout=subprocess.DEVNULL)
-        finally:
-            os.killpg(node.pid, signal.SIGTERM)
-            node.wait(60)
+        program = Program(pathlib.Path(folder), binary, **hooks)
+        program.wrapper = ["strace", "-f", "-y", "-s", "4096", "-e", f"trace={CALLS}", "-o", trace]
+        with program.node("data", "--log", "off", start_new_session=True) as node:
+            try:
+                program.run("bench", "--endpoint", node.account.url, "--clients", "1", "--seconds", "2", "--op", "put", "--size", "100B")
+            finally:
+                os.killpg(node.process.pid, signal.SIGTERM)
+                node.process.wait(60)
         with open(trace, errors="replace") as lines:
             answered = judge(line.rstrip("\n") for line in lines)
     if answered < 20:

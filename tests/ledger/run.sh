@@ -54,7 +54,7 @@ else
 fi
 
 # Every write is flushed before it is answered.
-python3 -B tests/ledger/flush.py "${CARGO_TARGET_DIR:-target}/debug/entangle" || {
+PYTHONPATH=tests python3 -B tests/ledger/flush.py "${CARGO_TARGET_DIR:-target}/debug/entangle" || {
     [[ $? == 77 ]] || exit 1
     skip "strace cannot be had here: that writes are flushed before they are answered was not looked at"
 }

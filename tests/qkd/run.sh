@@ -12,4 +12,4 @@ fi
 venv=${QKD_CLIENTS_DIR:-$HOME/.cache/entangle-qkd-clients}
 [[ -x $venv/bin/python ]] || python3 -m venv "$venv"
 "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/qkd/requirements.txt
-KME_BINARY=$binary "$venv/bin/python" -B tests/qkd/test_clients.py --verbose
+PYTHONPATH=tests KME_BINARY=$binary "$venv/bin/python" -B tests/qkd/test_clients.py --verbose

@@ -5,11 +5,11 @@ import json
 import os
 import subprocess
 import tempfile
-import time
 import unittest
 import uuid
 
 from etsi_qkd_014_client import QKD014Client
+from harness.polling import until
 from qkdsec.client import ETSI014Client, KMEHTTPError
 
 
@@ -35,11 +35,7 @@ class Clients(unittest.TestCase):
         cls.alice = ETSI014Client(url, client_cert=files("alice"), verify=ca)
         cls.addClassCleanup(cls.alice.close)
         cls.bob = QKD014Client(url.removeprefix("https://"), *files("bob"), ca)
-        deadline = time.monotonic() + 120
-        while cls.alice.status("bob").stored_key_count == 0:
-            if time.monotonic() > deadline:
-                raise TimeoutError("the simulator yields no key")
-            time.sleep(0.05)
+        until("the simulator yields a key", lambda: cls.alice.status("bob").stored_key_count, 120)
 
     def test_both_read_the_status(self):
         self.assertEqual(self.alice.status("bob").target_kme_id, "kme-bob")

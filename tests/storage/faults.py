@@ -1,4 +1,4 @@
-"""Storage faults against the real binary, on Linux: faults.py path/to/entangle CASE...
+"""Storage faults against the real binary, on Linux: PYTHONPATH=tests python3 tests/storage/faults.py path/to/entangle CASE...
 
 power_cut   200 times: kill -9, lose random unsynced pages of the state, restart and read every acknowledged write.
 memory      1,000 clients upload, download and stall at --memory 512MiB; the resident size stays under 600 MiB.
@@ -10,6 +10,7 @@ volumes     Volumes as Kubernetes mounts them, for a user other than root. Run i
 
 import asyncio
 import collections
+import contextlib
 import json
 import os
 import random
@@ -20,12 +21,32 @@ import struct
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
-from node import ENVIRONMENT, Node, wait_until
+from harness import nodes, processes
+from harness.polling import until
+from harness.signing import Connection
 
 PAGE = 4096
 SMALL = 100 << 10
+
+
+class Node:
+    """A running node, and one connection to it."""
+
+    def __init__(self, server):
+        self.pid, self.account, self.connection = server.process.pid, server.account, Connection(server.account, 90)
+
+    def send(self, method, path, body=b""):
+        return self.connection.call(method, path, body)[:2]
+
+
+@contextlib.contextmanager
+def running(binary, data, *flags, **popen):
+    """The log is in a directory of its own, because the tests fill the disk of the data."""
+    with processes.workspace() as logs, nodes.Program(logs, binary).node(data, "--log", "error", *flags, cwd=data.parent, **popen) as server:
+        yield Node(server)
 
 
 def batch_ends(log):
@@ -59,10 +80,10 @@ def power_cut(binary, root):
     while cuts < int(os.environ.get("POWER_CUTS", "200")):
         # A new store now and then stays below the size at which the state flushes, which syncs without a record.
         data, written = Path(tempfile.mkdtemp(dir=root)) / "data", {}
-        with Node(binary, data) as node:
+        with running(binary, data) as node:
             assert node.send("PUT", "/box")[0] == 200
         for _ in range(10):
-            with Node(binary, data) as node:
+            with running(binary, data) as node:
                 durable_len = (data / "state/0.jnl").stat().st_size
                 for _ in range(random.randint(3, 6)):
                     path, body = f"/box/{random.randrange(8)}", os.urandom(random.choice([100, 9000, 30000]))
@@ -71,7 +92,7 @@ def power_cut(binary, root):
                 assert node.send("GET", last) == (200, written[last])
                 assert all(node.send("GET", path) == (200, body) for path, body in written.items())
             cuts += lose_pages(data / "state", durable_len)
-            with Node(binary, data) as node:
+            with running(binary, data) as node:
                 assert all(node.send("GET", path) == (200, body) for path, body in written.items())
         shutil.rmtree(data.parent)
     return f"{cuts} power cuts, no acknowledged write lost"
@@ -84,10 +105,10 @@ async def crowd(node, seconds):
         connection = socket.socket()
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
         connection.setblocking(False)
-        await asyncio.get_running_loop().sock_connect(connection, ("127.0.0.1", node.port))
+        await asyncio.get_running_loop().sock_connect(connection, ("127.0.0.1", node.account.port))
         reader, writer = await asyncio.open_connection(sock=connection)
         try:
-            headers = {**node.headers(method, path), "content-length": length, "connection": "close"}
+            headers = {**node.account.sign(method, path), "content-length": length, "connection": "close"}
             head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             writer.write(f"{method} {path} HTTP/1.1\r\n{head}\r\n".encode())
             for at in range(0, length - stalls, 1 << 18):
@@ -121,17 +142,18 @@ async def crowd(node, seconds):
 def memory(binary, root):
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
     objects = {"/box/large": os.urandom(24 << 20), "/box/medium": os.urandom(4 << 20), "/box/small": os.urandom(SMALL)}
-    with Node(binary, root / "data", "--memory", "512MiB") as node:
+    with running(binary, root / "data", "--memory", "512MiB") as node:
         assert node.send("PUT", "/box")[0] == 200
         assert all(node.send("PUT", path, body)[0] == 200 for path, body in objects.items())
         node.connection.close()
         outcomes = asyncio.run(crowd(node, int(os.environ.get("MEMORY_SECONDS", "90"))))
         assert outcomes["200"] > 0 and set(outcomes) <= {"200", "400", "503", "closed"}, outcomes
         for path, body in objects.items():
-            wait_until(lambda path=path: node.send("GET", path)[0] == 200, 120, "no recovery")
+            until("the node recovers", lambda path=path: node.send("GET", path)[0] == 200, 120, pause_s=1)
             assert node.send("PUT", path, body)[0] == 200 and node.send("GET", path) == (200, body)
-        assert node.peak_mib() < 600, f"{node.peak_mib()} MiB resident"
-        return f"peak {node.peak_mib()} MiB resident; responses {dict(outcomes)}"
+        peak_mib = int(processes.resident_mib(node.pid, peak=True))
+        assert peak_mib < 600, f"{peak_mib} MiB resident"
+        return f"peak {peak_mib} MiB resident; responses {dict(outcomes)}"
 
 
 def used_mib(directory):
@@ -139,20 +161,21 @@ def used_mib(directory):
 
 
 def space(binary, root):
-    with Node(binary, root / "data") as node:
+    with running(binary, root / "data") as node:
         assert node.send("PUT", "/box")[0] == 200
         assert all(node.send("PUT", f"/box/{number}", os.urandom(SMALL))[0] == 200 for number in range(3000))
         before = used_mib(root / "data")
         assert all(node.send("DELETE", f"/box/{number}")[0] == 204 for number in range(3000))
+        deleted = time.monotonic()
         # Two journal segments and the state's write-ahead log stay.
-        took = wait_until(lambda: used_mib(root / "data") < 220, 300, "the space did not return")
-        return f"{before} MiB before, {used_mib(root / 'data')} MiB {took} s after the last delete"
+        until("the space returns", lambda: used_mib(root / "data") < 220, 300, pause_s=1)
+        return f"{before} MiB before, {used_mib(root / 'data')} MiB {time.monotonic() - deleted:.0f} s after the last delete"
 
 
 def full_disk(binary, root):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=900m", "tmpfs", root], check=True)
     try:
-        with Node(binary, root / "data") as node:
+        with running(binary, root / "data") as node:
             assert node.send("PUT", "/box")[0] == 200
             count = 0
             while (response := node.send("PUT", f"/box/{count}", os.urandom(SMALL)))[0] == 200:
@@ -160,7 +183,7 @@ def full_disk(binary, root):
             assert b"disk is full" in response[1], response
             assert all(node.send("DELETE", f"/box/{number}")[0] == 204 for number in range(count))
             for path in (f"/box/new-{number}" for number in range(count // 2)):
-                wait_until(lambda path=path: node.send("PUT", path, os.urandom(SMALL))[0] == 200, 120, "still full")
+                until("the disk has space", lambda path=path: node.send("PUT", path, os.urandom(SMALL))[0] == 200, 120, pause_s=1)
             return f"{count} objects filled the disk; {count // 2} were written after their deletion"
     finally:
         subprocess.run(["umount", root], check=True)
@@ -179,18 +202,18 @@ def inodes(binary, root):
     mount(data, "size=900m,mode=700,nr_inodes=1000")
     mount(disk, "size=900m,nr_inodes=270")
     try:
-        with Node(binary, data, "--disk", disk) as node:
+        with running(binary, data, "--disk", disk) as node:
             assert node.send("PUT", "/box")[0] == 200
             assert {node.send("PUT", f"/box/{number}", body)[0] for number in range(20)} == {200, 503}
             assert state(node) == "full"
             mount(disk, "remount,nr_inodes=1000")
-            wait_until(lambda: state(node) == "online", 120, "the disk stays full")
+            until("the disk is online", lambda: state(node) == "online", 120, pause_s=1)
             for number in range(os.statvfs(data).f_favail - 100):
                 (data / f"other-{number}").touch()
-            wait_until(lambda: b"disk is full" in node.send("PUT", "/box/small", b"1")[1], 60, "no inodes are reserved")
+            until("writes are refused", lambda: b"disk is full" in node.send("PUT", "/box/small", b"1")[1], 60, pause_s=1)
             assert node.send("GET", "/box/0") == (200, body) and node.send("DELETE", "/box/0")[0] == 204
             mount(data, "remount,nr_inodes=2000")
-            wait_until(lambda: node.send("PUT", "/box/small", b"1")[0] == 200, 60, "the data directory stays full")
+            until("writes resume", lambda: node.send("PUT", "/box/small", b"1")[0] == 200, 60, pause_s=1)
             assert node.send("PUT", "/box/0", body)[0] == 200
             return "writes were refused without inodes, and resumed"
     finally:
@@ -207,14 +230,14 @@ def volumes(binary, root):
         os.chown(root / name, 0, group)
         (root / name).chmod(0o2775)
     for data, flags in [(root / "alone", []), (root / "data", ["--keys", root / "keys"])]:
-        with Node(binary, data, *flags, **user) as node:
+        with running(binary, data, *flags, **user) as node:
             assert node.send("PUT", "/box")[0] == 200 and node.send("PUT", "/box/key", b"value")[0] == 200
         subprocess.run(["chmod", "-R", "g+rwX", root / "alone", root / "data", root / "keys"], check=True)
-        with Node(binary, data, *flags, **user) as node:
+        with running(binary, data, *flags, **user) as node:
             assert node.send("GET", "/box/key") == (200, b"value")
     (root / "alone/state/keyspaces/1").chmod(0)
-    command = [binary, "serve", "--data", root / "alone", "--s3", "127.0.0.1:0", "--admin", "off"]
-    error = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=False, timeout=60, **user).stderr
+    command = nodes.serve_command(binary, root / "alone", "--s3", "127.0.0.1:0", "--admin", "off")
+    error = subprocess.run(command, env=processes.environment(nodes.credentials()), capture_output=True, text=True, check=False, timeout=60, **user).stderr
     assert "Permission denied" in error and "restore" not in error.lower(), error
     return "all layouts start, and a missing permission is named"
 

@@ -19,5 +19,5 @@ if [[ ! -x $servers/npm/node_modules/.bin/azurite-blob ]]; then
     mkdir -p "$servers/npm"
     npm install --silent --no-audit --no-fund --prefix "$servers/npm" azurite@3.35.0 </dev/null
 fi
-export PATH=$servers/env/bin:$servers/npm/node_modules/.bin:$binaries:$PATH AWS_EC2_METADATA_DISABLED=true
+export PATH=$servers/env/bin:$servers/npm/node_modules/.bin:$binaries:$PATH PYTHONPATH=$PWD/tests AWS_EC2_METADATA_DISABLED=true
 exec cluster --binary "$binaries/entangle" --clients 1 --pause-ms "${VAULT_PAUSE_MS:-50}" --beside "$PWD/tests/vaults/test_vaults.py"

@@ -4,7 +4,7 @@
 import base64
 import contextlib
 import email.utils
-import hashlib
+import functools
 import hmac
 import http.client
 import json
@@ -20,39 +20,21 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import peers, polling, processes
+from harness.ports import free_port
+from harness.signing import Account, Connection
+
 ROOT = Path(os.environ["CLUSTER_FOLDER"])
 NODES = [urllib.parse.urlsplit(url).port for url in os.environ["CLUSTER_ENDPOINTS"].split()]
 ADMIN = (os.environ["ENTANGLE_ACCESS_KEY"], os.environ["ENTANGLE_SECRET_KEY"])
 KEY = ("vault-test-key", "vault-test-secret-0001")
 OBJECTS = int(os.environ.get("VAULT_OBJECTS", "12"))
 STEPS = os.environ.get("VAULT_STEPS", "faults links google backups").split()
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-def send(port, method, target, body, headers):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
-    connection.request(method, target, body, headers)
-    return connection.getresponse()
+until = functools.partial(polling.eventually, seconds=180, pause_s=0.5)
 
 
 def s3(port, key, method, path, body=b"", query="", extra=None):
-    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    scope = f"{now[:8]}/us-east-1/s3/aws4_request"
-    headers = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
-    lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
-    canonical = "\n".join([method, path, query, lines, ";".join(headers), "UNSIGNED-PAYLOAD"])
-    signature = f"AWS4{key[1]}".encode()
-    signed = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
-    for part in [*scope.split("/"), signed]:
-        signature = hmac.digest(signature, part.encode(), "sha256")
-    credential = f"Credential={key[0]}/{scope}, SignedHeaders={';'.join(headers)}, Signature={signature.hex()}"
-    headers |= {"authorization": f"AWS4-HMAC-SHA256 {credential}"} | (extra or {})
-    return send(port, method, f"{path}?{query}" if query else path, body, headers)
+    return Connection(Account(port, *key)).stream(method, f"{path}?{query}" if query else path, body, extra)
 
 
 def azure(port, method, path, body=b"", query=""):
@@ -62,19 +44,9 @@ def azure(port, method, path, body=b"", query=""):
     fields += [f"/test/test{path}", *(pair.replace("=", ":") for pair in query.split("&") if pair)]
     signature = base64.b64encode(hmac.digest(KEY[1].encode(), "\n".join(fields).encode(), "sha256")).decode()
     headers["authorization"] = f"SharedKey test:{signature}"
-    return send(port, method, f"/test{path}?{query}" if query else f"/test{path}", body, headers)
-
-
-def until(what, condition, seconds=180):
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if result := condition():
-                return result
-        except (OSError, http.client.HTTPException) as error:
-            result = error
-        assert time.monotonic() < deadline, f"timed out: {what} ({result})"
-        time.sleep(0.5)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
+    connection.request(method, f"/test{path}?{query}" if query else f"/test{path}", body, headers)
+    return connection.getresponse()
 
 
 class Server:
@@ -86,26 +58,17 @@ class Server:
         self.url, self.endpoint = "s3://vault/entangle", f"http://127.0.0.1:{self.port}"
         self.credentials = f"AWS_ACCESS_KEY_ID={KEY[0]}\nAWS_SECRET_ACCESS_KEY={KEY[1]}\n"
         if name == "minio":
-            self.command = f"minio server {data} --address 127.0.0.1:{self.port} --certs-dir {data}-certs"
-            self.environment = {"MINIO_ROOT_USER": KEY[0], "MINIO_ROOT_PASSWORD": KEY[1]}
-            self.environment |= {f"MINIO_{setting}": "off" for setting in ["UPDATE", "BROWSER", "CALLHOME_ENABLE"]}
+            self.peer = peers.minio(Account(self.port, *KEY), [data], ROOT / "minio-certs")
         elif name == "seaweed":
-            parts = [f"{part}.port{kind}" for part in ["master", "volume", "filer"] for kind in ["", ".grpc"]]
-            ports = " ".join(f"-{part}={free_port()}" for part in [*parts, "s3.port.grpc"])
-            self.command = f"weed server -dir={data} -ip=127.0.0.1 -master.telemetry=false -volume.max=64 {ports}"
-            self.command += f" -master.volumeSizeLimitMB=1024 -s3 -s3.port={self.port} -s3.port.iceberg=0"
-            self.environment = {"AWS_ACCESS_KEY_ID": KEY[0], "AWS_SECRET_ACCESS_KEY": KEY[1]}
+            self.peer = peers.seaweedfs(Account(self.port, *KEY), data, volume_mb=1024)
         else:
-            self.command = f"azurite-blob --blobHost 127.0.0.1 --blobPort {self.port} --location {data}"
-            self.command += " --disableTelemetry --skipApiVersionCheck --silent"
-            self.environment = {"AZURITE_ACCOUNTS": f"test:{secret}"}
+            command = ["azurite-blob", "--blobHost", "127.0.0.1", "--blobPort", self.port, "--location", data]
+            self.peer = peers.Peer([*command, "--disableTelemetry", "--skipApiVersionCheck", "--silent"], {"AZURITE_ACCOUNTS": f"test:{secret}"})
             self.url, self.endpoint = "az://vault/entangle", f"{self.endpoint}/test"
             self.credentials = f"AZURE_STORAGE_ACCOUNT_NAME=test\nAZURE_STORAGE_ACCOUNT_KEY={secret}\n"
 
     def start(self):
-        with open(ROOT / f"server-{self.name}.log", "a") as log:
-            environment = os.environ | self.environment
-            self.process = subprocess.Popen(self.command.split(), env=environment, stdout=log, stderr=log, cwd=ROOT)
+        self.process = processes.spawn(ROOT / f"server-{self.name}.log", *self.peer)
 
     def wait(self):
         query = "restype=container" if self.name == "azurite" else ""
@@ -114,8 +77,7 @@ class Server:
 
     def kill(self):
         if self.process:
-            self.process.kill()
-            self.process.wait()
+            processes.kill(self.process)
 
     def ask(self, method, path, body=b"", query=""):
         if self.name == "azurite":
@@ -195,7 +157,7 @@ def write(written, count, buckets=("copies", "coded")):
 
 def read(written, port):
     for path, body in written.items():
-        until(f"GET {path}", lambda path=path, body=body: s3(port, ADMIN, "GET", path).read() == body, 60)
+        until(f"GET {path}", lambda path=path, body=body: s3(port, ADMIN, "GET", path).read() == body, seconds=60)
 
 
 def whole(scope="s3://"):
@@ -212,8 +174,7 @@ def huge(mebibytes):
     assert s3(NODES[0], ADMIN, "PUT", "/coded/huge", (block for _ in range(mebibytes)), extra=length).status == 200
     response = s3(NODES[2], ADMIN, "GET", "/coded/huge")
     assert all(response.read(len(block)) == block for _ in range(mebibytes))
-    status = [Path(f"/proc/{pid}/status").read_text() for pid in os.environ["CLUSTER_PIDS"].split()]
-    peaks = [int(re.search(r"VmHWM:\s+(\d+)", text)[1]) >> 10 for text in status]
+    peaks = [int(processes.resident_mib(int(pid), peak=True)) for pid in os.environ["CLUSTER_PIDS"].split()]
     print(f"{mebibytes} MiB up and down: the members peaked at {peaks} MiB", flush=True)
     assert max(peaks) < 600
 

@@ -1,0 +1,11 @@
+"""What the Python tests and benchmarks share. It needs only the standard library, and `tests` on PYTHONPATH.
+
+nodes       the `entangle` program: commands, single nodes, gateways and clusters
+peers       MinIO, SeaweedFS and etcd
+signing     Signature Version 4, and signed requests
+processes   environment, logs, shutdown, CPU time and memory of any server
+ports       free ports
+polling     waiting for a condition
+
+The release workflow imports this package through bench/pgo.sh, so it must run on that workflow's Python 3.10.
+"""
