@@ -3,7 +3,7 @@
 # takes 5 % more than bench/results/cost.txt says. Counts do not depend on what else the machine does. Needs valgrind; instructions are
 # compared only on the architecture and with the compiler that the file names. Also fails if the autopilot's request
 # counters (the step `observe`) take 2 % of a write's instructions.
-# It also counts an S3 PUT, an S3 GET and a native PUT in `entangle serve`, and a PUT and a GET through a gateway (request_cost.py).
+# It also counts an S3 PUT, an S3 GET and a native PUT in `entangle serve`, and a PUT and a GET through a gateway (suites/request_cost.py).
 #
 #   bench/cost.sh                       compare
 #   bench/cost.sh --bless               write the file anew: its diff shows what a change costs or saves
@@ -14,8 +14,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 known=bench/results/cost.txt
 command -v valgrind >/dev/null || { echo "valgrind is missing: install it" >&2; exit 1; }
 if [[ ${1:-} == --requests ]]; then
-    old=$(python3 bench/request_cost.py "${2:?name two binaries}")
-    new=$(python3 bench/request_cost.py "${3:?name two binaries}")
+    old=$(NODE_BINARY="${2:?name two binaries}" bash bench/run.sh request-cost)
+    new=$(NODE_BINARY="${3:?name two binaries}" bash bench/run.sh request-cost)
     paste <(echo "$old") <(echo "$new") | awk '
         { printf "%s: %d -> %d instructions (%+.2f %%), %d -> %d allocations\n", $1, $2, $5, 100 * ($5 / $2 - 1), $3, $6 }
         $5 > $2 * 1.02 { failed = 1 }
@@ -37,7 +37,7 @@ value() { awk -v name="$1" '$1 == name { print $2 }' "$2"; }
         writes=$(value writes "$work/said")
         echo "$step $(($(value totals: "$work/counted") / writes)) $((($(value "$step" "$work/said") + writes / 2) / writes))"
     done
-    python3 bench/request_cost.py "${program%/*}/entangle"
+    NODE_BINARY="${program%/*}/entangle" bash bench/run.sh request-cost
 } >"$work/found"
 cat "$work/found"
 if [[ ${1:-} == --bless ]]; then cp "$work/found" "$known"; fi

@@ -1,11 +1,8 @@
-"""Measures what the ledger costs, with it and without it in turn, so that what else the machine does falls on both. Called by ledger.sh."""
+"""Measures what the ledger costs, with it and without it in turn, so that what else the machine does falls on both."""
 
 import argparse
 import base64
 import concurrent.futures
-import datetime
-import hashlib
-import hmac
 import http.client
 import itertools
 import json
@@ -18,6 +15,9 @@ import sys
 import tempfile
 import time
 import types
+
+from harness.nodes import default_binary
+from harness.signing import Account
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
@@ -40,29 +40,10 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def signed(method, host, path, headers):
-    """AWS signature version 4 of a request whose body is not signed."""
-    now = datetime.datetime.now(datetime.timezone.utc)
-    stamp, day = now.strftime("%Y%m%dT%H%M%SZ"), now.strftime("%Y%m%d")
-    headers = {**headers, "host": host, "x-amz-date": stamp, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
-    names = ";".join(sorted(headers))
-    lines = "".join(f"{name}:{headers[name]}\n" for name in sorted(headers))
-    request = "\n".join([method, path, "", lines, names, "UNSIGNED-PAYLOAD"])
-    scope = f"{day}/us-east-1/s3/aws4_request"
-    text = "\n".join(["AWS4-HMAC-SHA256", stamp, scope, hashlib.sha256(request.encode()).hexdigest()])
-    key = b"AWS4" + regions.CREDENTIALS["ENTANGLE_SECRET_KEY"].encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    signature = hmac.digest(key, text.encode(), "sha256").hex()
-    access_key = regions.CREDENTIALS["ENTANGLE_ACCESS_KEY"]
-    headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={access_key}/{scope}, SignedHeaders={names}, Signature={signature}"
-    return headers
-
-
 def ask(connection, method, path, body=None, **headers):
     """The answer's headers, and when it was there."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    connection.request(method, path, body, signed(method, f"{connection.host}:{connection.port}", path, headers))
+    connection.request(method, path, body, Account(connection.port).sign(method, path, headers))
     answer = connection.getresponse()
     said = answer.read()
     if answer.status >= 300:
@@ -101,7 +82,6 @@ def probe(wan, region, names):
 
 def throughput(options):
     """Runs at saturation, by the number of nodes and the setting."""
-    peers.BINARIES = pathlib.Path(options.binaries).resolve()
     settings, found = {**SETTINGS, "no receipts": {"ENTANGLE_LEDGER_RECEIPTS": "false"}}, {}
     for number, (nodes, clients) in itertools.product(range(2 * options.rounds + 1), CLIENTS.items()):
         # Which comes first changes.
@@ -129,7 +109,7 @@ def across(options, folder):
             place.mkdir()
             of_system = types.SimpleNamespace(flush_ms=0, faults=None, leases=None, out=place)
             with regions.Wan(options.wan, regions.matrix(file), names, place) as wan:
-                system = regions.Entangle(wan, pathlib.Path(sys.argv[1]).resolve(), place, of_system)
+                system = regions.Entangle(wan, default_binary(), place, of_system)
                 system.environment |= SETTINGS[setting]
                 try:
                     system.start()
@@ -179,8 +159,7 @@ def judge(report):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="bench/ledger.sh", description=__doc__)
-    parser.add_argument("binaries", help=argparse.SUPPRESS)
+    parser = argparse.ArgumentParser(prog=regions.COMMAND, description=__doc__)
     parser.add_argument("--wan", default=os.environ.get("ENTANGLE_WAN"), metavar="PROGRAM", help="the emulator; '': leave the regions out")
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     parser.add_argument("--rounds", type=int, default=3, help="how often both are measured")
@@ -193,8 +172,8 @@ def main():
             regions.needs(options.wan)
         except regions.Unmet as unmet:
             raise SystemExit(f"ledger: {unmet}") from None
-    binary = pathlib.Path(options.binaries).resolve() / "entangle"
-    report = {**regions.machine(), "command": "bench/ledger.sh " + " ".join(sys.argv[2:])}
+    binary = default_binary()
+    report = regions.machine()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-ledger-", dir=options.folder))
     try:
         say("-- flushes")

@@ -1,6 +1,6 @@
 """Entangle and Garage side by side: starts and stops both in turn, puts the same load on each, and prints medians.
 
-Called by peers.sh, which has built and installed the binaries. Garage is measured as it comes, and with `metadata_fsync` and `data_fsync`:
+Garage is measured as it comes, and with `metadata_fsync` and `data_fsync`:
 only then is a write on the disk when it is acknowledged, as it always is with Entangle.
 """
 
@@ -13,20 +13,23 @@ import pathlib
 import platform
 import re
 import shutil
-import signal
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 
+from harness import processes
+from harness.nodes import Cluster, credentials, default_binary
+from harness.peers import GARAGE
+from harness.polling import eventually as until
+from harness.ports import free_port
+
 # Both take these; Garage wants ids and secrets of this form.
 ACCESS_KEY, SECRET_KEY = "GK" + "e17a" * 6, "e17a" * 16
 # Settings of the shell that started this are no part of the measurement.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("ENTANGLE_", "GARAGE_"))}
-BINARIES = pathlib.Path()
-CREDENTIALS = {"ENTANGLE_ACCESS_KEY": ACCESS_KEY, "ENTANGLE_SECRET_KEY": SECRET_KEY}
+ENVIRONMENT = processes.environment()
+CREDENTIALS = credentials((ACCESS_KEY, SECRET_KEY))
 # Names the objects that were written before the measurement.
 RUN = 7
 
@@ -48,49 +51,23 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def free_ports(count):
-    held = [socket.socket(socket.AF_INET, kind) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM) for _ in range(count)]
-    for one in held:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in held]
-    for one in held:
-        one.close()
-    return ports
-
-
-def until(what, ask, seconds=60):
-    """Asks until the answer is true."""
-    deadline = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(OSError, subprocess.CalledProcessError):
-            if ask():
-                return
-        if time.monotonic() > deadline:
-            raise SystemExit(f"{what}: not within {seconds} s")
-        time.sleep(0.1)
-
-
 class Store:
     """Nodes of one kind in a folder, which may have been used before."""
 
     api, variables = "s3", {}
 
     def __init__(self, folder, nodes):
-        self.folder, self.nodes, self.processes = folder, nodes, []
+        self.folder, self.nodes, self.processes = folder.resolve(), nodes, []
         folder.mkdir(parents=True, exist_ok=True)
         # Members know each other by their addresses: they are kept with the data.
         known = folder / "ports.json"
         if not known.exists():
-            known.write_text(json.dumps(free_ports(2 * nodes)))
+            known.write_text(json.dumps([free_port() for _ in range(2 * nodes)]))
         self.ports = json.loads(known.read_text())
         self.is_new = not (folder / "made").exists()
 
     def run(self, at, command, **variables):
-        log = open(self.folder / f"{at}.log", "ab")
-        self.processes.append(
-            subprocess.Popen(command, env=ENVIRONMENT | self.variables | variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        )
-        log.close()
+        self.processes.append(processes.spawn(self.folder / f"{at}.log", command, self.variables | variables))
 
     def __enter__(self):
         try:
@@ -104,17 +81,11 @@ class Store:
         return self
 
     def __exit__(self, *_):
-        for process in self.processes:
-            process.send_signal(signal.SIGTERM)
-        for process in self.processes:
-            try:
-                process.wait(timeout=60)
-            except subprocess.TimeoutExpired:
-                process.kill()
+        processes.stop(*self.processes)
 
     def load(self, options, seconds=None, run=None, at=0):
         """All clients ask one node, for so long, or once in all."""
-        command = [BINARIES / "entangle", "bench", "--json", "--api", self.api, "--endpoint", f"http://127.0.0.1:{self.ports[at]}", *options]
+        command = [default_binary(), "bench", "--json", "--api", self.api, "--endpoint", f"http://127.0.0.1:{self.ports[at]}", *options]
         # A listing may take longer than a warm-up and the time behind it: then nothing would be measured.
         command += ["--warm-up", "0.3" if seconds and "list" not in options else "0"]
         command += ["--seconds", str(seconds)] if seconds else ["--requests", "1"]
@@ -129,34 +100,34 @@ class Store:
 class Entangle(Store):
     name = "Entangle"
     durable = "every write is flushed at a majority of the nodes before it is acknowledged"
+    autopilot = "off"
 
     @property
     def remote(self):
         return ["--endpoint", f"http://127.0.0.1:{self.ports[0]}"]
 
     def ask(self, *command):
-        return subprocess.run([BINARIES / "entangle", *command], env=ENVIRONMENT | CREDENTIALS, capture_output=True, text=True, check=True).stdout
+        return self.cluster.run(*command)
+
+    def new_cluster(self):
+        return Cluster(self.folder, keys=(ACCESS_KEY, SECRET_KEY), **self.variables)
+
+    def flags(self, at):
+        return []
 
     def start(self):
-        binary, first, ask, remote = BINARIES / "entangle", self.folder / "0", self.ask, self.remote
-        for at in range(self.nodes):
-            command = [binary, "serve", "--data", self.folder / str(at), "--s3", f"127.0.0.1:{self.ports[at]}", "--admin", "off"]
-            if self.nodes > 1 and self.is_new:
-                mesh = f"127.0.0.1:{self.ports[2 * self.nodes + at]}"
-                if at == 0:
-                    ask("cluster", "init", "--data", first, "--name", "n0", "--mesh", mesh)
+        self.cluster = cluster = self.new_cluster()
+        try:
+            for at in range(self.nodes):
+                cluster.ports[f"n{at}"], cluster.mesh_ports[f"n{at}"] = self.ports[at], self.ports[self.nodes + at]
+                if self.nodes > 1 and self.is_new:
+                    cluster.add_member(f"n{at}", *self.flags(at))
+                    if at == 0 and self.autopilot:
+                        cluster.run("autopilot", "mode", self.autopilot)
                 else:
-                    token = ask("cluster", "token", "--data", first).strip()
-                    command += ["--name", f"n{at}", "--join", token, "--mesh", mesh]
-            elif self.nodes > 1 and at > 0:
-                command += ["--mesh", f"127.0.0.1:{self.ports[2 * self.nodes + at]}"]
-            self.run(at, command, **CREDENTIALS)
-            if at > 0 and self.is_new:
-                until(f"node {at} becomes a member", lambda: ask("cluster", "add", f"n{at}", *remote))
-            elif self.is_new:
-                until("the first node is ready", lambda: ask("status", *remote))
-                if self.nodes > 1:
-                    ask("autopilot", "mode", "off", *remote)
+                    cluster.serve(f"n{at}", *self.flags(at), single=self.nodes == 1)
+        finally:
+            self.processes = list(cluster.processes.values())
 
 
 class Garage(Store):
@@ -271,17 +242,13 @@ def print_tables(found, counts):
 
 
 def main():
-    global BINARIES, GARAGE
-    arguments = argparse.ArgumentParser(prog="bench/peers.sh")
-    arguments.add_argument("binaries", type=pathlib.Path)
-    arguments.add_argument("garage", type=pathlib.Path)
+    arguments = argparse.ArgumentParser(prog="bench/run.sh peers", description=__doc__)
     arguments.add_argument("--nodes", default="1,3", help="how many nodes each has: 1, 3, or both in turn")
     arguments.add_argument("--rounds", type=int, default=3)
     arguments.add_argument("--seconds", type=float, default=2.0, help="how long each load is measured")
     arguments.add_argument("--fill", type=pathlib.Path, help="only write what is read and listed, into this folder")
     arguments.add_argument("--from", type=pathlib.Path, dest="filled", help="a folder that --fill has made")
     given = arguments.parse_args()
-    BINARIES, GARAGE = given.binaries, given.garage
     counts = [int(one) for one in given.nodes.split(",")]
     if given.fill:
         return fill(given.fill.resolve(), counts)

@@ -1,4 +1,4 @@
-"""Runs the loads whose profile guides the optimiser. Called by pgo.sh, with the directory of an instrumented binary.
+"""Runs the loads whose profile guides the optimiser. Called by pgo.sh, with an instrumented binary in NODE_BINARY.
 
 Code that no load reaches is optimised for size. So the loads include large objects, listings and the Raft baseline.
 """
@@ -8,7 +8,6 @@ import signal
 import sys
 import tempfile
 
-import peers
 import saturation
 
 SECONDS = 3
@@ -34,7 +33,6 @@ def run(system: type[saturation.Dace], nodes: int, loads: list[list[str]]) -> No
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    peers.BINARIES = pathlib.Path(sys.argv[1]).resolve()
     run(saturation.Dace, 3, LOADS)
     run(saturation.Dace, 1, LOADS)
     run(saturation.Raft, 3, LOADS[:1])

@@ -23,7 +23,7 @@ build() {
 
 build "-Cprofile-generate=$counts"
 rm -rf "$counts"
-python3 -B bench/pgo.py "$binaries" >&2
+NODE_BINARY=$binaries/entangle PYTHONPATH=tests python3 -B bench/pgo.py >&2
 # Cargo compiles again only if the flags change, so each merged profile gets a new name.
 merged=$counts/$(date +%s).profdata
 "$profdata" merge --output "$merged" "$counts"/*.profraw

@@ -1,42 +1,130 @@
 #!/usr/bin/env bash
-# Measures Entangle beside Raft, etcd and Garage, and ends with the tables: some 40 minutes, after the builds.
+# Builds the program once, and runs benchmarks by name. Tables go to standard output, and progress to standard error.
 #
-#   bench/run.sh                    versus and saturation
-#   bench/run.sh node ledger        others, of: node versus saturation leased wan ledger peers listings transfer; each is a script beside this one
-#   BENCH_SECONDS=15 BENCH_ROUNDS=5 bench/run.sh    longer measurements, and more
-#   BENCH_RESULTS=DIR bench/run.sh  keeps tables, JSON and pictures there; default: bench-results
+#   bench/run.sh                              lists the benchmarks
+#   bench/run.sh NAME --help                  shows the method and the options of one
+#   bench/run.sh NAME[,NAME...] [OPTION...]   runs them in turn, each with these options
 #
-# What needs more than is here (root and TUN, to emulate networks) is left out, and that is said.
-set -uo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# NODE_BINARY names an existing build to measure. README.md has the other variables.
+set -euo pipefail
+bench=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 
-results=${BENCH_RESULTS:-bench-results}
-mkdir -p "$results"
-results=$(cd "$results" && pwd)
-(($#)) || set -- versus saturation
+# The needs are the cases of `provide`.
+benchmarks="\
+NAME                NEEDS           MEASURES
+headline            wan,etcd        the README's table: latency, failover and throughput with default settings
+versus              wan,etcd,plots  writes, reads, contention, rising load and failover by region, against Raft and etcd
+packets             wan             two builds of five members: packets, CPU time, latency and failover
+capped              wan,etcd        write throughput over links of 100 Mbit/s
+overload            wan             errors, goodput and recovery at three times the capacity of the links
+mesh                wan,etcd        write latency after a link is cut, with and without relaying
+autopilot           wan,etcd,plots  a load that moves between regions, and contended keys
+listings            wan             listings while all regions write
+residency           wan             a bucket in a one-region group against a global bucket
+transfer            wan             state transfer to a distant new member
+ledger              wan             the ledger's cost, and the delay until an inclusion proof exists
+saturation          etcd,garage     throughput of three local nodes, with CPU time by stage
+small-requests      -               rate and CPU time of 1 KiB requests, through a gateway or against another build
+idle                etcd            the CPU share of an idle member
+groups              -               one group against four that share a bucket
+qkd                 -               write throughput with and without QKD keys
+minio               minio           small objects at one node, against MinIO
+peers               garage          one and three nodes by object size, against Garage
+large               minio,hashes    large objects by layout, against MinIO; peak memory
+vaults              wan,minio       large objects across regions, and through a MinIO vault
+gateway-cpu         -               the members' CPU time for large objects, with and without a gateway
+pages               minio,garage    listing pages a second with a million objects
+snapshots           -               snapshots, forks, rollbacks and seals with a million objects
+capacity            -               CPU time, restart, repair, erasure and memory up to ten million objects
+leased              -               a leased read inside the process
+cost                -               instructions and allocations of a write, against results/cost.txt
+request-cost        -               instructions and allocations of each kind of request
+authorization-cost  -               the share of authorisation in the instructions of a GET"
 
-measure() {
+source "$bench/tools.sh"
+profile=${PROFILE:-release}
+target=$(realpath -m "${CARGO_TARGET_DIR:-$bench/../target}")
+python=python3
+options=("${@:2}")
+
+cargo_here() { (cd "$bench/.." && CARGO_TARGET_DIR=$target cargo "$@"); }
+needs_of() { awk -v name="$1" 'NR > 1 && $1 == name { gsub(",", " ", $2); print $2 }' <<<"$benchmarks"; }
+wants_help() { [[ " ${options[*]} " =~ \ (--help|-h)\  ]]; }
+
+provide() {
+    # A peer that --systems leaves out is not installed.
+    if [[ $1 =~ ^(etcd|minio|garage)$ && ${options[*]} == *--systems* && ${options[*],,} != *$1* ]]; then return; fi
     case $1 in
-    node | peers | leased | listings | transfer) bash "bench/$1.sh" ;;
-    versus | wan) bash "bench/$1.sh" ${BENCH_SECONDS:+--seconds "$BENCH_SECONDS"} --out "$results" ;;
-    saturation | ledger) bash "bench/$1.sh" ${BENCH_SECONDS:+--seconds "$BENCH_SECONDS"} ${BENCH_ROUNDS:+--rounds "$BENCH_ROUNDS"} --out "$results" ;;
-    *) echo "no such measurement: $1; there are node, versus, saturation, leased, wan, ledger, peers, listings and transfer" >&2 && return 2 ;;
+    entangle)
+        if [[ -n ${NODE_BINARY:-} ]]; then return; fi
+        cargo_here build --locked --profile "$profile" -p entangle
+        export NODE_BINARY=$target/$profile/entangle
+        ;;
+    hashes)
+        if [[ $NODE_BINARY != "$target/$profile/entangle" ]]; then return; fi
+        cargo_here build --locked --profile "$profile" -p entangle -p chaos --bin hashes
+        ;;
+    wan)
+        if [[ -v ENTANGLE_WAN ]]; then return; fi
+        cargo_here build --locked --release --manifest-path bench/emulator/Cargo.toml
+        export ENTANGLE_WAN=$target/release/wan
+        ;;
+    etcd) find_etcd && export ENTANGLE_ETCD=$etcd ;;
+    minio) find_minio && export ENTANGLE_MINIO=$minio ;;
+    garage) find_garage && export ENTANGLE_GARAGE=$garage ;;
+    plots)
+        if [[ -x $tools/plots/bin/python ]] || { python3 -m venv "$tools/plots" && "$tools/plots/bin/pip" install --quiet matplotlib==3.11.2; }; then
+            python=$tools/plots/bin/python
+        else
+            rm -rf "$tools/plots"
+            echo "SKIPPED: plots, because matplotlib could not be installed"
+        fi
+        ;;
     esac
 }
 
-failed=()
-for name in "$@"; do
-    echo "== $name" >&2
-    measure "$name" >"$results/$name.txt"
-    # 3: measured, and something is over its bound, as its table says.
-    case $? in 0 | 3) ;; *) failed+=("$name") ;; esac
+# Replaces the shell, so that a signal reaches the benchmark and it can stop its servers.
+measure() {
+    case $1 in
+    cost)
+        if wants_help; then exec sed -n '2,/^set /s/^# \?//p' "$bench/cost.sh"; fi
+        exec bash "$bench/cost.sh" "${options[@]}"
+        ;;
+    leased)
+        if wants_help; then exec echo "Runs crates/node/benches/leased.rs. The options are those of criterion."; fi
+        cargo_here bench -p node --bench leased -- --output-format bencher "${options[@]}"
+        exit
+        ;;
+    esac
+    local script=$bench/suites/${1//-/_}.py
+    if [[ ! -f $script ]]; then script=$bench/$1.py; fi
+    PYTHONPATH=$bench:$bench/../tests exec "$python" -B "$script" "${options[@]}"
+}
+
+case ${1:---list} in
+--list) exec echo "$benchmarks" ;;
+--help | -h) exec sed -n '2,/^set /s/^# \?//p' "$0" ;;
+esac
+IFS=, read -r -a names <<<"$1"
+needs=()
+for name in "${names[@]}"; do
+    read -r -a own < <(needs_of "$name") || { echo "no benchmark is called '$name'; bench/run.sh lists them" >&2; exit 2; }
+    # These two build programs of their own.
+    if [[ $name != cost && $name != leased ]]; then needs+=(entangle "${own[@]}"); fi
 done
-for name in "$@"; do
-    printf '\n## %s\n\n' "$name"
-    cat "$results/$name.txt"
-done
-echo "kept in $results" >&2
-if ((${#failed[@]})); then
-    echo "NOT MEASURED, for the reasons above: ${failed[*]}" >&2
-    exit 1
+if ! wants_help; then
+    for need in "${needs[@]}"; do provide "$need" >&2; done
 fi
+if ((${#names[@]} == 1)); then measure "${names[0]}"; fi
+
+code=0
+for name in "${names[@]}"; do
+    printf '\n## %s\n\n' "$name"
+    (measure "$name") || {
+        last=$?
+        echo "$name exited with code $last" >&2
+        # A missed target (3) must not hide a benchmark that failed.
+        if ((code == 0 || code == 3)); then code=$last; fi
+    }
+done
+exit "$code"

@@ -1,4 +1,4 @@
-"""Three nodes of each system on this machine, one after the other, under as much load as they take. Called by saturation.sh.
+"""Three nodes of each system on this machine, one after the other, under as much load as they take.
 
 Every request is one operation on 1 KiB; the clients are spread over the nodes, and each waits for its answer before it asks again.
 """
@@ -18,6 +18,8 @@ import tempfile
 
 import peers
 import wan
+from harness.nodes import default_binary
+from harness.peers import ETCD, GARAGE, etcd_command
 
 NODES = 3
 WARM_UP_SECONDS = {"put": 2, "get": 0.5}
@@ -55,7 +57,7 @@ class Garage(peers.Garage):
 
 class Etcd(peers.Store):
     name, apis, api = "etcd", ["etcd"], "etcd"
-    program, under = None, []
+    under = []
 
     def slow_down(self, flush_ms):
         # Only these calls stop at the tracer, which is no parent: signals and accounts are etcd's own.
@@ -64,11 +66,9 @@ class Etcd(peers.Store):
 
     def start(self):
         url = lambda at: f"http://127.0.0.1:{self.ports[at]}"
-        members = ",".join(f"n{at}={url(self.nodes + at)}" for at in range(self.nodes))
+        members = {f"n{at}": url(self.nodes + at) for at in range(self.nodes)}
         for at in range(self.nodes):
-            command = [*self.under, self.program, "--name", f"n{at}", "--data-dir", self.folder / str(at), "--initial-cluster", members]
-            command += ["--listen-peer-urls", url(self.nodes + at), "--initial-advertise-peer-urls", url(self.nodes + at)]
-            self.run(at, [*command, "--listen-client-urls", url(at), "--advertise-client-urls", url(at)])
+            self.run(at, [*self.under, *etcd_command(f"n{at}", self.folder / str(at), url(at), members)])
 
 
 SYSTEMS = {system.name: system for system in (Dace, Raft, Etcd, Garage)}
@@ -93,7 +93,7 @@ def processor_us(store):
 
 
 def load(store, api, op, options, under=()):
-    command = [peers.BINARIES / "entangle", "bench", "--json", "--api", api, "--op", op, "--size", "1KiB", "--objects", 500]
+    command = [default_binary(), "bench", "--json", "--api", api, "--op", op, "--size", "1KiB", "--objects", 500]
     command += ["--clients", options.clients, "--warm-up", 0]
     for at in range(store.nodes):
         command += ["--at", f"here=http://127.0.0.1:{store.ports[at]}"]
@@ -152,9 +152,7 @@ def show(found):
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    parser = argparse.ArgumentParser(prog="bench/saturation.sh", description=__doc__)
-    for name in ("binaries", "garage", "etcd"):
-        parser.add_argument(name, type=pathlib.Path, help=argparse.SUPPRESS)
+    parser = argparse.ArgumentParser(prog=wan.COMMAND, description=__doc__)
     parser.add_argument("--systems", type=lambda text: text.split(","), default=list(SYSTEMS), help=f"some of {','.join(SYSTEMS)}")
     parser.add_argument("--clients", type=int, default=256)
     parser.add_argument("--rounds", type=int, default=3)
@@ -166,16 +164,15 @@ def main():
     options = parser.parse_args()
     if unknown := set(options.systems) - set(SYSTEMS):
         parser.error(f"no such system: {', '.join(unknown)}; there are {', '.join(SYSTEMS)}")
-    peers.BINARIES, peers.GARAGE, Etcd.program = options.binaries.resolve(), options.garage, options.etcd / "etcd"
     # tools.sh has said why one is missing.
-    programs = {"etcd": Etcd.program, "garage": options.garage}
+    programs = {"etcd": ETCD, "garage": GARAGE}
     options.systems = [name for name in options.systems if name not in programs or shutil.which(programs[name])]
     if not shutil.which("strace"):
         wan.say("SKIPPED: etcd with slow flushes, which needs strace")
         Etcd.slow_down = None
     turns = [(SYSTEMS[name], api, 0) for name in options.systems for api in SYSTEMS[name].apis]
     turns += [(system, api, options.flush_ms) for system, api, _ in turns if options.flush_ms and system.slow_down]
-    report = {**wan.machine(), "command": " ".join(["bench/saturation.sh", *sys.argv[4:]]), "results": {}}
+    report = {**wan.machine(), "results": {}}
     report["peers"] = [wan.file_system(options.folder), *(wan.version(programs[name]) for name in programs if name in options.systems)]
     missing = []
     for number in range(options.rounds):

@@ -3,10 +3,11 @@
 import argparse
 import contextlib
 import json
-import os
 import subprocess
 
 import wan as regions
+from harness import peers, processes
+from harness.polling import eventually
 
 
 def leader_cost(wan, leader):
@@ -29,9 +30,9 @@ class Dace(regions.Entangle):
 
     leader, faults_of_five, leases = None, 1, None
 
-    def __init__(self, wan, binaries, folder, options):
+    def __init__(self, wan, binary, folder, options):
         faults = self.faults_of_five if len(wan.regions) == 5 else None
-        super().__init__(wan, binaries, folder, argparse.Namespace(**{**vars(options), "faults": faults, "leases": self.leases}))
+        super().__init__(wan, binary, folder, argparse.Namespace(**{**vars(options), "faults": faults, "leases": self.leases}))
 
 
 class DaceTwoFaults(Dace):
@@ -57,8 +58,8 @@ class Raft(Dace):
 
     faults_of_five = None
 
-    def __init__(self, wan, binaries, folder, options, choose=best_leader):
-        super().__init__(wan, binaries, folder, options)
+    def __init__(self, wan, binary, folder, options, choose=best_leader):
+        super().__init__(wan, binary, folder, options)
         self.leader = choose(wan)
 
     def serve(self, name, region, *arguments):
@@ -68,7 +69,7 @@ class Raft(Dace):
 
     def start(self):
         super().start()
-        regions.until(f"{self.leader} leads", 60, lambda: self.leads() == self.wan.regions.index(self.leader) + 1)
+        eventually(f"{self.leader} leads", lambda: self.leads() == self.wan.regions.index(self.leader) + 1, 60)
 
     def leads(self):
         # While one hands over to the next nobody leads, and nobody is ready.
@@ -79,8 +80,8 @@ class Raft(Dace):
 class RaftWorst(Raft):
     """... with the leader in the place that is worst for all."""
 
-    def __init__(self, wan, binaries, folder, options):
-        super().__init__(wan, binaries, folder, options, worst_leader)
+    def __init__(self, wan, binary, folder, options):
+        super().__init__(wan, binary, folder, options, worst_leader)
 
 
 class Etcd:
@@ -88,27 +89,21 @@ class Etcd:
 
     to_load = ["--api", "etcd", "--endpoint", "http://127.0.0.1:2379"]
 
-    def __init__(self, wan, binaries, folder, options):
+    def __init__(self, wan, binary, folder, options):
         self.wan, self.folder, self.options = wan, folder, options
-        self.binary, self.leader = binaries / "entangle", best_leader(wan)
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "ENTANGLE_"))} | {"ETCDCTL_API": "3"}
+        self.binary, self.leader = binary, best_leader(wan)
+        self.environment = processes.environment({"ETCDCTL_API": "3"})
         self.processes = {}
 
     def start(self):
-        members = ",".join(f"{region}=http://{self.wan.address(region)}:2380" for region in self.wan.regions)
+        members = {region: f"http://{self.wan.address(region)}:2380" for region in self.wan.regions}
         for region in self.wan.regions:
-            log = open(self.folder / f"{region}.log", "ab")
-            own = f"http://{self.wan.address(region)}:2380"
-            command = [self.options.etcd / "etcd", "--name", region, "--data-dir", self.folder / region]
-            command += ["--listen-peer-urls", own, "--initial-advertise-peer-urls", own, "--initial-cluster", members]
-            command += ["--listen-client-urls", "http://127.0.0.1:2379", "--advertise-client-urls", "http://127.0.0.1:2379"]
-            self.processes[region] = subprocess.Popen(
-                self.wan.command(region, command), env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-        regions.until(f"{self.leader} leads", 120, self.lead)
+            command = peers.etcd_command(region, self.folder / region, "http://127.0.0.1:2379", members)
+            self.processes[region] = processes.spawn(self.folder / f"{region}.log", self.wan.command(region, command))
+        eventually(f"{self.leader} leads", self.lead, 120)
 
     def control(self, region, *command):
-        command = self.wan.command(region, [self.options.etcd / "etcdctl", "--endpoints", "http://127.0.0.1:2379", *command])
+        command = self.wan.command(region, [peers.ETCDCTL, "--endpoints", "http://127.0.0.1:2379", *command])
         return subprocess.run(command, env=self.environment, capture_output=True, text=True, check=True).stdout
 
     def lead(self):
@@ -123,7 +118,7 @@ class Etcd:
         return False
 
     def stop(self):
-        regions.end(self.processes)
+        processes.stop(*self.processes.values())
 
 
 SYSTEMS = {"dace": Dace, "dace-f2": DaceTwoFaults, "dace-leases": DaceLeases, "dace-leases-tuned": DaceLeasesTuned, "raft": Raft, "raft-worst": RaftWorst, "etcd": Etcd}

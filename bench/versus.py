@@ -1,6 +1,6 @@
 """Measures consensus against consensus: the same load from every region of one emulated wide-area network, at one system after the other.
 
-Called by versus.sh, which has built the binaries. `systems.py` says what is measured.
+`systems.py` says what is measured.
 """
 
 import argparse
@@ -8,6 +8,7 @@ import contextlib
 import csv
 import itertools
 import json
+import os
 import pathlib
 import shutil
 import signal
@@ -15,6 +16,9 @@ import statistics
 import sys
 import tempfile
 import time
+
+from harness import nodes, peers
+from harness.polling import eventually
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 import wan as regions  # noqa: E402
@@ -111,7 +115,7 @@ def sweep(system, options):
         steps.append({"asked_per_second": rate * len(reports), "per_second": per_second, "p50_ms": p50, "p99_ms": p99, "failed": failed(reports)})
         if per_second < 0.9 * rate * len(reports):
             break
-    regions.until("all regions write again", 30, lambda: all_write(system))
+    eventually("all regions write again", lambda: all_write(system), 30)
     return steps
 
 
@@ -162,13 +166,13 @@ def measure(system, loads, options):
     return {"leader": system.leader, "loads": found}
 
 
-def measure_system(kind, wan, binaries, folder, options, missing):
+def measure_system(kind, wan, binary, folder, options, missing):
     """All loads at one cluster, and each kill at a new one: what came before would have a say in it."""
 
     def at_new(act):
         with tempfile.TemporaryDirectory(dir=folder) as place:
             place = pathlib.Path(place)
-            return regions.measured(SYSTEMS[kind](wan, binaries, place, options), place, act)
+            return regions.measured(SYSTEMS[kind](wan, binary, place, options), place, act)
 
     loads = [name for name in options.loads or USUAL.get(kind, [KILL]) if options.wan or name in ("writes", "reads", KILL)]
     found = at_new(lambda system: measure(system, loads, options))
@@ -258,18 +262,17 @@ def show(out, result):
 
 
 def arguments():
-    parser = argparse.ArgumentParser(prog="bench/versus.sh", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(prog=regions.COMMAND, description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sets", nargs="*", default=list(regions.SETS), help=f"which networks: {', '.join(regions.SETS)}")
     parser.add_argument("--systems", type=lambda text: text.split(","), default=list(USUAL), help=f"some of {','.join(SYSTEMS)}")
     parser.add_argument("--loads", type=lambda text: text.split(","), help="some of " + ",".join(EVERYTHING))
-    parser.add_argument("--wan", metavar="PROGRAM", required=True, help="the emulator")
-    parser.add_argument("--etcd", type=pathlib.Path, metavar="DIR", required=True, help="where etcd and etcdctl are")
+    parser.add_argument("--wan", metavar="PROGRAM", default=os.environ.get("ENTANGLE_WAN"), help="the emulator")
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     parser.add_argument("--rate", type=float, default=5, help="writes or reads a second of every region, at low load")
     parser.add_argument("--flush-ms", type=int, default=0, help="delay every flush of Entangle by so much")
     parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", default=regions.FOLDER, help="where the nodes keep their data: on the disk that is to be measured")
     parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep tables and JSON here")
-    options = parser.parse_args(sys.argv[2:])
+    options = parser.parse_args()
     for named, known in ((options.sets, regions.SETS), (options.systems, SYSTEMS), (options.loads or [], EVERYTHING)):
         if unknown := set(named) - set(known):
             parser.error(f"there is no {', '.join(unknown)}; choose from {', '.join(known)}")
@@ -284,17 +287,16 @@ def main():
     except regions.Unmet as unmet:
         regions.say(f"SKIPPED: etcd and the higher loads; the rest is delayed by this process, less exactly. The emulator {unmet}")
         options.wan = None
-    if not (options.wan and (options.etcd / "etcd").exists()):
+    if not (options.wan and peers.ETCD.exists()):
         options.systems = [name for name in options.systems if name != "etcd"]
-    binaries = pathlib.Path(sys.argv[1]).resolve()
+    binary = nodes.default_binary()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-versus-", dir=options.folder))
     options.out = (options.out or folder / "out").resolve()
     options.out.mkdir(parents=True, exist_ok=True)
-    # Behind what versus.sh itself gives.
-    report = {**regions.machine(), "command": " ".join(["bench/versus.sh", *sys.argv[6:]]), "results": []}
+    report = {**regions.machine(), "results": []}
     report["peers"] = [regions.file_system(folder)] + ["Distances emulated on the loopback"] * (not options.wan)
     if "etcd" in options.systems:
-        report["peers"].append(regions.version(options.etcd / "etcd"))
+        report["peers"].append(regions.version(peers.ETCD))
     missing = []
     try:
         for name in options.sets:
@@ -311,7 +313,7 @@ def main():
                     if "limits" not in result:
                         result["limits"] = regions.limits(wan, wan.check(), 1, None)
                     with regions.noting_failure(f"{kind} in {name}", missing):
-                        result["systems"][kind] = measure_system(kind, wan, binaries, place, options, missing)
+                        result["systems"][kind] = measure_system(kind, wan, binary, place, options, missing)
                 shutil.rmtree(place, ignore_errors=True)
                 # What was measured stays, whatever becomes of the next one.
                 (options.out / "versus.json").write_text(json.dumps(report, indent=1))
@@ -319,7 +321,7 @@ def main():
             print(regions.heading(report), file=out)
             for result in report["results"]:
                 show(out, result)
-        # versus.sh has said so if matplotlib is missing.
+        # run.sh has said so if matplotlib is missing.
         with contextlib.suppress(ImportError):
             import plots
 

@@ -1,10 +1,9 @@
-"""Measures a cluster over an emulated wide-area network, one region after the other and all at once, and writes tables.
+"""An emulated wide-area network, a cluster in it, its load, and tables.
 
-Called by wan.sh, which has built the binaries. Every system is a class with `start`, `members` and `stop` (see
+Every system is a class with `start`, `members` and `stop` (see
 `Entangle`): others can be measured in the same network under the same load.
 """
 
-import argparse
 import concurrent.futures
 import contextlib
 import csv
@@ -18,19 +17,20 @@ import pathlib
 import platform
 import re
 import shutil
-import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
+from harness import nodes, processes
+from harness.polling import eventually
+
 HERE = pathlib.Path(__file__).resolve().parent
-CREDENTIALS = {"ENTANGLE_ACCESS_KEY": "BENCHKEY", "ENTANGLE_SECRET_KEY": "bench-secret-0123456789"}
+COMMAND = "bench/run.sh " + pathlib.Path(sys.argv[0]).stem.replace("_", "-")
 BUCKET = "wan"
 # Where nodes keep their data: /tmp is often in memory, where a flush costs nothing.
 FOLDER = pathlib.Path("/var/tmp")
-S3_PORT, ADMIN_PORT, MESH_PORT, LONE_PORT = 9000, 9600, 9700, 9001
+S3_PORT, ADMIN_PORT, MESH_PORT = 9000, 9600, 9700
 
 # Round trips in milliseconds. GCP: rtt_gcp.csv, which `entangle demo` carries. AWS: rtt_aws.csv of the same origin.
 SETS = {
@@ -45,19 +45,13 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def say_logs(folder):
-    """What the systems in a folder said last."""
-    for log in folder.glob("*.log"):
-        say(f"--- {log.name}\n" + "\n".join(log.read_text().splitlines()[-10:]))
-
-
 def measured(system, folder, measure):
     """What `measure` finds at a system, which runs meanwhile; if that fails, says what its nodes said last."""
     try:
         system.start()
         return measure(system)
     except BaseException:
-        say_logs(folder)
+        processes.print_logs(folder)
         raise
     finally:
         system.stop()
@@ -84,7 +78,7 @@ def needs(tool):
     """Says all that is missing, and how to get it."""
     missing = []
     if not tool:
-        missing.append("the emulator, which bench/wan.sh builds; or give the path of one with --wan")
+        missing.append("the emulator, which bench/run.sh builds; or give the path of one in ENTANGLE_WAN")
     elif not (shutil.which(tool) and os.access(shutil.which(tool), os.X_OK)):
         missing.append(f"the emulator: {tool} is no program; `cargo build --release` in bench/emulator makes it")
     if os.geteuid() != 0:
@@ -144,14 +138,6 @@ class Wan:
         rows = csv.DictReader(self.call("check", "--count", 50, "--interval-ms", 20).splitlines())
         return {(row["from"], row["to"]): float(row["p50_ms"]) for row in rows}
 
-    def lateness(self):
-        """How late packets were handed over, in microseconds: the mean over links, and the worst."""
-        links = json.loads(self.call("show", "--json"))
-        links = links.get("links", links) if isinstance(links, dict) else links
-        stats = [link["stats"] for link in links]
-        packets = max(1, sum(one["packets"] for one in stats))
-        return sum(one["late_sum_ns"] for one in stats) / packets / 1000, max(one["late_max_ns"] for one in stats) / 1000
-
     def inside(self, region, act):
         """Does something in a thread that is in the namespace of a region."""
         found = concurrent.futures.Future()
@@ -180,31 +166,6 @@ class Wan:
         return self.inside(region, act)
 
 
-def until(what, seconds, ask):
-    deadline = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(OSError):
-            if found := ask():
-                return found
-        if time.monotonic() > deadline:
-            raise SystemExit(f"it did not come about within {seconds} s that {what}")
-        time.sleep(0.05)
-
-
-def end(processes):
-    """Ends processes, by name, in good order."""
-    for process in processes.values():
-        if process.poll() is None:
-            process.send_signal(signal.SIGTERM)
-    for name, process in processes.items():
-        try:
-            process.wait(timeout=60)
-        except subprocess.TimeoutExpired:
-            say(f"{name} does not end on SIGTERM and is killed")
-            process.kill()
-            process.wait()
-
-
 def at(port):
     """What tells the load generator to load the node beside it."""
     return ["--endpoint", f"http://127.0.0.1:{port}"]
@@ -217,12 +178,11 @@ class Entangle:
     # The mode to set, or None for the default. Off, so that leases and homes are only those that a measurement sets.
     autopilot = "off"
 
-    def __init__(self, wan, binaries, folder, options):
+    def __init__(self, wan, binary, folder, options):
         self.wan, self.folder, self.options = wan, folder, options
-        self.binary = binaries / "entangle"
+        self.binary = binary
         self.processes = {}
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ENTANGLE_")}
-        self.environment |= CREDENTIALS
+        self.environment = processes.environment(nodes.credentials())
         if options.flush_ms:
             self.environment["ENTANGLE_FLUSH_DELAY_MS"] = str(options.flush_ms)
 
@@ -241,15 +201,8 @@ class Entangle:
         return done.stdout.strip()
 
     def serve(self, name, region, *arguments):
-        log = open(self.folder / f"{name}.log", "ab")
-        self.processes[name] = subprocess.Popen(
-            self.wan.command(region, [self.binary, "serve", "--data", self.folder / name, "--region", region, *arguments]),
-            env=self.environment,
-            cwd=self.folder,
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-        )
+        command = nodes.serve_command(self.binary, self.folder / name, "--region", region, *arguments)
+        self.processes[name] = processes.spawn(self.folder / f"{name}.log", self.wan.command(region, command), self.environment)
 
     def start(self):
         first = self.wan.regions[0]
@@ -263,9 +216,9 @@ class Entangle:
                 continue
             token = self.ask(first, "cluster", "token", "--data", first)
             self.serve(region, region, "--name", region, "--join", token, *where)
-            until(f"{region} has joined", 60, lambda region=region: self.wan.get(region, ADMIN_PORT, "/healthz"))
+            eventually(f"{region} has joined", lambda region=region: self.wan.get(region, ADMIN_PORT, "/healthz"))
             # How a node is reached takes a moment to get about.
-            until(f"{region} is a member", 90, lambda region=region: self.add(first, region))
+            eventually(f"{region} is a member", lambda region=region: self.add(first, region))
             self.until_ready(region)
         if self.autopilot:
             self.ask(first, "autopilot", "mode", self.autopilot)
@@ -285,22 +238,14 @@ class Entangle:
         return True
 
     def until_ready(self, region):
-        until(f"{region} is ready", 90, lambda: self.wan.get(region, ADMIN_PORT, "/readyz")[0] == 200)
-
-    def lone(self, region):
-        """A lone node on the loopback of a region, to compare with."""
-        self.serve(f"lone-{region}", region, "--s3", f"127.0.0.1:{LONE_PORT}", "--admin", "off")
-        until(f"the lone node in {region} answers", 60, lambda: self.wan.get(region, LONE_PORT, "/")[0])
-
-    def faults(self):
-        return json.loads(self.ask(self.wan.regions[0], "status", "--json"))["status"]["faults"]
+        eventually(f"{region} is ready", lambda: self.wan.get(region, ADMIN_PORT, "/readyz")[0] == 200)
 
     def metrics(self, region):
         text = self.wan.get(region, ADMIN_PORT, "/metrics")[1]
         return {name: float(value) for name, value in re.findall(r"^([a-z_]+) ([0-9.e+]+)$", text, re.MULTILINE)}
 
     def stop(self):
-        end(self.processes)
+        processes.stop(*self.processes.values())
 
 
 class LoadFailed(SystemExit):
@@ -383,65 +328,6 @@ def ms(us):
     return f"{us / 1000:.1f}"
 
 
-def measure(system, name):
-    wan, options = system.wan, system.options
-    faults = system.faults()
-    reach = limits(wan, wan.check(), faults, options.leases)
-    low = {"clients": 8, "rate": options.rate, "size": "1KiB", "warm_up": 3, "seconds": options.seconds}
-    before = {region: system.metrics(region) for region in wan.regions}
-    writes = everywhere(system, "put", log=f"{name}-put", **low)
-    after = {region: system.metrics(region) for region in wan.regions}
-    reads = everywhere(system, "get", log=f"{name}-get", objects=20, **{**low, "warm_up": 1})
-    lone = {}
-    for region in wan.regions:
-        if options.leases or region == wan.regions[0]:
-            system.lone(region)
-            lone[region] = bench(system, region, "get", to=at(LONE_PORT), objects=20, **{**low, "warm_up": 1})()
-    regions = {}
-    for region in wan.regions:
-        put, get, limit = writes[region], reads[region], reach[region]
-        bound = limit["limit_ms"] * 1.05 + 5
-        rose = lambda name: after[region][f"entangle_journal_{name}_total"] - before[region][f"entangle_journal_{name}_total"]
-        flushes = rose("flushes")
-        one = {**limit, "bound_ms": bound, "put": put, "get": get, "passes": put["p50_us"] / 1000 <= bound}
-        one["flushes_per_second"] = flushes / (put["seconds"] + low["warm_up"])
-        one["flush_mean_ms"] = rose("flush_microseconds") / max(1, flushes) / 1000
-        one["loopback_get"] = lone.get(region) or lone[wan.regions[0]]
-        if options.leases:
-            one["get_passes"] = get["p50_us"] - one["loopback_get"]["p50_us"] <= 1000
-        regions[region] = one
-    return {"set": name, "faults": faults, "leases": options.leases, "flush_ms": options.flush_ms, "rate": options.rate,
-            "late_us": wan.lateness(), "regions": regions}
-
-
-def show(out, result):
-    what = f"leases {result['leases']}" if result["leases"] else "leases off"
-    flush = f", every flush + {result['flush_ms']} ms" if result["flush_ms"] else ""
-    count = len(result["regions"])
-    print(f"### {result['set']}: {count} regions, f = {result['faults']}, {what}{flush}\n", file=out)
-    print(f"Every region at once, {result['rate']} requests a second each, 1 KiB, distinct keys; milliseconds.", file=out)
-    print("Limit: round trip to the " + ("farthest holder" if result["leases"] else "nearest fast quorum, or around an echo quorum"), end="", file=out)
-    print(" (as measured by `wan check` in brackets); bound: limit + 5 % + 5 ms.\n", file=out)
-    rows = []
-    for region, one in result["regions"].items():
-        put, get = one["put"], one["get"]
-        failed = sum(put["errors"].values()) + sum(get["errors"].values())
-        rows.append(
-            [region, f"{one['majority_ms']:.1f}", f"{one['limit_ms']:.1f} ({one['limit_measured_ms']:.1f})"]
-            + [ms(put["p50_us"]), ms(put["p90_us"]), ms(put["p99_us"]), f"{one['bound_ms']:.1f}"]
-            + ["pass" if one["passes"] else "FAIL", f"{put['p50_us'] / 1000 - one['limit_measured_ms']:+.1f}"]
-            + [f"{get['p50_us'] / 1000:.2f}", f"{get['p99_us'] / 1000:.2f}", f"{one['loopback_get']['p50_us'] / 1000:.2f}"]
-            + ([] if "get_passes" not in one else ["pass" if one["get_passes"] else "FAIL"])
-            + [failed, f"{one['flushes_per_second']:.0f}", f"{one['flush_mean_ms']:.1f}"]
-        )
-    head = ["region", "majority", "limit", "PUT p50", "p90", "p99", "bound", "", "over limit", "GET p50", "p99", "loopback GET"]
-    head += ["GET"] if result["leases"] else []
-    table(out, [*head, "failed", "flushes/s", "mean flush"], rows)
-    if result["late_us"]:
-        mean, worst = result["late_us"]
-        print(f"The emulator handed packets over {mean:.0f} µs late on average, {worst:.0f} at worst.\n", file=out)
-
-
 def matrix(name):
     places = [HERE / name, HERE.parent / "crates/entangle/src/commands/demo" / name]
     path = next((place for place in places if place.exists()), None)
@@ -463,7 +349,7 @@ def machine():
         "cpu": cpu,
         "system": f"{platform.system()} {platform.release()}",
         "load": [round(load, 1) for load in os.getloadavg()],
-        "command": "bench/wan.sh " + " ".join(sys.argv[2:]),
+        "command": " ".join([COMMAND, *sys.argv[1:]]),
     }
 
 
@@ -485,57 +371,3 @@ def heading(report):
         f"{report['date']}, commit {report['commit']}, {report['cores']} cores ({report['cpu']}), {report['system']},\n"
         f"load average {report['load'][0]} at the start.{beside} `{report['command'].strip()}`\n"
     )
-
-
-def arguments():
-    parser = argparse.ArgumentParser(prog="bench/wan.sh", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("sets", nargs="*", default=list(SETS), choices=[*SETS, []], help=f"which networks: {', '.join(SETS)}")
-    parser.add_argument("--wan", default=os.environ.get("ENTANGLE_WAN"), metavar="PROGRAM", help="the emulator")
-    parser.add_argument("--seconds", type=float, default=30, help="of each measurement")
-    parser.add_argument("--rate", type=float, default=3, help="requests a second of every region")
-    parser.add_argument("--faults", type=int, help="members that may fail, where it is not to be as many as can")
-    parser.add_argument("--leases", metavar="WHO", help="leases of the bucket: as `entangle cluster zone --leases` takes it")
-    parser.add_argument("--flush-ms", type=int, default=0, help="delay every flush by so much")
-    parser.add_argument("--folder", type=pathlib.Path, metavar="DIR", help="where the nodes keep their data: on the disk that is to be measured")
-    parser.add_argument("--out", type=pathlib.Path, metavar="DIR", help="keep tables, JSON and the latency of every request here")
-    return parser.parse_args(sys.argv[2:])
-
-
-def main():
-    # Namespaces and processes are to go when this is told to end, too.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    options = arguments()
-    binaries = pathlib.Path(sys.argv[1]).resolve()
-    try:
-        needs(options.wan)
-    except Unmet as unmet:
-        raise SystemExit(f"wan: {unmet}") from None
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="entangle-wan-", dir=options.folder))
-    options.out = (options.out or folder / "out").resolve()
-    options.out.mkdir(parents=True, exist_ok=True)
-    report = {**machine(), "results": []}
-    try:
-        for name in options.sets:
-            say(f"-- {name}")
-            file, regions = SETS[name]
-            place = folder / name
-            place.mkdir()
-            with Wan(options.wan, matrix(file), regions, place) as wan:
-                system = Entangle(wan, binaries, place, options)
-                report["results"].append(measured(system, place, lambda system: measure(system, name)))
-        with open(options.out / "wan.md", "w") as out:
-            print(f"{report['date']}, commit {report['commit']}, {report['cores']} cores ({report['cpu']}),", file=out)
-            print(f"{report['system']}, load average {report['load'][0]} at the start; all nodes, the load and the emulator", file=out)
-            print(f"share them: compare with the limits, not with other machines. `{report['command']}`\n", file=out)
-            for result in report["results"]:
-                show(out, result)
-        (options.out / "wan.json").write_text(json.dumps(report, indent=1))
-        print((options.out / "wan.md").read_text(), end="")
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-    passed = [one["passes"] and one.get("get_passes", True) for result in report["results"] for one in result["regions"].values()]
-    sys.exit(0 if all(passed) else 3)
-
-
-if __name__ == "__main__":
-    main()

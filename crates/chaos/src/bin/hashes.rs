@@ -1,4 +1,4 @@
-//! Prints the CPU time per GB of each hash on the path of a large object. Their sum is the limit for `bench/large.sh`.
+//! Prints the CPU time per GB of each hash on the path of a large object. Their sum is the limit for `bench/run.sh large`.
 
 #![allow(clippy::print_stdout, reason = "it prints a table")]
 

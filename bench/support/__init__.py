@@ -1,0 +1,1 @@
+"""What the benchmarks in suites/ share, on top of tests/harness."""
