@@ -4,6 +4,7 @@
 
 mod cycles;
 mod documents;
+mod harness;
 mod layers;
 mod manifests;
 mod responses;
@@ -132,6 +133,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings.extend(test_targets::check(tree));
     findings.extend(responses::check(tree));
     findings.extend(words::check(tree));
+    findings.extend(harness::check(tree));
     findings.extend(documents::check(tree));
     findings.extend(layers::check(tree));
     findings.extend(cycles::check(tree));
