@@ -25,3 +25,17 @@ jobs:
         with:
           node-version: 22
       - run: .ci/long
+
+  # A job of its own, so that a new advisory and a failed test do not hide each other.
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: cargo install --debug --locked --version 0.20.2 cargo-deny
+      - run: cargo deny check advisories
+      - run: cargo deny --manifest-path operator/Cargo.toml check advisories
+        if: ${{ !cancelled() }}
