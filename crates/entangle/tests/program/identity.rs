@@ -186,7 +186,7 @@ async fn a_node_that_restarts_as_it_becomes_a_member_still_gets_its_credentials(
     std::fs::remove_dir(obstacle).unwrap();
     assert!(!file.exists());
 
-    let second = place.serve(&["--data", "second"]);
+    let _second = place.serve(&["--data", "second"]);
     until(async || !place.path("second-keys/credentials.pending").exists()).await;
     assert_eq!(std::fs::read(file).unwrap(), std::fs::read(place.path("data-keys/credentials")).unwrap());
 }

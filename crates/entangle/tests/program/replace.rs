@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::Client;
 use mesh::links::Clock;
@@ -306,15 +306,11 @@ async fn a_clock_an_hour_off_is_said_and_harms_nobody() {
         }
         // Either it serves, as the others do, or it says that it is the clock.
         let wrong = third.client_with(&place, "data-keys");
-        let began = Instant::now();
-        loop {
-            match wrong.put_object("photos", "of the third", "a bird").await {
-                Ok(_) => break,
-                Err(error) if error.to_string().contains("clock") => break,
-                Err(error) => assert!(began.elapsed() < Duration::from_secs(60), "{error}\n{}", third.log()),
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        eventually(async || match wrong.put_object("photos", "of the third", "a bird").await {
+            Err(error) if !error.to_string().contains("clock") => Err(error),
+            _ => Ok(()),
+        })
+        .await;
         third.stop();
         third = place.serve(&["--data", "third"]);
         ready(&place, &third).await;
