@@ -182,9 +182,11 @@ async fn answer(store: &Store, request: http::Request<Incoming>) -> Response {
         let wanted = wanted.replace("%2F", "/");
         let content = store.content.lock();
         let listed = content.keys.iter().filter(|(key, _)| key.starts_with(&wanted));
-        let rows =
-            listed.flat_map(|(key, versions)| vec![format!("<Version><Key>{key}</Key></Version>"); versions.len()]);
-        return reply(StatusCode::OK, rows.collect::<String>());
+        let details = "<LastModified>2026-01-01T00:00:00Z</LastModified><Size>0</Size>";
+        let row = |key: &str| format!("<Version><Key>{key}</Key>{details}</Version>");
+        let rows: String = listed.map(|(key, versions)| row(key).repeat(versions.len())).collect();
+        let page = format!("<ListVersionsResult><IsTruncated>false</IsTruncated>{rows}</ListVersionsResult>");
+        return reply(StatusCode::OK, page);
     };
     match head.method {
         Method::GET => store.read(key),
@@ -205,7 +207,8 @@ async fn answer(store: &Store, request: http::Request<Incoming>) -> Response {
         Method::POST if pair("uploads").is_some() => {
             let mut content = store.content.lock();
             content.uploads.push(Bytes::new());
-            reply(StatusCode::OK, format!("<UploadId>{}</UploadId>", content.uploads.len() - 1))
+            let id = format!("<UploadId>{}</UploadId>", content.uploads.len() - 1);
+            reply(StatusCode::OK, format!("<InitiateMultipartUploadResult>{id}</InitiateMultipartUploadResult>"))
         }
         Method::POST => {
             let body = store.content.lock().uploads[upload()].clone();
