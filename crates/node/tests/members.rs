@@ -260,6 +260,11 @@ async fn every_one_of_five_is_replaced_and_ends() {
 /// The one member that stays hears that it is alone before it has executed what goes before: what it has is not all yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_member_does_not_read_alone_before_it_has_everything() {
+    // The link must be held within its delay, which a loaded machine can miss. Every attempt checks the reads.
+    testkit::wait::until(async || last_member_had_to_wait().await).await;
+}
+
+async fn last_member_had_to_wait() -> bool {
     let mut group = Group::start_with(2, 1, 0, Duration::from_millis(100)).await;
     create_bucket(group.node(1), "photos").await;
     assert_eq!(group.node(1).put_node("", group.entry_of(2)).await.unwrap(), Outcome::Done);
@@ -312,7 +317,6 @@ async fn the_last_member_does_not_read_alone_before_it_has_everything() {
             Err(_) => waits += 1,
         }
     }
-    assert!(waits > 0, "it has to wait for what the other one has said");
     group.net.hold(2, 1, false);
     for (key, round) in seen.iter().enumerate().filter(|(_, round)| **round > 0) {
         let got = read(group.node(1), &key.to_string()).await.unwrap();
@@ -331,6 +335,7 @@ async fn the_last_member_does_not_read_alone_before_it_has_everything() {
     group.is_ready(1).await;
     assert_eq!(read(group.node(1), "alone").await, Some(b"1".to_vec()));
     group.stop().await;
+    waits > 0
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,22 +7,24 @@ use std::time::{Duration, Instant};
 /// Nothing in a test takes this long unless it hangs, even on a loaded machine.
 pub const LIMIT: Duration = Duration::from_secs(180);
 
-/// Repeats `attempt` until it succeeds.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+/// Repeats `attempt` until it succeeds, with growing pauses.
 #[track_caller]
 pub fn eventually<T, E: Debug>(attempt: impl AsyncFnMut() -> Result<T, E>) -> impl Future<Output = T> {
-    poll(Location::caller(), LIMIT, attempt)
+    poll(Location::caller(), LIMIT, growing_pause, attempt)
 }
 
-/// Waits until `condition` is true.
+/// Waits until `condition` is true. It is checked often, so that a test can act on a brief state.
 #[track_caller]
 pub fn until(mut condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
-    poll(Location::caller(), LIMIT, async move || ensure(condition().await, "the condition is false"))
+    poll(Location::caller(), LIMIT, |_| PAUSE_MIN, async move || ensure(condition().await, "the condition is false"))
 }
 
-/// Repeats `attempt` until it returns a value, for at most `limit`.
+/// Like [`until`], for a value and with a limit.
 #[track_caller]
 pub fn within<T>(limit: Duration, mut attempt: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
-    poll(Location::caller(), limit, async move || attempt().await.ok_or("there is no value"))
+    poll(Location::caller(), limit, |_| PAUSE_MIN, async move || attempt().await.ok_or("there is no value"))
 }
 
 /// Like [`eventually`], outside a runtime.
@@ -34,7 +36,7 @@ pub fn blocking<T, E: Debug>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
             Ok(value) => return value,
             Err(error) => assert!(began.elapsed() < LIMIT, "gave up after {LIMIT:?}: {error:?}"),
         }
-        std::thread::sleep(pause(began));
+        std::thread::sleep(growing_pause(began));
     }
 }
 
@@ -46,6 +48,7 @@ pub fn ensure<E>(condition: bool, seen: E) -> Result<(), E> {
 async fn poll<T, E: Debug>(
     caller: &Location<'_>,
     limit: Duration,
+    pause: fn(Instant) -> Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
     let (began, mut last) = (Instant::now(), None);
@@ -63,6 +66,6 @@ async fn poll<T, E: Debug>(
 }
 
 /// The pause grows, so that a long wait leaves the CPU to other tests.
-fn pause(began: Instant) -> Duration {
-    (began.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(200))
+fn growing_pause(began: Instant) -> Duration {
+    (began.elapsed() / 10).clamp(PAUSE_MIN, Duration::from_millis(200))
 }
