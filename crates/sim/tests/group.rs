@@ -70,7 +70,14 @@ fn every_defect_of_execution_is_caught() {
     // Those of readers under leases have a test of their own.
     let is_here = |defect: &Defect| *defect != Defect::UnorderedListing && !Defect::OF_READERS.contains(defect);
     for defect in Defect::ALL.into_iter().filter(is_here) {
-        let Some((options, violation)) = catch_defect(defect, &[(3, 1), (5, 1)], 1000..1100) else {
+        // This seed shows the defect. The next ones are for when a change shifts the random choices.
+        let first = match defect {
+            Defect::WindowAcrossSlots => 1017,
+            Defect::NarrowWindowAcrossSlots => 1010,
+            Defect::ListingOfLastCut => 1009,
+            _ => 1002,
+        };
+        let Some((options, violation)) = catch_defect(defect, &[(3, 1), (5, 1)], first..first + 100) else {
             panic!("{defect} survives 100 seeds");
         };
         assert!(

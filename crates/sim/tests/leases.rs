@@ -38,7 +38,7 @@ fn defects_of_readers_are_caught() {
 
 /// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
 const READERS: [(Defect, core::ops::Range<u64>); 2] =
-    [(Defect::PublishesLate, 1008..1100), (Defect::DeadlineLookedAtOnce, 20_228..20_900)];
+    [(Defect::PublishesLate, 1008..1100), (Defect::DeadlineLookedAtOnce, 20_353..20_900)];
 
 /// For a read of one key it does not matter on which side of the pending writes the clock is looked at.
 #[test]

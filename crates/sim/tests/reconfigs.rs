@@ -75,8 +75,8 @@ fn rules_of_reconfiguration_are_missed() {
 #[test]
 fn rules_about_leases_in_reconfigurations_are_missed() {
     let rules = [
-        (Mutant::ReconfigInNoZone, 20_046),
-        (Mutant::LeasedReadAfterSeal, 20_309),
+        (Mutant::ReconfigInNoZone, 20_050),
+        (Mutant::LeasedReadAfterSeal, 20_332),
         (Mutant::LeaseOutlivesEpoch, 20_017),
     ];
     for (mutant, seed) in rules {
