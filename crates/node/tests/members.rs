@@ -191,6 +191,7 @@ async fn who_was_away_for_too_long_gets_the_state_of_another() {
     group.is_ready(3).await;
     assert_eq!(read(group.node(3), "before").await, Some(b"1".to_vec()));
     group.stop_node(3).await;
+    let first = crate::retries::attempt(group.node(1)).await;
     // Several segments, of which the first ones are trimmed.
     for round in 0..1500u64 {
         put(group.node(1), "photos", &format!("key {}", round % 40), &bytes(round, 120_000)).await;
@@ -198,6 +199,9 @@ async fn who_was_away_for_too_long_gets_the_state_of_another() {
     group.start_node(3);
     group.is_ready(3).await;
     within(PATIENCE, async || (group.node(3).status().counters.installed_states > 0).then_some(())).await;
+    let retry = crate::retries::attempt(group.node(3)).await;
+    assert!(matches!(retry.outcome, Outcome::Written(_)), "{:?}", retry.outcome);
+    assert_eq!(retry.order, first.order, "the transferred state knows the request");
     for round in 1460..1500u64 {
         assert_eq!(read(group.node(3), &format!("key {}", round % 40)).await, Some(bytes(round, 120_000)));
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use node::{Node, Wait, WriteError, WriteRequest, Written};
 use testkit::cluster::Group;
-use testkit::requests::{bytes, create_bucket, if_absent, put, put_op};
+use testkit::requests::{create_bucket, if_absent, put_op};
 use testkit::wait::within;
 use types::Outcome;
 use types::command::RequestToken;
@@ -12,7 +12,7 @@ use types::command::RequestToken;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One attempt of the same call: to create a key.
-async fn attempt(node: &Node) -> Written {
+pub(crate) async fn attempt(node: &Node) -> Written {
     let op = put_op(node, "photos", "once", b"x", if_absent()).await;
     let request = Some(RequestToken { id: "one call".to_owned(), digest: [7; 32] });
     within(PATIENCE, async || {
@@ -28,13 +28,8 @@ async fn attempt(node: &Node) -> Written {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_is_known_after_restarts_and_where_the_state_came_from_another_member() {
-    let mut group = Group::found(3, 1, Duration::ZERO);
-    group.checkpoint_len = 1 << 20;
-    for node in 1..=3 {
-        group.start_node(node);
-    }
-    group.is_ready(1).await;
+async fn a_retry_is_known_after_restarts() {
+    let mut group = Group::start(3, 1, Duration::ZERO).await;
     create_bucket(group.node(1), "photos").await;
     group.is_ready(3).await;
     group.stop_node(3).await;
@@ -49,18 +44,5 @@ async fn a_retry_is_known_after_restarts_and_where_the_state_came_from_another_m
     group.start_node(1);
     group.is_ready(1).await;
     assert_eq!(attempt(group.node(1)).await.order, first.order);
-
-    // So much is written that a member which was away gets the state of another.
-    group.is_ready(3).await;
-    group.stop_node(3).await;
-    for round in 0..1500u64 {
-        put(group.node(1), "photos", &format!("key {}", round % 40), &bytes(round, 120_000)).await;
-    }
-    group.start_node(3);
-    group.is_ready(3).await;
-    within(PATIENCE, async || (group.node(3).status().counters.installed_states > 0).then_some(())).await;
-    let again = attempt(group.node(3)).await;
-    assert!(matches!(again.outcome, Outcome::Written(_)), "{:?}", again.outcome);
-    assert_eq!(again.order, first.order);
     group.stop().await;
 }

@@ -65,7 +65,7 @@ async fn transfer(mesh: &mut Mesh, text: &[u8]) {
 #[tokio::test]
 async fn a_link_uses_tcp_while_udp_fails_and_every_node_learns_why() {
     const SECRET: &[u8] = b"for the two ends only";
-    for (path, fault) in [(NO_UDP, UdpFault::Blocked), (SMALL_MTU, UdpFault::SmallMtu)] {
+    let check = async |path: Path, fault: UdpFault| {
         let mut mesh = Mesh::new(3, use_tcp);
         let capture: Arc<Mutex<Vec<u8>>> = Arc::default();
         let tap = capture.clone();
@@ -84,7 +84,8 @@ async fn a_link_uses_tcp_while_udp_fails_and_every_node_learns_why() {
         transfer(&mut mesh, b"over UDP").await;
         until(async || mesh.node(1).endpoint.peers()[0].udp_fault.is_none()).await;
         until(async || (1..=3).all(|node| mesh.node(node).endpoint.tcp_status().connections == 0)).await;
-    }
+    };
+    tokio::join!(check(NO_UDP, UdpFault::Blocked), check(SMALL_MTU, UdpFault::SmallMtu));
 }
 
 async fn moves_to_tcp(nodes: u32, path: Path) {
