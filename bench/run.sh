@@ -91,8 +91,8 @@ measure() {
         exec bash "$bench/cost.sh" "${options[@]}"
         ;;
     leased)
-        if wants_help; then exec echo "Runs crates/node/benches/leased.rs. The options are those of criterion."; fi
-        cargo_here bench -p node --bench leased -- --output-format bencher "${options[@]}"
+        if wants_help; then exec echo "Runs crates/node/benches/leased.rs. It has no options."; fi
+        cargo_here bench -p node --bench leased
         exit
         ;;
     esac

@@ -1,5 +1,4 @@
 //! A group of nodes in one process: real folders, real journals, and links that tests delay and cut.
-#![allow(missing_docs)]
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -82,6 +81,7 @@ impl Link for TestLink {
 }
 
 impl Net {
+    /// Links with this one-way latency.
     pub fn new(nodes: u32, delay: Duration) -> Self {
         let pairs = (1..=nodes).flat_map(|from| (1..=nodes).map(move |to| (from, to)));
         Self { delay, ways: pairs.map(|pair| (pair, Arc::default())).collect() }
@@ -98,6 +98,7 @@ impl Net {
         self.ways[&(from, to)].is_cut.store(true, Ordering::SeqCst);
     }
 
+    /// Undoes [`Self::cut`].
     pub fn mend(&self, from: u32, to: u32) {
         self.ways[&(from, to)].is_cut.store(false, Ordering::SeqCst);
     }
@@ -154,21 +155,29 @@ impl Net {
 /// A group whose members can be stopped and started again.
 pub struct Group {
     folder: tempfile::TempDir,
+    /// The links.
     pub net: Net,
     members: Vec<Member>,
     /// How many of them found the group; the others wait to be added.
     founders: usize,
     faults: u32,
+    /// Each node's [`NodeConfig::checkpoint_len`].
     pub checkpoint_len: u64,
+    /// Each node's [`NodeConfig::first_checkpoint_after`].
     pub first_checkpoint_after: Option<Duration>,
+    /// Each node's [`NodeConfig::write_timeout`].
     pub write_timeout: Duration,
+    /// Each node's [`NodeConfig::placement_renewal`].
     pub placement_renewal: Option<Duration>,
+    /// Each node's [`NodeConfig::engine`].
     pub engine: node::Engine,
+    /// Each node's [`NodeConfig::storage`].
     pub storage: node::StorageConfig,
     /// Disks of each node, at `disk-NODE-INDEX`.
     pub disks: usize,
     /// The node that starts without free space.
     pub full: Option<u32>,
+    /// Replica 1 comes first. A stopped node is `None`.
     pub nodes: Vec<Option<Node>>,
 }
 
@@ -249,10 +258,12 @@ impl Group {
         self.faults = founders.saturating_sub(1) / 2;
     }
 
+    /// The parent of all data and keys directories.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
+    /// A running node.
     pub fn node(&self, replica: u32) -> &Node {
         self.nodes[replica as usize - 1].as_ref().expect("the node runs")
     }
@@ -274,6 +285,7 @@ impl Group {
         Ok(())
     }
 
+    /// Starts a member without links.
     pub fn start_unlinked(&mut self, replica: u32) {
         self.try_start_unlinked(replica).unwrap();
     }
@@ -299,6 +311,7 @@ impl Group {
         Ok(())
     }
 
+    /// Shuts a member down, and tells its peers that the links are down.
     pub async fn stop_node(&mut self, replica: u32) {
         let node = self.nodes[replica as usize - 1].take().expect("the node runs");
         for other in self.nodes.iter().flatten() {
@@ -313,11 +326,13 @@ impl Group {
     }
 }
 
+/// The ID of every test cluster.
 pub fn cluster() -> ClusterId {
     ClusterId(*b"a test's cluster")
 }
 
 impl Group {
+    /// Shuts all members down.
     pub async fn stop(self) {
         for node in self.nodes.into_iter().flatten() {
             node.shutdown().await;

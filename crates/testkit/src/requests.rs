@@ -1,5 +1,4 @@
 //! A node in a temporary folder, and short words for what tests ask of it.
-#![allow(missing_docs)]
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
@@ -10,6 +9,7 @@ use types::command::{Condition, CreateBucket, DeleteItem, DeleteObjects, EtagMat
 use types::object::Metadata;
 use types::{Op, OrderKey, Outcome};
 
+/// Default settings, without a reserve of free space.
 pub fn config(folder: &TempDir) -> NodeConfig {
     NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }
 }
@@ -35,12 +35,14 @@ pub async fn write(node: &Node, op: Op) -> Written {
     }
 }
 
+/// Creates a bucket and returns the outcome.
 pub async fn create_bucket(node: &Node, bucket: &str) -> Outcome {
     write(node, Op::CreateBucket(CreateBucket { bucket: bucket.to_owned(), region: None, ..CreateBucket::default() }))
         .await
         .outcome
 }
 
+/// Creates a bucket and returns the write's position in the order.
 pub async fn create_bucket_order(node: &Node, bucket: &str) -> OrderKey {
     write(node, Op::CreateBucket(CreateBucket { bucket: bucket.to_owned(), region: None, ..CreateBucket::default() }))
         .await
@@ -61,11 +63,13 @@ pub async fn put_encrypted(node: &Node, bucket: &str, key: &str, bytes: &[u8]) -
     write(node, Op::PutObject(put_object(bucket, key, bytes, placed))).await
 }
 
+/// Stores a body.
 pub async fn place(mut writer: BodyWriter, bytes: &[u8]) -> PlacedBody {
     writer.write(Bytes::copy_from_slice(bytes)).await.unwrap();
     writer.finish().await.unwrap()
 }
 
+/// The command for a stored body.
 pub fn put_object(bucket: &str, key: &str, bytes: &[u8], placed: PlacedBody) -> PutObject {
     PutObject {
         bucket: bucket.to_owned(),
@@ -86,20 +90,24 @@ pub async fn put_if(node: &Node, bucket: &str, key: &str, bytes: &[u8], conditio
     write(node, put_op(node, bucket, key, bytes, condition).await).await
 }
 
+/// Puts bytes without a condition.
 pub async fn put(node: &Node, bucket: &str, key: &str, bytes: &[u8]) -> Written {
     put_if(node, bucket, key, bytes, Condition::default()).await
 }
 
+/// `If-None-Match: *`.
 pub fn if_absent() -> Condition {
     Condition { if_none_match: Some(EtagMatch::Any), ..Condition::default() }
 }
 
+/// Deletes the current version.
 pub async fn delete(node: &Node, bucket: &str, key: &str) -> Written {
     let item =
         DeleteItem { key: key.to_owned(), version: None, condition: Condition::default(), ..DeleteItem::default() };
     write(node, Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items: vec![item] })).await
 }
 
+/// Reads the node's local state, without a read barrier.
 pub async fn read(node: &Node, bucket: &str, key: &str) -> Option<Vec<u8>> {
     let object = node.object(bucket, key, None).unwrap().filter(|object| !object.row.marker)?;
     let len = object.row.len;

@@ -1,4 +1,4 @@
-//! A cluster of one new node, made of what a member has left: its keys folder, around what `recovery::rescue` makes.
+//! Rescues a surviving member as a new single-node cluster: writes the keys directory for the result of `recovery::rescue`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
