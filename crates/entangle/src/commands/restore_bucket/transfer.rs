@@ -164,7 +164,7 @@ impl<'a> Transfer<'a> {
         let parts: Vec<_> = parts.iter().map(|part| client::Part::new(part.number, part.row.etag())).collect();
         let mut complete = with_id(upload.complete_request(&parts));
         complete.headers.extend(headers::condition(current)?);
-        self.target.send(complete).await?;
+        MultipartUpload::parse_completed(&self.target.send(complete).await?).map_err(malformed)?;
         Ok(())
     }
 
