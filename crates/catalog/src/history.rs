@@ -10,16 +10,16 @@ mod points;
 mod remote;
 mod settings;
 
-pub use crate::query::objects::{Found, live_object};
-pub(crate) use diff::is_same;
+pub use crate::query::objects::live_object;
 pub use diff::{Diff, DiffEntry, DiffPage, diff};
 pub use pending::{
     KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settles_for,
 };
 pub(crate) use pending::{Needs, is_blind_overwrite};
+pub(crate) use points::is_undo;
 pub use points::{forks, resolve, snapshot, snapshots};
 pub use remote::{RemoteRollback, remote_rollback};
-pub(crate) use settings::NO_SETTINGS_AT_A_TIME;
+pub(crate) use settings::{NO_SETTINGS_AT_A_TIME, lifecycle_to_undo};
 pub use settings::{current_settings, snapshot_settings};
 
 use core::ops::ControlFlow;

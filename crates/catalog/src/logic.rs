@@ -7,6 +7,7 @@ use types::attributes::{
 };
 use types::command::{Command, Condition, PutObject};
 use types::groups::GroupOp;
+use types::history::Change;
 use types::identity::IdentityChange;
 use types::import::ImportChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
@@ -61,6 +62,8 @@ pub const LOGIC_WITH_MORE_CHECKSUMS: u32 = 6;
 pub const LOGIC_WITH_EVENTS_AND_WEBSITES: u32 = 6;
 /// The version that knows bucket snapshots, history windows, rollbacks and forks.
 pub const LOGIC_WITH_HISTORY: u32 = 6;
+/// The version in which a rollback removes no version and widens no ACL, and in which a shortened window can be restored.
+pub(crate) const LOGIC_WITH_REVERSIBLE_HISTORY: u32 = 7;
 /// The version that knows several groups, and locations.
 pub const LOGIC_WITH_GROUPS: u32 = 6;
 /// The version that knows generations of the root, the adoption of groups, and the quarantine of a restored copy.
@@ -144,6 +147,9 @@ pub fn logic_needed(op: &Op) -> u32 {
             change: BucketChange::Notifications(_) | BucketChange::Document(DocumentKind::Website, _),
             ..
         }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
+        Op::History(op) if matches!(op.change, Change::RollbackWithAcls { .. }) => {
+            return LOGIC_WITH_REVERSIBLE_HISTORY;
+        }
         Op::History(_) => return LOGIC_WITH_HISTORY,
         Op::Group(op)
             if matches!(**op, GroupOp::Rejoin { .. } | GroupOp::Adopt(_) | GroupOp::Quarantine | GroupOp::Release) =>

@@ -7,6 +7,7 @@ pub(crate) mod cursor;
 mod list;
 pub(crate) mod objects;
 mod past;
+mod rewrite;
 mod scan;
 mod storage;
 mod versions;
@@ -23,10 +24,11 @@ pub use list::{
 pub(crate) use objects::{Name, named_version, possible};
 pub use objects::{has_version_before, object, stored_object, visit_versions};
 pub(crate) use past::{first_after, inherited, is_marked, row_at};
+pub(crate) use rewrite::{Rewrite, is_same};
 pub(crate) use scan::{row, visit_prefix, visit_range};
 pub use storage::{BodyOwner, body_of_reference, each_body, newest_reference, rule, rules, storage};
 pub(crate) use versions::list_stored_versions;
-pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_versions};
+pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_settled_versions, list_versions};
 pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placement, each_retry_row};
 
 use core::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! Commands for the history of a bucket: snapshots, the window, rollbacks, forks and seals. All need cluster version 6.
+//! Commands for the history of a bucket: snapshots, the window, rollbacks, forks and seals. They need cluster version 6 or later.
 
 use core::fmt;
 
@@ -174,6 +174,16 @@ pub enum Change {
         #[n(0)]
         at: Point,
         /// Those settings, as the value of a snapshot's settings row.
+        #[cbor(n(1), with = "cbor_bytes")]
+        before: Bytes,
+    },
+    /// A [`Change::RollbackReverted`] for a rollback with settings, which also restores the ACLs of objects. Needs cluster version 7.
+    #[n(20)]
+    RollbackWithAcls {
+        /// The point.
+        #[n(0)]
+        at: Point,
+        /// The settings from before the root's part, as the value of a snapshot's settings row.
         #[cbor(n(1), with = "cbor_bytes")]
         before: Bytes,
     },

@@ -156,7 +156,8 @@ fn list(
     let names: Vec<String> = page.versions.into_iter().filter(|entry| entry.is_latest).map(|entry| entry.key).collect();
     let listed = names.len();
     let mut keys = look_up(state, bucket, names)?;
-    let next = keys.last().filter(|_| page.next.is_some() || keys.len() < listed).map(|last| last.key.clone());
+    let cut_after = keys.last().filter(|_| keys.len() < listed).map(|last| last.key.clone());
+    let next = cut_after.or(page.next.map(|next| next.key));
     keys.retain(|key| key.versions.iter().any(|version| version.source_version_id.is_some()));
     Ok(Page { keys, next, records_sources: None })
 }

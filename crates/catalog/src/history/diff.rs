@@ -5,8 +5,8 @@ use types::OrderKey;
 use types::limits::{LIST_PAGE_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead};
 
-use crate::query;
 use crate::query::view::{self, Pair, Pairs, View};
+use crate::query::{self, is_same};
 use crate::rows::{ObjectRow, Row, key};
 
 /// What to compare.
@@ -51,7 +51,7 @@ pub fn diff(state: &dyn StateRead, diff: &Diff<'_>) -> Result<DiffPage, ReadErro
     let Some(bucket) = query::bucket(state, diff.bucket)? else { return Ok(DiffPage::default()) };
     let view = |position| match position {
         Some(position) => View::at(state, diff.bucket, position),
-        None => View::live(state, diff.bucket, bucket.base()),
+        None => View::live(state, diff.bucket, Some(&bucket)),
     };
     between(&view(diff.from), &view(diff.to), diff)
 }
@@ -79,19 +79,4 @@ pub(super) fn between(from: &View<'_>, to: &View<'_>, diff: &Diff<'_>) -> Result
         }
     }
     Ok(page)
-}
-
-/// Whether two objects are both absent, or differ only in version ID, date and locks.
-pub(crate) fn is_same(a: Option<&ObjectRow>, b: Option<&ObjectRow>) -> bool {
-    let (Some(a), Some(b)) = (a, b) else { return a.is_none() && b.is_none() };
-    let (x, y) = (&a.attributes, &b.attributes);
-    (a.len, a.digest, a.md5, a.parts, a.encrypted) == (b.len, b.digest, b.md5, b.parts, b.encrypted)
-        && (&a.checksum, &a.metadata, &a.sealed_key) == (&b.checksum, &b.metadata, &b.sealed_key)
-        && (&x.tags, x.acl, x.storage_class, &x.customer_key) == (&y.tags, y.acl, y.storage_class, &y.customer_key)
-        && kept_etag(a) == kept_etag(b)
-}
-
-/// The ETag of an imported version, if its bytes give another.
-fn kept_etag(row: &ObjectRow) -> Option<&str> {
-    row.attributes.imported.as_ref()?.etag.as_deref()
 }

@@ -2,7 +2,7 @@
 
 use core::ops::ControlFlow;
 
-use types::history::{HistoryRefusal, Point, is_snapshot_name};
+use types::history::{HistoryRefusal, Origin, Point, is_snapshot_name};
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, Refusal};
 
@@ -51,4 +51,10 @@ pub fn resolve(state: &dyn StateRead, bucket: &str, point: &Point) -> Result<Res
         Point::Time(_) => Err(HistoryRefusal::TimeUnavailable),
     };
     Ok(position.map_err(Refusal::from))
+}
+
+/// Whether a point is the snapshot that undoes a rollback.
+pub(crate) fn is_undo(state: &dyn StateRead, bucket: &str, point: &Point) -> Result<bool, ReadError> {
+    let Point::Snapshot(name) = point else { return Ok(false) };
+    Ok(snapshot(state, bucket, name)?.is_some_and(|row| row.origin == Origin::Undo))
 }

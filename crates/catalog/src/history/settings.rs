@@ -2,7 +2,8 @@
 
 use types::OrderKey;
 use types::attributes::{Document, DocumentKind};
-use types::history::Origin;
+use types::command::Versioning;
+use types::history::{Origin, Point};
 use types::lifecycle::Lifecycle;
 use types::state::{ReadError, StateRead};
 
@@ -47,6 +48,21 @@ pub fn snapshot_settings(state: &dyn StateRead, bucket: &str, name: &str) -> Res
     Ok(Some(query::row::<SettingsRow>(state, &key::history::settings(bucket, name))?.unwrap_or_default()))
 }
 
+/// The lifecycle rules that a rollback to an undo snapshot brings back. `None` unless the rollback that it undoes changed the
+/// rules, and nobody has changed them since.
+pub(crate) fn lifecycle_to_undo(
+    state: &dyn StateRead,
+    bucket: &str,
+    at: &Point,
+) -> Result<Option<LifecycleRow>, ReadError> {
+    let Point::Snapshot(name) = at else { return Ok(None) };
+    let Some(left) = points::snapshot(state, bucket, name)?.and_then(|row| row.lifecycle_left) else { return Ok(None) };
+    if query::lifecycle(state, bucket)?.is_none_or(|row| row.order != left) {
+        return Ok(None);
+    }
+    Ok(snapshot_settings(state, bucket, name)?.and_then(|saved| saved.lifecycle))
+}
+
 impl SettingsRow {
     /// The names of the settings that differ.
     #[must_use]
@@ -72,6 +88,16 @@ impl SettingsRow {
         all.filter_map(|(order, name)| (order > Some(position)).then_some(name)).collect()
     }
 
+    /// The versioning that a bucket with the settings `now` gets when these are restored. Versions and locks may exist by now, so
+    /// versioning is never turned off, and only an undo suspends it.
+    pub(crate) fn restored_versioning(&self, now: &Self, is_undo: bool) -> Versioning {
+        match self.versioning {
+            Versioning::Enabled => Versioning::Enabled,
+            Versioning::Suspended if is_undo && now.lock.is_none() => Versioning::Suspended,
+            _ => now.versioning,
+        }
+    }
+
     pub(crate) fn document(&self, kind: DocumentKind) -> Option<&DocumentRow> {
         self.documents.iter().find(|(found, _)| *found == kind).map(|(_, row)| row)
     }
@@ -80,7 +106,7 @@ impl SettingsRow {
         self.document(kind).map(|row| &row.document)
     }
 
-    fn rules(&self) -> Option<&Lifecycle> {
+    pub(super) fn rules(&self) -> Option<&Lifecycle> {
         self.lifecycle.as_ref().map(|row| &row.lifecycle)
     }
 }

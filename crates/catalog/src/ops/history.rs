@@ -71,12 +71,13 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
             return snapshot::create(run, bucket, name, *retain_until_ms).map(Outcome::Snapshot);
         }
         Change::Tick => return tick(run, bucket),
-        Change::Rollback(to) => return base::roll_back(run, bucket, to).map(Outcome::Snapshot),
+        Change::Rollback(to) => return base::roll_back(run, bucket, to, false).map(Outcome::Snapshot),
         Change::Recover { at, restores_settings } => {
             return settings::recover(run, bucket, at, *restores_settings).map(Outcome::Snapshot);
         }
-        Change::RollbackReverted { at, before } => {
-            return settings::roll_back_reverted(run, bucket, at, before).map(Outcome::Snapshot);
+        Change::RollbackReverted { at, before } | Change::RollbackWithAcls { at, before } => {
+            let restores_settings = matches!(op.change, Change::RollbackWithAcls { .. });
+            return settings::roll_back_reverted(run, bucket, at, before, restores_settings).map(Outcome::Snapshot);
         }
         Change::Fork { source, at } => return base::fork(run, bucket, (source, at), fact),
         Change::Settle { source, keys } => return keys::settle(run, bucket, source, keys, fact).map(Outcome::Progress),

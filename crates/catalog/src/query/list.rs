@@ -11,7 +11,7 @@ use super::buckets;
 use super::cursor::Cursor;
 use super::view::View;
 use crate::check;
-use crate::rows::{BucketRow, ObjectRow, Row, UploadRow, key};
+use crate::rows::{ObjectRow, Row, UploadRow, key};
 
 /// What to list.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,7 +76,7 @@ pub fn visit_objects(
     visit: &mut dyn FnMut(Listed<'_>),
 ) -> Result<Option<String>, ReadError> {
     let bucket = buckets::bucket(state, list.bucket)?;
-    visit_stored_objects(&View::live(state, list.bucket, bucket.as_ref().and_then(BucketRow::base)), list, visit)
+    visit_stored_objects(&View::live(state, list.bucket, bucket.as_ref()), list, visit)
 }
 
 /// Like [`visit_objects`], over the current rows as `state` shows them.

@@ -7,7 +7,8 @@ use types::command::{VersionSelector, Versioning};
 use types::state::{ReadError, StateRead};
 
 use super::buckets;
-use super::past::{self, inherited, row_at};
+use super::past::{self, row_at};
+use super::rewrite::Rewrite;
 use super::scan::{row, visit_range};
 use crate::check;
 use crate::draft::Draft;
@@ -22,16 +23,7 @@ pub fn object(
     version: Option<VersionSelector>,
 ) -> Result<Option<ObjectRow>, ReadError> {
     let Some(row) = buckets::bucket(state, bucket)? else { return Ok(None) };
-    Ok(live_object(state, bucket, &row, key, version)?.map(|found| found.row))
-}
-
-/// A version of an object in a bucket that may have a base.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Found {
-    /// The version. A stored one may be a delete marker.
-    pub row: ObjectRow,
-    /// It comes from the base, and depends on the slot of the key in the source bucket.
-    pub is_inherited: bool,
+    live_object(state, bucket, &row, key, version)
 }
 
 /// Like [`object`], for a caller that has the row of the bucket.
@@ -41,17 +33,16 @@ pub fn live_object(
     row: &BucketRow,
     key: &str,
     version: Option<VersionSelector>,
-) -> Result<Option<Found>, ReadError> {
-    let stored = || -> Result<Option<Found>, ReadError> {
-        Ok(stored_object(state, bucket, key, version)?.map(|row| Found { row, is_inherited: false }))
-    };
+) -> Result<Option<ObjectRow>, ReadError> {
+    let stored = || stored_object(state, bucket, key, version);
     let Some(base) = row.base().filter(|_| possible(bucket, key)) else { return stored() };
     if past::is_marked(state, bucket, key, base)? {
         return stored();
     }
-    let from_base = row_at(state, &base.source, key, base.position)?
-        .map(|old| Found { row: inherited(old, base.source != bucket), is_inherited: true })
-        .filter(|found| version.is_none_or(|version| version == found.row.selector()));
+    let (current, old) = (stored_object(state, bucket, key, None)?, row_at(state, &base.source, key, base.position)?);
+    let from_base = Rewrite::of_base(bucket, row.versioning, base)
+        .preview(base, current, old)
+        .filter(|shown| version.is_none_or(|version| version == shown.selector()));
     // A rollback leaves the stored versions of a versioned bucket below the restored one.
     Ok(match version.filter(|_| row.versioning != Versioning::Off) {
         None => from_base,

@@ -2,14 +2,15 @@
 
 use types::OrderKey;
 use types::command::{VersionSelector, Versioning};
-use types::limits::LIST_PAGE_MAX;
+use types::limits::{LIST_PAGE_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead};
 
 use super::cursor::Cursor;
 use super::list::{self, ListObjects, ObjectsPage, common_prefix};
+use super::view::{self, View};
 use super::{buckets, objects};
 use crate::check;
-use crate::rows::{ObjectRow, Row, key};
+use crate::rows::{BucketRow, ObjectRow, Row, key};
 
 /// What to list.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,11 +65,79 @@ struct Merge<'a> {
     bucket: &'a str,
     current: Cursor<'a>,
     below: Cursor<'a>,
+    state: &'a dyn StateRead,
+    rollback: Option<Unfinished<'a>>,
+    /// The stored current version of the key at hand, if it follows a version that the rollback has yet to write.
+    demoted: Option<VersionEntry>,
+    /// The stored version of the key at hand whose ID that version has taken.
+    hidden: Option<VersionSelector>,
+}
+
+/// A rollback of a versioned bucket that has not settled all keys.
+#[derive(Clone, Copy)]
+struct Unfinished<'a> {
+    row: &'a BucketRow,
+    /// The ID of the base. It is newer than every stored version of an unsettled key.
+    id: OrderKey,
+    /// Whether a restored version is also listed in its old place, under the same ID.
+    repeats_ids: bool,
 }
 
 impl Merge<'_> {
-    /// Takes the next version in the order of the listing.
-    fn pop(&mut self) -> Result<Option<VersionEntry>, ReadError> {
+    /// Takes the next version in the order of the listing, and the marker with which a page continues after it.
+    fn pop(&mut self) -> Result<Option<(VersionEntry, VersionSelector)>, ReadError> {
+        while let Some(entry) = self.pop_row()? {
+            let selector = entry.row.selector();
+            if entry.is_latest {
+                let marker = self.begin_key(&entry.key, &entry.row)?.unwrap_or(selector);
+                return Ok(Some((entry, marker)));
+            }
+            if self.hidden != Some(selector) {
+                return Ok(Some((entry, selector)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Prepares to list what is below the latest version of a key. If the rollback has yet to write that version, returns its marker.
+    /// Its own ID is an old one, with which the next page would skip the newer versions once the key is settled.
+    fn begin_key(&mut self, object: &str, latest: &ObjectRow) -> Result<Option<VersionSelector>, ReadError> {
+        self.hidden = None;
+        let Some(rollback) = self.rollback.filter(|_| !view::is_absent(latest)) else { return Ok(None) };
+        let stored = objects::stored_object(self.state, self.bucket, object, None)?;
+        if stored.as_ref() == Some(latest) {
+            return Ok(None);
+        }
+        self.demoted = stored.map(|row| VersionEntry { key: object.to_owned(), row, is_latest: false });
+        self.hidden = (latest.null || !rollback.repeats_ids).then(|| latest.selector());
+        Ok(Some(VersionSelector::Id(rollback.id)))
+    }
+
+    /// Continues after a version of a key that the rollback has yet to rewrite. Returns false for any other key.
+    fn resume_unsettled(&mut self, object: &str, after: VersionSelector) -> Result<bool, ReadError> {
+        let Some(rollback) = self.rollback else { return Ok(false) };
+        let Some(latest) = objects::live_object(self.state, self.bucket, rollback.row, object, None)? else {
+            return Ok(false);
+        };
+        if self.begin_key(object, &latest)?.is_none() {
+            return Ok(false);
+        }
+        let order = match after {
+            _ if self.hidden == Some(after) => rollback.id,
+            VersionSelector::Id(order) => order,
+            VersionSelector::Null => objects::stored_object(self.state, self.bucket, object, Some(after))?
+                .map_or(rollback.id, |row| row.order),
+        };
+        self.demoted.take_if(|entry| entry.row.order >= order);
+        self.seek_past_current(object);
+        self.seek_past_version(object, order);
+        Ok(true)
+    }
+
+    fn pop_row(&mut self) -> Result<Option<VersionEntry>, ReadError> {
+        if self.demoted.is_some() {
+            return Ok(self.demoted.take());
+        }
         let current = self.current.peek()?.map(|(place, _)| key::read_object(place)).transpose()?;
         let below = self.below.peek()?.map(|(place, _)| key::read_version(place)).transpose()?;
         let is_latest = match (&current, &below) {
@@ -87,6 +156,7 @@ impl Merge<'_> {
     }
 
     fn seek_past_prefix(&mut self, prefix: &str) {
+        self.demoted = None;
         self.current.seek(&key::successor(&key::objects(self.bucket, prefix)));
         self.below.seek(&key::successor(&key::versions(self.bucket, prefix)));
     }
@@ -119,13 +189,15 @@ impl Merge<'_> {
     }
 }
 
-/// Lists versions and delete markers. While a versioned bucket is rolled back, a restored version appears once its key is settled.
+/// Lists versions and delete markers. Until a rollback has settled a key, the restored version is listed only as the latest, under
+/// its old ID. A page of a bucket with a base may be empty although more follow.
 pub fn list_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
-    let bucket = buckets::bucket(state, list.bucket)?;
-    if bucket.is_some_and(|bucket| bucket.base().is_some() && bucket.versioning == Versioning::Off) {
-        return Ok(list::list_objects(state, &list.of_objects())?.into());
-    }
-    list_stored_versions(state, list)
+    list_live(state, list, false)
+}
+
+/// Like [`list_versions`], with every version that the bucket will have after its rollback. Two versions of a key may share an ID.
+pub fn list_settled_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
+    list_live(state, list, true)
 }
 
 impl<'a> ListVersions<'a> {
@@ -150,21 +222,52 @@ impl From<ObjectsPage> for VersionsPage {
 
 /// Lists the stored versions and delete markers, without regard to a base.
 pub(crate) fn list_stored_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
+    list_merged(state, list, None)
+}
+
+fn list_live(state: &dyn StateRead, list: &ListVersions<'_>, repeats_ids: bool) -> Result<VersionsPage, ReadError> {
+    let bucket = buckets::bucket(state, list.bucket)?;
+    let rollback = bucket.as_ref().and_then(|row| Some(Unfinished { row, id: row.base()?.id, repeats_ids }));
+    if rollback.is_some_and(|rollback| rollback.row.versioning == Versioning::Off) {
+        return Ok(list::list_objects(state, &list.of_objects())?.into());
+    }
+    list_merged(state, list, rollback)
+}
+
+fn list_merged(
+    state: &dyn StateRead,
+    list: &ListVersions<'_>,
+    rollback: Option<Unfinished<'_>>,
+) -> Result<VersionsPage, ReadError> {
     let mut page = VersionsPage::default();
     let max = list.max.min(LIST_PAGE_MAX);
     if max == 0 || !check::is_bucket_name(list.bucket) {
         return Ok(page);
     }
+    let live = View::live(state, list.bucket, rollback.map(|rollback| rollback.row));
     let mut merge = Merge {
         bucket: list.bucket,
-        current: Cursor::new(state, &key::objects(list.bucket, list.prefix)),
+        current: Cursor::new(&live, &key::objects(list.bucket, list.prefix)),
         below: Cursor::new(state, &key::versions(list.bucket, list.prefix)),
+        state,
+        rollback,
+        demoted: None,
+        hidden: None,
     };
     if let Some(after) = list.key_after {
         start(&mut merge, state, list, after)?;
     }
-    let mut last = None;
-    while let Some(entry) = merge.pop()? {
+    let (mut last, mut absent) = (None, 0);
+    while let Some((entry, marker)) = merge.pop()? {
+        if view::is_absent(&entry.row) {
+            absent += 1;
+            // A marker that is a common prefix would skip the keys below it.
+            if absent >= LIST_VISITS_MAX && common_prefix(&entry.key, list.prefix, list.delimiter) != Some(&entry.key) {
+                page.next = Some(VersionMarker { key: entry.key, version: None });
+                break;
+            }
+            continue;
+        }
         if page.versions.len() + page.prefixes.len() == max {
             page.next = last;
             break;
@@ -176,7 +279,7 @@ pub(crate) fn list_stored_versions(state: &dyn StateRead, list: &ListVersions<'_
                 last = Some(VersionMarker { key: common.to_owned(), version: None });
             }
             None => {
-                last = Some(VersionMarker { key: entry.key.clone(), version: Some(entry.row.selector()) });
+                last = Some(VersionMarker { key: entry.key.clone(), version: Some(marker) });
                 page.versions.push(entry);
             }
         }
@@ -194,6 +297,9 @@ fn start(merge: &mut Merge<'_>, state: &dyn StateRead, list: &ListVersions<'_>, 
         }
         return Ok(());
     };
+    if after.starts_with(list.prefix) && merge.resume_unsettled(after, version)? {
+        return Ok(());
+    }
     let order = match version {
         VersionSelector::Id(order) => Some(order),
         VersionSelector::Null => objects::stored_object(state, list.bucket, after, Some(version))?.map(|row| row.order),

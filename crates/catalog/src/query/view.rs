@@ -10,8 +10,9 @@ use types::OrderKey;
 use types::state::{ReadError, StateRead, Table, Visit};
 
 use super::cursor::Cursor;
-use super::{past, scan};
-use crate::rows::{self, Base, MarkRow, ObjectRow, Row, key};
+use super::rewrite::Rewrite;
+use super::scan;
+use crate::rows::{self, Base, BucketRow, MarkRow, ObjectRow, Row, key};
 
 /// Stands for a key that has rows but no object in the view. It is a delete marker, so a listing counts it as work and skips it.
 static ABSENT: LazyLock<Bytes> = LazyLock::new(|| rows::marker(OrderKey::default()).to_value());
@@ -26,13 +27,15 @@ pub(crate) struct View<'a> {
 enum Kind<'a> {
     Stored,
     At(OrderKey),
-    Based(&'a Base),
+    Based(&'a Base, Rewrite),
 }
 
 impl<'a> View<'a> {
-    /// The bucket as it is now.
-    pub(crate) fn live(state: &'a dyn StateRead, bucket: &'a str, base: Option<&'a Base>) -> Self {
-        Self { state, bucket, kind: base.map_or(Kind::Stored, Kind::Based) }
+    /// The bucket as it is now. Without its row, the stored objects.
+    pub(crate) fn live(state: &'a dyn StateRead, bucket: &'a str, row: Option<&'a BucketRow>) -> Self {
+        let based = row
+            .and_then(|row| row.base().map(|base| Kind::Based(base, Rewrite::of_base(bucket, row.versioning, base))));
+        Self { state, bucket, kind: based.unwrap_or(Kind::Stored) }
     }
 
     /// The bucket at a position.
@@ -74,7 +77,13 @@ impl<'a> View<'a> {
     }
 
     /// Takes settled keys from the stored rows, and the others from the base.
-    fn scan_based(&self, base: &Base, range: (&[u8], &[u8]), visit: &mut Visit<'_>) -> Result<(), ReadError> {
+    fn scan_based(
+        &self,
+        base: &Base,
+        rewrite: Rewrite,
+        range: (&[u8], &[u8]),
+        visit: &mut Visit<'_>,
+    ) -> Result<(), ReadError> {
         let (stored, source) =
             (View::live(self.state, self.bucket, None), View::at(self.state, &base.source, base.position));
         let mut pairs = Pairs::new(&stored, &source, range);
@@ -82,11 +91,11 @@ impl<'a> View<'a> {
         let mut place = key::objects(self.bucket, "");
         let name_at = place.len();
         while let Some(Pair { name, left, right }) = pairs.pop()? {
-            let value = if marks.has(&name)? {
+            let value = if left == right || marks.has(&name)? {
                 left
             } else {
-                let row = right.map(|value| ObjectRow::from_value(&value)).transpose()?;
-                row.map(|row| past::inherited(row, base.source != self.bucket).to_value())
+                let row = |value: Option<Bytes>| value.map(|value| ObjectRow::from_value(&value)).transpose();
+                rewrite.preview(base, row(left)?, row(right)?).map(|row| row.to_value())
             };
             place.truncate(name_at);
             place.extend_from_slice(&name);
@@ -108,9 +117,14 @@ impl StateRead for View<'_> {
             _ if start >= end => Ok(()),
             Kind::Stored => self.state.scan(table, start, end, visit),
             Kind::At(position) => self.scan_at(position, (start, end), visit),
-            Kind::Based(base) => self.scan_based(base, (start, end), visit),
+            Kind::Based(base, rewrite) => self.scan_based(base, rewrite, (start, end), visit),
         }
     }
+}
+
+/// Whether a row of a view stands for a key without any version.
+pub(super) fn is_absent(row: &ObjectRow) -> bool {
+    row.marker && row.order == OrderKey::default()
 }
 
 /// The range of the current rows whose object keys start with `prefix` and are above `after`.

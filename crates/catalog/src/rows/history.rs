@@ -59,6 +59,20 @@ pub struct Base {
     /// Whether all keys are to be settled: a rollback, or a fork that is being detached.
     #[n(4)]
     pub is_settling: bool,
+    /// Absent for a fork, and for a rollback that began before cluster version 7.
+    #[n(5)]
+    pub rollback: Option<Rollback>,
+}
+
+/// The terms of a rollback. They are fixed when it begins, so that an upgrade cannot change what it has already shown.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Rollback {
+    /// Who asked for it. The ledger attributes its changes to this principal.
+    #[n(0)]
+    pub principal: String,
+    /// Whether objects get their old ACLs even where those allow more than the present ones.
+    #[n(1)]
+    pub restores_acls: bool,
 }
 
 /// A snapshot (`S`).
@@ -85,6 +99,9 @@ pub struct SnapshotRow {
     /// Its seal, complete or not.
     #[n(6)]
     pub seal: Option<Seal>,
+    /// For the undo snapshot of a rollback that changed only the lifecycle rules: the order key of the rules that it left.
+    #[n(7)]
+    pub lifecycle_left: Option<OrderKey>,
 }
 
 /// The seal of a snapshot.

@@ -41,6 +41,7 @@ pub enum RollbackSettings {
     /// Nothing.
     Keep,
     /// It disables the expiration rules that were put after its target: a rule from a stolen key would delete the objects again.
+    /// An undo enables them again.
     DisableLifecycle,
     /// It restores those of its target, which must be a snapshot.
     Restore,
@@ -227,7 +228,7 @@ impl Node {
             Some(wanted) => (wanted.differences(&before), wanted.differences(&now)),
             None => (Vec::new(), now.put_after(target)),
         };
-        restored_settings.retain(|name| restores_settings && !newer_settings.contains(name));
+        restored_settings.retain(|name| !newer_settings.contains(name));
         let lifecycle = before.lifecycle.filter(|_| settings == RollbackSettings::DisableLifecycle);
         let disabled_rules = lifecycle.map(|mut row| row.disable_if_after(newer_than)).unwrap_or_default();
         Ok(RolledBack { undo, order: written.order, disabled_rules, restored_settings, newer_settings })
@@ -267,7 +268,7 @@ impl Node {
         if self.bucket(bucket)?.is_some_and(|row| row.base().is_some_and(|base| base.source == bucket)) {
             self.wait_for_rollback(bucket, Instant::now() + ROLLBACK_TIMEOUT).await?;
         }
-        let plan = history::remote_rollback(&self.read(), bucket, at, restores_settings)??;
+        let plan = history::remote_rollback(&self.read(), bucket, at, restores_settings, self.cluster_version())??;
         for op in plan.at_root {
             self.propose(author, op).await?;
         }

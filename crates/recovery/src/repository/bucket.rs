@@ -265,9 +265,14 @@ struct Cursor<'a> {
 
 impl Cursor<'_> {
     async fn fill(&mut self, source: &BackupBucket) -> Result<(), RepositoryError> {
-        if self.page.peek().is_some() || self.is_exhausted {
-            return Ok(());
+        // In a fork and during a rollback, an empty page need not be the last.
+        while self.page.peek().is_none() && !self.is_exhausted {
+            self.read_page(source).await?;
         }
+        Ok(())
+    }
+
+    async fn read_page(&mut self, source: &BackupBucket) -> Result<(), RepositoryError> {
         let (bucket, prefix, after) = (source.bucket.clone(), source.prefix.clone(), self.next.clone());
         let page = self.shard.catalog.query(move |rows| {
             let list = ListVersions {
@@ -278,7 +283,7 @@ impl Cursor<'_> {
                 version_after: after.as_ref().and_then(|after| after.version),
                 max: LIST_PAGE_MAX,
             };
-            query::list_versions(rows, &list)
+            query::list_settled_versions(rows, &list)
         });
         let page = page.await?;
         (self.page, self.is_exhausted) = (page.versions.into_iter().peekable(), page.next.is_none());

@@ -17,9 +17,10 @@ use crate::rows::{Base, BucketRow, RuleRow, TaskKind, key};
 const GAPS_MAX: usize = 16;
 
 /// Returns the snapshot that undoes the rollback.
-pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point) -> Result<Taken, Stop> {
+pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point, restores_settings: bool) -> Result<Taken, Stop> {
     bucket_row(&run.draft, bucket)?.ensure_no_base(bucket)?;
-    let base = Base { is_settling: true, ..acquire(run, bucket, to)? };
+    let rollback = timeline::terms(run, bucket, to, restores_settings)?;
+    let base = Base { is_settling: true, rollback, ..acquire(run, bucket, to)? };
     snapshot::ensure_below_limit(run, bucket, Origin::Undo)?;
     let undo = snapshot::take_unnamed(run, bucket, ("undo", Origin::Undo), base.id)?;
     update(run, bucket, |history| history.base = Some(base))?;
@@ -145,7 +146,14 @@ fn acquire(run: &mut Run<'_>, source: &str, at: &Point) -> Result<Base, Stop> {
     let mut row = snapshot::load(run, source, &name)?;
     row.users += 1;
     snapshot::store(run, source, &name, &row);
-    Ok(Base { id: run.order(0), source: source.to_owned(), snapshot: name, position, is_settling: false })
+    Ok(Base {
+        id: run.order(0),
+        source: source.to_owned(),
+        snapshot: name,
+        position,
+        is_settling: false,
+        rollback: None,
+    })
 }
 
 /// Removes the base of a bucket, and releases its snapshot.

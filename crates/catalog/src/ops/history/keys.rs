@@ -14,7 +14,7 @@ use crate::context::{Run, Stop, bucket_row, fact, record, versions};
 use crate::history::{self, Needs};
 use crate::lock;
 use crate::ops::{copy, import, object};
-use crate::query::{self, Name};
+use crate::query::{self, Name, Rewrite};
 use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Row, key};
 
 /// A command takes no further key once it has changed this many rows. One key can add 40,000.
@@ -34,7 +34,13 @@ pub(super) fn settle(
     let Some(base) = row.base().filter(|base| base.source == source) else {
         return Ok(Progress { handled: u32::try_from(keys.len()).unwrap_or(u32::MAX), ..Progress::default() });
     };
-    Copier::new((bucket, &row), (source, base.position), whole).run(run, keys)
+    let mut whole = whole.clone();
+    if let Some(rollback) = &base.rollback {
+        whole.detail.principal.clone_from(&rollback.principal);
+    }
+    let rewrite = Rewrite::of_base(bucket, row.versioning, base);
+    let row = BucketRow { versioning: rewrite.versioning, ..row.clone() };
+    Copier::new((bucket, &row), (source, base.position), rewrite, &whole).run(run, keys)
 }
 
 pub(super) fn restore(
@@ -47,7 +53,9 @@ pub(super) fn restore(
     let row = bucket_row(&run.draft, bucket)?;
     row.ensure_no_base(bucket)?;
     let position = timeline::position(run, bucket, at)?;
-    Copier::new((bucket, &row), (bucket, position), whole).run(run, keys)
+    let rewrite = Rewrite::new(row.versioning, timeline::terms(run, bucket, at, false)?.as_ref());
+    let row = BucketRow { versioning: rewrite.versioning, ..row };
+    Copier::new((bucket, &row), (bucket, position), rewrite, whole).run(run, keys)
 }
 
 pub(super) fn prune(run: &mut Run<'_>, bucket: &str, rows: &[Stale]) -> Result<Progress, Stop> {
@@ -110,7 +118,9 @@ pub(crate) fn erase(run: &mut Run<'_>, name: Name<'_>) -> Result<(), Stop> {
 /// Makes keys of a bucket what they were in a source bucket at a position. Each key that changes gets the fact of a copy or a deletion.
 struct Copier<'a> {
     bucket: &'a str,
+    /// With the versioning of `rewrite`.
     row: &'a BucketRow,
+    rewrite: Rewrite,
     source: &'a str,
     position: OrderKey,
     whole: &'a Fact,
@@ -119,8 +129,13 @@ struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    fn new((bucket, row): (&'a str, &'a BucketRow), (source, position): (&'a str, OrderKey), whole: &'a Fact) -> Self {
-        Self { bucket, row, source, position, whole, progress: Progress::default(), copied_len: 0 }
+    fn new(
+        (bucket, row): (&'a str, &'a BucketRow),
+        (source, position): (&'a str, OrderKey),
+        rewrite: Rewrite,
+        whole: &'a Fact,
+    ) -> Self {
+        Self { bucket, row, rewrite, source, position, whole, progress: Progress::default(), copied_len: 0 }
     }
 
     fn run(mut self, run: &mut Run<'_>, keys: &[String]) -> Result<Progress, Stop> {
@@ -142,9 +157,10 @@ impl<'a> Copier<'a> {
         }
         record::mark_settled(&mut run.draft, name);
         let old = query::row_at(&run.draft, self.source, key, self.position)?;
-        let old = old.map(|old| query::inherited(old, self.source != self.bucket));
         let current = versions::current(&run.draft, name)?;
-        if history::is_same(current.as_ref().filter(|row| !row.marker), old.as_ref()) {
+        let present = current.as_ref().filter(|row| !row.marker);
+        let old = old.map(|old| self.rewrite.target(present, old));
+        if query::is_same(present, old.as_ref()) {
             return Ok(());
         }
         let mut told = Fact { order, kind: FactKind::Delete, key: key.to_owned(), ..self.whole.clone() };

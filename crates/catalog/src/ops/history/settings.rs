@@ -1,7 +1,6 @@
 //! `*` The rollback that also undoes the settings of a bucket: one command in the root, and two for a bucket of another group.
 
 use types::attributes::DocumentKind;
-use types::command::Versioning;
 use types::history::{Point, Revert, Taken};
 use types::state::Table;
 use types::{OrderKey, Refusal};
@@ -9,6 +8,7 @@ use types::{OrderKey, Refusal};
 use super::{base, snapshot, timeline};
 use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
+use crate::logic::LOGIC_WITH_REVERSIBLE_HISTORY;
 use crate::rows::{Row, SettingsRow, key};
 use crate::{groups, history, query};
 
@@ -17,16 +17,23 @@ pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_sett
     let is_root = groups::standing(&run.draft)?.is_none();
     ensure(is_root, "only the root group changes the settings of a bucket")?;
     let position = timeline::position(run, bucket, at)?;
-    let undo = base::roll_back(run, bucket, at)?;
+    let before = history::current_settings(&run.draft, bucket)?;
+    let undo = base::roll_back(run, bucket, at, restores_settings)?;
     if restores_settings {
         let saved = match at {
             Point::Snapshot(name) => history::snapshot_settings(&run.draft, bucket, name)?,
             Point::Time(_) => None,
         };
-        restore(run, bucket, &saved.ok_or_else(|| Refusal::Invalid(history::NO_SETTINGS_AT_A_TIME.to_owned()))?)?;
-    } else {
-        disable_lifecycle(run, bucket, position)?;
+        let saved = saved.ok_or_else(|| Refusal::Invalid(history::NO_SETTINGS_AT_A_TIME.to_owned()))?;
+        let is_undo = run.command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY && history::is_undo(&run.draft, bucket, at)?;
+        restore(run, bucket, &SettingsRow { versioning: saved.restored_versioning(&before, is_undo), ..saved })?;
+        return Ok(undo);
     }
+    match history::lifecycle_to_undo(&run.draft, bucket, at)? {
+        Some(rules) => run.draft.put_row(key::lifecycle(bucket), &rules),
+        None => disable_lifecycle(run, bucket, position)?,
+    }
+    note_lifecycle(run, bucket, &undo.name, &before)?;
     Ok(undo)
 }
 
@@ -43,11 +50,31 @@ pub(super) fn revert(run: &mut Run<'_>, bucket: &str, created: OrderKey, revert:
 }
 
 /// The group's part. Returns the snapshot that undoes both parts.
-pub(super) fn roll_back_reverted(run: &mut Run<'_>, bucket: &str, at: &Point, before: &[u8]) -> Result<Taken, Stop> {
+pub(super) fn roll_back_reverted(
+    run: &mut Run<'_>,
+    bucket: &str,
+    at: &Point,
+    before: &[u8],
+    restores_settings: bool,
+) -> Result<Taken, Stop> {
     let before = decode(before)?;
-    let undo = base::roll_back(run, bucket, at)?;
+    let undo = base::roll_back(run, bucket, at, restores_settings)?;
     snapshot::store_settings(run, bucket, &undo.name, &before);
+    if !restores_settings {
+        note_lifecycle(run, bucket, &undo.name, &before)?;
+    }
     Ok(undo)
+}
+
+/// Notes in the undo snapshot that the rollback has changed the lifecycle rules, if it has.
+fn note_lifecycle(run: &mut Run<'_>, bucket: &str, undo: &str, before: &SettingsRow) -> Result<(), Stop> {
+    let left = query::lifecycle(&run.draft, bucket)?;
+    if run.command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY && left != before.lifecycle {
+        let mut row = snapshot::load(run, bucket, undo)?;
+        row.lifecycle_left = left.map(|rules| rules.order);
+        snapshot::store(run, bucket, undo, &row);
+    }
+    Ok(())
 }
 
 fn decode(value: &[u8]) -> Result<SettingsRow, Refusal> {
@@ -78,10 +105,8 @@ fn restore(run: &mut Run<'_>, bucket: &str, saved: &SettingsRow) -> Result<(), S
     }
     let mut row = bucket_row(&run.draft, bucket)?;
     (row.acl, row.ownership, row.encrypted, row.inert) = (saved.acl, saved.ownership, saved.encrypted, saved.inert);
-    // Versions and locks may exist by now, so neither versioning nor Object Lock is turned off.
-    if saved.versioning == Versioning::Enabled {
-        row.versioning = Versioning::Enabled;
-    }
+    row.versioning = saved.versioning;
+    // Locked versions may exist by now, so Object Lock stays on.
     if row.lock.is_some() {
         row.lock = Some(saved.lock.unwrap_or_default());
     }

@@ -113,7 +113,16 @@ fn remove_rows(run: &mut Run<'_>, bucket: &str, name: &str) {
 
 fn insert(run: &mut Run<'_>, bucket: &str, name: String, origin: Origin, position: OrderKey) -> Result<Taken, Stop> {
     let (created, principal) = (run.order(0), run.command.principal.clone());
-    let row = SnapshotRow { position, created, principal, origin, retain_until_ms: None, users: 0, seal: None };
+    let row = SnapshotRow {
+        position,
+        created,
+        principal,
+        origin,
+        retain_until_ms: None,
+        users: 0,
+        seal: None,
+        lifecycle_left: None,
+    };
     store(run, bucket, &name, &row);
     let settings = history::current_settings(&run.draft, bucket)?;
     if origin != Origin::Pinned && settings != SettingsRow::default() {

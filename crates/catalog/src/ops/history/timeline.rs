@@ -6,7 +6,8 @@ use types::state::Table;
 
 use crate::context::{Run, Stop, bucket_row};
 use crate::history;
-use crate::rows::{History, key};
+use crate::logic::LOGIC_WITH_REVERSIBLE_HISTORY;
+use crate::rows::{History, Rollback, key};
 
 /// Changes the history in a bucket's row, and raises its horizon. The row loses its history when writes no longer need to look at it.
 pub(super) fn update(run: &mut Run<'_>, bucket: &str, change: impl FnOnce(&mut History)) -> Result<(), Stop> {
@@ -35,4 +36,18 @@ pub(super) fn update(run: &mut Run<'_>, bucket: &str, change: impl FnOnce(&mut H
 pub(super) fn position(run: &Run<'_>, bucket: &str, point: &Point) -> Result<OrderKey, Stop> {
     let position = history::resolve(&run.draft, bucket, point)??;
     if position < run.order(0) { Ok(position) } else { Err(HistoryRefusal::TimeUnavailable.into()) }
+}
+
+/// The terms on which this command goes back to a point; `None` before cluster version 7.
+pub(super) fn terms(
+    run: &Run<'_>,
+    bucket: &str,
+    point: &Point,
+    restores_settings: bool,
+) -> Result<Option<Rollback>, Stop> {
+    if run.command.logic < LOGIC_WITH_REVERSIBLE_HISTORY {
+        return Ok(None);
+    }
+    let restores_acls = restores_settings || history::is_undo(&run.draft, bucket, point)?;
+    Ok(Some(Rollback { principal: run.command.principal.clone(), restores_acls }))
 }

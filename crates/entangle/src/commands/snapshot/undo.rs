@@ -32,6 +32,11 @@ pub(super) async fn rollback(
     let mut text = format!(
         "Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}{flag}\n"
     );
+    text.push_str(if args.settings {
+        "Objects have the ACLs that they had then, including public ones.\n"
+    } else {
+        "Deleted objects are back with their ACLs, including public ones.\n"
+    });
     if !changed.restored_settings.is_empty() {
         text.push_str(&format!("Restored these settings: {}\n", escaped(&changed.restored_settings.join(", "))));
     }

@@ -53,7 +53,7 @@ impl Reads {
         self.at_one_instant([Slot::of(bucket, key), Slot::of(source, key)], |state, generation| {
             let Some(row) = query::bucket(state, bucket)? else { return Ok(None) };
             let found = history::live_object(state, bucket, &row, key, version)?;
-            found.map(|found| self.assemble(state, (bucket, key), found.row, generation)).transpose()
+            found.map(|found| self.assemble(state, (bucket, key), found, generation)).transpose()
         })
     }
 
