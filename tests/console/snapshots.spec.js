@@ -96,6 +96,10 @@ test("sets the window and the schedule, and browses a past time", async ({ page 
   await expect(page.getByText("Every 6 hours, keeping 4")).toBeVisible();
   const { window } = await cluster.native("GET", "snapshots/logs");
   await cluster.request("DELETE", "/logs/gone.txt");
+  await press(page, "Set the window");
+  await answer(page, "Save", { Keep: "0" });
+  await press(page, "Restore the window");
+  await expect(page.getByText("3 days, readable from")).toBeVisible();
   await visit(page, `buckets/logs/snapshots?time=${window.oldest_ms}`);
   await expect(page.getByText("gone.txt", { exact: true })).toBeVisible();
 });

@@ -250,6 +250,7 @@ interface BucketHistory {
   bucket: string;
   snapshots: Snapshot[];
   window: { keep_s: number; oldest_ms: number } | null;
+  former_window?: { keep_s: number; until_ms: number };
   schedule: { every_s: number; keep: number } | null;
   base: { source: string; snapshot: string; settling: boolean } | null;
   forks: { bucket: string; snapshot: string }[] | null;

@@ -11,6 +11,9 @@ pub struct History {
     pub snapshots: Vec<Snapshot>,
     /// The period in which it can be read as of any time.
     pub window: Option<Window>,
+    /// Present while the shortening of the window can be reversed. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_window: Option<FormerWindow>,
     /// When snapshots are taken automatically.
     pub schedule: Option<Schedule>,
     /// Present while it is a fork, or is being rolled back.
@@ -83,6 +86,15 @@ pub struct Window {
     pub keep_s: u64,
     /// The oldest readable time.
     pub oldest_ms: u64,
+}
+
+/// A window that was shortened or turned off, and whose history is still kept.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FormerWindow {
+    /// Its length in seconds.
+    pub keep_s: u64,
+    /// Until when a longer window makes that history readable again.
+    pub until_ms: u64,
 }
 
 /// The snapshot schedule of a bucket.
@@ -211,6 +223,9 @@ pub struct Changed {
     pub restored_settings: Vec<String>,
     /// The bucket's settings that changed after the point, and that a rollback left as they are.
     pub newer_settings: Vec<String>,
+    /// After a change of the window: present while a shortening can be reversed. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_window: Option<FormerWindow>,
 }
 
 /// The body of `POST snapshots/BUCKET/diff`.

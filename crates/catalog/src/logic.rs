@@ -147,7 +147,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             change: BucketChange::Notifications(_) | BucketChange::Document(DocumentKind::Website, _),
             ..
         }) => return LOGIC_WITH_EVENTS_AND_WEBSITES,
-        Op::History(op) if matches!(op.change, Change::RollbackWithAcls { .. }) => {
+        Op::History(op) if matches!(op.change, Change::RollbackWithAcls { .. } | Change::DiscardFormerWindow) => {
             return LOGIC_WITH_REVERSIBLE_HISTORY;
         }
         Op::History(_) => return LOGIC_WITH_HISTORY,

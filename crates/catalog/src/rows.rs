@@ -28,7 +28,7 @@ pub use codec::ROW_VERSION;
 pub(crate) use codec::{Row, hex};
 pub(crate) use groups::{DirectoryRow, FormerOwnersRow, OutboxRow, RetainedRouteRow, TaskRow};
 pub use groups::{GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
-pub use history::{Base, History, Proof, Rollback, Seal, SnapshotRow, Window};
+pub use history::{Base, FormerWindow, History, Proof, Rollback, Seal, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};

@@ -19,6 +19,11 @@ impl Api<'_> {
         self.send(Method::POST, &format!("snapshots/{bucket}"), change).await
     }
 
+    /// Makes the shortening of a bucket's window final, which frees the older history. Needs cluster version 7.
+    pub async fn discard_former_window(self, bucket: &str) -> Result<Parsed<Changed>, Error> {
+        self.call(native(Method::DELETE, &format!("snapshots/{bucket}/former-window"))).await
+    }
+
     /// One page of the differences between two points in a bucket's history.
     pub async fn diff(self, bucket: &str, request: &DiffRequest) -> Result<Parsed<DiffPage>, Error> {
         self.send(Method::POST, &format!("snapshots/{bucket}/diff"), request).await

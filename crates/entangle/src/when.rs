@@ -26,6 +26,11 @@ pub(crate) fn format(ms: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms.min(LAST_MS))).to_string()
 }
 
+/// The same to the millisecond, for a boundary that the user may pass to another command.
+pub(crate) fn format_exact(ms: u64) -> String {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms.min(LAST_MS))).to_string()
+}
+
 fn parse(flag: &str, text: &str, from_now: fn(u64, u64) -> u64) -> Result<u64, Failure> {
     let relative = || humantime::parse_duration(text).ok().map(|span| from_now(now_ms(), millis(span)));
     absolute(text).or_else(relative).ok_or_else(|| {

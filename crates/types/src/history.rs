@@ -16,6 +16,8 @@ pub const SNAPSHOT_NAME_LEN_MAX: usize = 63;
 pub const HISTORY_KEYS_MAX: usize = 1000;
 /// The longest window, and the longest interval of a schedule, in seconds: 3,650 days.
 pub const PERIOD_S_MAX: u64 = 3650 * 24 * 60 * 60;
+/// The longest time for which the shortening of a window can be reversed, in seconds.
+pub const FORMER_WINDOW_S_MAX: u64 = 24 * 60 * 60;
 
 /// See [`Op::History`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -187,6 +189,9 @@ pub enum Change {
         #[cbor(n(1), with = "cbor_bytes")]
         before: Bytes,
     },
+    /// Makes the shortening of the window final, so that its history can be pruned. Needs cluster version 7.
+    #[n(21)]
+    DiscardFormerWindow,
 }
 
 /// See [`Change::RevertSettings`].

@@ -30,7 +30,7 @@ export function snapshotsTab(view, bucket) {
   return live(signal, 2000, async () => {
     /** @type {BucketHistory} */
     const history = await get(`snapshots/${bucket}`, signal);
-    return [baseNotice(session, history), snapshotsCard(session, history), settingsCard(session, history)];
+    return [baseNotice, formerWindowNotice, snapshotsCard, settingsCard].map((part) => part(session, history));
   });
 }
 
@@ -57,6 +57,28 @@ function baseNotice(session, { bucket, base }) {
     `A fork of ${base.source} at ${base.snapshot}`,
     h("p", "", base.settling ? "It is being detached." : "It can have snapshots once it is detached from its source."),
     session.admin && !base.settling && button("Detach", detach),
+  );
+}
+
+/**
+ * @param {Session} session
+ * @param {BucketHistory} history
+ */
+function formerWindowNotice(session, { bucket, former_window }) {
+  if (!former_window) return null;
+  const { keep_s, until_ms } = former_window;
+  const restore = () => change(bucket, { window: { keep_s } }).then(reload);
+  const discard = () =>
+    confirm(
+      { title: "Discard the older history?", action: "Discard", typed: bucket },
+      "Objects that only the former window holds are lost.",
+      () => native("DELETE", `snapshots/${bucket}/former-window`).then(reload),
+    );
+  return notice(
+    "warn",
+    `The window was shortened from ${period(keep_s)}`,
+    h("p", "", `The older history keeps its space, and can be restored, until ${moment(until_ms)}.`),
+    h("div", "inline", button("Restore the window", restore), session.admin && button("Discard now", discard)),
   );
 }
 
@@ -137,10 +159,10 @@ function pointActions(session, bucket, at, style = "") {
     confirm(
       { title: `Roll back to ${about}?`, action: "Roll back", typed: bucket },
       [
-        `Every object of ${bucket} becomes what it was then. A snapshot of the present is taken first, so this can be undone.`,
-        "snapshot" in at && checkbox("Also restore the policy and other settings", { onchange }),
+        `Every object of ${bucket} becomes what it was then. Newer objects are deleted, and deleted ones return with their ACLs. A snapshot of the present is taken first, so this can be undone.`,
+        "snapshot" in at && checkbox("Also restore the policy, other settings and all ACLs", { onchange }),
       ],
-      async () => report(await change(bucket, { rollback: { at, settings } })),
+      async () => report(await change(bucket, { rollback: { at, settings } }), settings),
     );
   };
   const fork = () =>
@@ -162,10 +184,13 @@ function pointActions(session, bucket, at, style = "") {
   ];
 }
 
-/** @param {HistoryChanged} changed */
-function report({ snapshot, disabled_rules, restored_settings, newer_settings }) {
+/**
+ * @param {HistoryChanged} changed
+ * @param {boolean} withSettings
+ */
+function report({ snapshot, disabled_rules, restored_settings, newer_settings }, withSettings) {
   const restored = restored_settings.length ? ` Restored: ${restored_settings.join(", ")}.` : "";
-  const text = `Rolled back.${restored} To undo this, roll back to ${snapshot}.`;
+  const text = `Rolled back.${restored} To undo this, roll back to ${snapshot}${withSettings ? " with settings" : ""}.`;
   reload();
   if (!disabled_rules.length && !newer_settings.length) return toast("good", text);
   show(
@@ -214,7 +239,7 @@ function settingsCard(session, { bucket, window, schedule, forks, retained_bytes
     { title: "History", actions },
     facts([
       ["Retained", `${bytes(retained_bytes)} that only the history holds`],
-      ["Window", window ? `${period(window.keep_s)}, readable from ${moment(window.oldest_ms)}` : "Off"],
+      ["Window", window ? `${period(window.keep_s)}, readable from ${moment(window.oldest_ms + 999)}` : "Off"],
       ["Schedule", schedule ? `Every ${period(schedule.every_s)}, keeping ${schedule.keep}` : "Off"],
       !!forks?.length && ["Forks", forks.map((fork) => `${fork.bucket} (${fork.snapshot})`).join(", ")],
     ]),

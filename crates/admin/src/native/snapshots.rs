@@ -61,7 +61,8 @@ impl NativeRoutes {
             (Method::POST, "restore") => json(StatusCode::OK, &Box::pin(call.restore()).await?),
             (Method::GET, "receipt") => Box::pin(call.receipt(&name)).await,
             (Method::GET, "manifest") => Box::pin(call.manifest(&name, after)).await,
-            (_, "" | "diff" | "restore" | "receipt" | "manifest") => Err(s3_error!(MethodNotAllowed)),
+            (Method::DELETE, "former-window") => json(StatusCode::OK, &Box::pin(call.discard_former_window()).await?),
+            (_, "" | "diff" | "former-window" | "restore" | "receipt" | "manifest") => Err(s3_error!(MethodNotAllowed)),
             _ => Err(no_such_route()),
         }
     }
@@ -111,6 +112,13 @@ impl Call<'_> {
         let page = self.routes.node.restore(&author, self.bucket, &restoring).await;
         let page = page.map_err(|error| error::history(&error))?;
         Ok(Restored { written: page.written, deleted: page.deleted, next: page.next })
+    }
+
+    async fn discard_former_window(&self) -> S3Result<Changed> {
+        let author = self.author(self.authorize_administrator().await?);
+        let discarded = self.routes.node.change_history(&author, self.bucket, Change::DiscardFormerWindow).await;
+        discarded.map_err(|error| error::history(&error))?;
+        Ok(self.changed(self.bucket, None))
     }
 
     /// Returns the versions of the rules on which the decision rests.
@@ -166,7 +174,12 @@ impl Call<'_> {
             HistoryChange::Delete { name } => Change::Delete { name },
             HistoryChange::Retain { name, until_ms } => Change::Retain { name, until_ms },
             HistoryChange::Window { keep_s } => {
-                Change::SetWindow { keep_s: (keep_s > 0).then_some(keep_s), may_shorten: self.is_administrator() }
+                let change =
+                    Change::SetWindow { keep_s: (keep_s > 0).then_some(keep_s), may_shorten: self.is_administrator() };
+                node.change_history(author, self.bucket, change).await?;
+                let former_window =
+                    node.bucket(self.bucket)?.and_then(|row| describe::former_window(row.history.as_ref()?));
+                return Ok(Changed { former_window, ..self.changed(&source, None) });
             }
             HistoryChange::Schedule { every_s, keep } => Change::SetSchedule(Some(Schedule { every_s, keep })),
             HistoryChange::Unschedule {} => Change::SetSchedule(None),
@@ -194,6 +207,7 @@ impl Call<'_> {
             disabled_rules: Vec::new(),
             restored_settings: Vec::new(),
             newer_settings: Vec::new(),
+            former_window: None,
         }
     }
 

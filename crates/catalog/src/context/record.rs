@@ -13,7 +13,7 @@ use crate::rows::{Base, BodyAt, HoldRow, MarkRow, ObjectRow, key};
 /// Records the current row of a key before a write replaces, changes or removes it, if a snapshot or the window needs the row.
 pub(crate) fn change(draft: &mut Draft<'_>, name: Name<'_>, current: &ObjectRow) -> Result<(), ReadError> {
     let Some((history, until)) = name.history else { return Ok(()) };
-    if history.window.is_none() {
+    if history.kept_window().is_none() {
         let Some(newest) = history.newest.filter(|newest| current.order <= *newest) else { return Ok(()) };
         // An old version may change or become current again any number of times. Snapshots only read the first change.
         if first_after(draft, name.bucket, name.key, newest)?.is_some() {

@@ -88,14 +88,15 @@ pub fn settle_candidates(
 /// Whether [`Change::Tick`] has something to do for a bucket. The horizon rises in steps of a 24th of the window, or hourly.
 pub fn is_tick_due(state: &dyn StateRead, bucket: &str, row: &BucketRow, now: Timestamp) -> Result<bool, ReadError> {
     let Some(history) = &row.history else { return Ok(false) };
-    if !history.is_configured() && history.base.is_none() {
+    if !history.is_active() {
         return Ok(!Draft::new(state).any(Table::Catalog, &key::history::past_in(bucket))?);
     }
     let is_horizon_due = history.window.as_ref().is_some_and(|window| {
         let step_s = (window.keep_s / 24).clamp(1, HORIZON_STEP_S_MAX);
         window.start(now) >= window.horizon.plus_ns(step_s * 1_000_000_000)
     });
-    Ok(is_horizon_due || history.is_snapshot_due(now))
+    let is_former_due = history.former.as_ref().is_some_and(|former| former.until <= now);
+    Ok(is_horizon_due || is_former_due || history.is_snapshot_due(now))
 }
 
 /// The snapshots whose seal has no proof yet: bucket, name and row.
@@ -173,7 +174,7 @@ impl<'a> Needs<'a> {
     pub(crate) fn of(state: &dyn StateRead, bucket: &'a str) -> Result<Self, ReadError> {
         let history = query::bucket(state, bucket)?.and_then(|row| row.history).unwrap_or_default();
         let positions = points::snapshots(state, bucket)?.into_iter().map(|(_, row)| row.position).collect();
-        let (horizon, base) = (history.window.map(|window| window.horizon), history.base.map(|base| base.id));
+        let (horizon, base) = (history.kept_window().map(|window| window.horizon), history.base.map(|base| base.id));
         Ok(Self { bucket, positions, horizon, base })
     }
 

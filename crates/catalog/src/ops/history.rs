@@ -12,15 +12,17 @@ pub(crate) use keys::erase;
 
 use types::fact::Fact;
 use types::history::{
-    Change, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, SNAPSHOTS_MAX, is_snapshot_name,
+    Change, FORMER_WINDOW_S_MAX, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, SNAPSHOTS_MAX,
+    is_snapshot_name,
 };
 use types::limits::{MEMBERS_MAX, RETAIN_UNTIL_MS_MAX};
 use types::{Outcome, Refusal};
 
 use crate::check::{self, ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
+use crate::logic::LOGIC_WITH_REVERSIBLE_HISTORY;
 use crate::query;
-use crate::rows::{ShardState, Window};
+use crate::rows::{FormerWindow, ShardState, Window};
 use timeline::update;
 
 /// Checks what needs no state.
@@ -86,6 +88,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
         Change::Delete { name } => snapshot::delete(run, bucket, name)?,
         Change::Retain { name, until_ms } => snapshot::retain(run, bucket, name, *until_ms)?,
         Change::SetWindow { keep_s, may_shorten } => set_window(run, bucket, *keep_s, *may_shorten)?,
+        Change::DiscardFormerWindow => update(run, bucket, |history| history.former = None)?,
         Change::SetSchedule(schedule) => update(run, bucket, |history| history.schedule = *schedule)?,
         Change::RevertSettings { created, revert } => settings::revert(run, bucket, *created, revert)?,
         Change::Detach => base::detach(run, bucket)?,
@@ -114,15 +117,21 @@ fn ensure_served(run: &Run<'_>, op: &HistoryOp) -> Result<(), Stop> {
 }
 
 fn set_window(run: &mut Run<'_>, bucket: &str, keep_s: Option<u64>, may_shorten: bool) -> Result<(), Stop> {
-    let old = bucket_row(&run.draft, bucket)?.history.and_then(|history| history.window);
-    if !may_shorten && keep_s < old.as_ref().map(|old| old.keep_s) {
+    let old_s = bucket_row(&run.draft, bucket)?.history.and_then(|history| history.window).map(|old| old.keep_s);
+    let shortened_from_s = old_s.filter(|_| keep_s < old_s);
+    if !may_shorten && shortened_from_s.is_some() {
         return Err(HistoryRefusal::WindowShortened.into());
     }
-    let window = keep_s.map(|keep_s| match old {
-        Some(old) => Window { keep_s, ..old },
-        None => Window { keep_s, horizon: run.timestamp, gaps: Vec::new() },
-    });
-    update(run, bucket, |history| history.window = window)
+    let (now, is_reversible) = (run.timestamp, run.command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY);
+    // After its own length, the old window would have lost all that it holds now.
+    let grace_s = shortened_from_s.filter(|_| is_reversible).map(|old_s| old_s.min(FORMER_WINDOW_S_MAX));
+    update(run, bucket, |history| {
+        let kept = history.kept_window().cloned().unwrap_or(Window { keep_s: 0, horizon: now, gaps: Vec::new() });
+        let promised = history.former.as_ref().map(|former| former.until);
+        let until = promised.max(grace_s.map(|grace_s| now.plus_ns(grace_s * 1_000_000_000)));
+        history.window = keep_s.map(|keep_s| Window { keep_s, ..kept.clone() });
+        history.former = until.filter(|_| keep_s < Some(kept.keep_s)).map(|until| FormerWindow { window: kept, until });
+    })
 }
 
 fn tick(run: &mut Run<'_>, bucket: &str) -> Result<Outcome, Stop> {

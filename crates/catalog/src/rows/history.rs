@@ -25,6 +25,20 @@ pub struct History {
     /// Where unsettled keys read from.
     #[n(4)]
     pub base: Option<Base>,
+    /// The longer window that the bucket had until recently.
+    #[n(5)]
+    pub former: Option<FormerWindow>,
+}
+
+/// A window that was shortened or turned off. Its history is still recorded and kept, but is not readable.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct FormerWindow {
+    /// The window, as if it had not been shortened.
+    #[n(0)]
+    pub window: Window,
+    /// Until when a longer window gets this history back.
+    #[n(1)]
+    pub until: Timestamp,
 }
 
 /// The period in which a bucket can be read as of any time.
@@ -171,6 +185,20 @@ impl History {
         self.newest.is_some() || self.window.is_some() || self.schedule.is_some()
     }
 
+    /// The window whose history is kept.
+    pub(crate) fn kept_window(&self) -> Option<&Window> {
+        self.former.as_ref().map(|former| &former.window).or(self.window.as_ref())
+    }
+
+    pub(crate) fn windows_mut(&mut self) -> impl Iterator<Item = &mut Window> {
+        self.window.iter_mut().chain(self.former.as_mut().map(|former| &mut former.window))
+    }
+
+    /// Whether writes need this record even if the bucket has no history rows.
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_configured() || self.base.is_some() || self.former.is_some()
+    }
+
     /// Whether the schedule should take a snapshot. It waits while the bucket has a base.
     pub(crate) fn is_snapshot_due(&self, now: Timestamp) -> bool {
         let interval = |time: Timestamp| time.unix_secs().checked_div(self.schedule?.every_s);
@@ -179,6 +207,14 @@ impl History {
 }
 
 impl Window {
+    /// The first whole millisecond after the horizon that is in no gap, in Unix time.
+    #[must_use]
+    pub fn oldest_ms(&self) -> u64 {
+        self.gaps.iter().fold(self.horizon.unix_ms() + 1, |oldest_ms, (from, to)| {
+            if (from.unix_ms()..=to.unix_ms()).contains(&oldest_ms) { to.unix_ms() + 1 } else { oldest_ms }
+        })
+    }
+
     /// The time that the horizon may be raised to.
     pub(crate) fn start(&self, now: Timestamp) -> Timestamp {
         now.minus_ns(self.keep_s.saturating_mul(1_000_000_000))

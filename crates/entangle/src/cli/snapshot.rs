@@ -137,6 +137,9 @@ pub(crate) struct WindowArgs {
     /// Remove the window, and the history that no snapshot holds
     #[arg(long, conflicts_with = "keep")]
     pub(crate) off: bool,
+    /// Discard the history outside the new window at once; otherwise a longer window restores it for up to 24 hours
+    #[arg(long)]
+    pub(crate) now: bool,
 }
 
 /// `entangle snapshot rollback`
@@ -152,7 +155,7 @@ pub(crate) struct RollbackArgs {
     /// Leave lifecycle rules enabled that were set after the point; they may delete the objects again
     #[arg(long)]
     pub(crate) keep_lifecycle: bool,
-    /// Also restore the snapshot's policy, ACL, lifecycle rules and other bucket settings
+    /// Also restore the snapshot's policy, ACL, lifecycle rules and other bucket settings, and the ACLs of all objects
     #[arg(long, conflicts_with = "keep_lifecycle")]
     pub(crate) settings: bool,
     /// Also wait for the background work, after which the bucket accepts snapshots and rollbacks again

@@ -270,6 +270,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"delete":{"name":"none"}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"retain":{"name":"none","until_ms":1}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"schedule":{"every_s":0,"keep":0}}"#, Admin, ""),
+    ("NativeSnapshots", "DELETE $N/snapshots/bkt/former-window", "", Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"unschedule":{}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"rollback":{"at":{"snapshot":"none"}}}"#, Admin, ""),
     ("NativeSnapshots", "POST $N/snapshots/bkt", r#"{"detach":{}}"#, Admin, ""),

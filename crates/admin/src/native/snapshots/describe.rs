@@ -1,7 +1,7 @@
 //! The history of a bucket as JSON.
 
 use access::{Action, reads};
-use api::snapshots::{Base, Fork, History, Origin, Proof, Schedule, Seal, Snapshot, Version, Window};
+use api::snapshots::{Base, Fork, FormerWindow, History, Origin, Proof, Schedule, Seal, Snapshot, Version, Window};
 use catalog::rows::{ObjectRow, SnapshotRow};
 use catalog::{history, query};
 use s3s::{S3Result, s3_error};
@@ -36,7 +36,8 @@ impl Call<'_> {
             snapshots: snapshots.into_iter().map(|(name, row)| snapshot(bucket, name, row)).collect(),
             window: stored
                 .and_then(|stored| stored.window.as_ref())
-                .map(|window| Window { keep_s: window.keep_s, oldest_ms: window.horizon.unix_ms() + 1 }),
+                .map(|window| Window { keep_s: window.keep_s, oldest_ms: window.oldest_ms() }),
+            former_window: stored.and_then(former_window),
             schedule: stored
                 .and_then(|stored| stored.schedule)
                 .map(|schedule| Schedule { every_s: schedule.every_s, keep: schedule.keep }),
@@ -53,6 +54,11 @@ impl Call<'_> {
 
 pub(super) fn alias(bucket: &str, name: &str) -> String {
     Alias { bucket: bucket.to_owned(), point: Point::Snapshot(name.to_owned()) }.to_string()
+}
+
+pub(super) fn former_window(history: &catalog::rows::History) -> Option<FormerWindow> {
+    let former = history.former.as_ref()?;
+    Some(FormerWindow { keep_s: former.window.keep_s, until_ms: former.until.unix_ms() })
 }
 
 pub(super) fn version(row: &ObjectRow) -> Version {

@@ -123,7 +123,9 @@ pub(crate) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
     for (name, snapshot) in history::snapshots(&run.draft, bucket)? {
         snapshot::remove(run, bucket, &name, &snapshot)?;
     }
-    update(run, bucket, |history| (history.newest, history.window, history.schedule) = (None, None, None))
+    update(run, bucket, |history| {
+        (history.newest, history.window, history.former, history.schedule) = (None, None, None, None)
+    })
 }
 
 fn of_fork(run: &Run<'_>, bucket: &str) -> Result<Base, Stop> {
@@ -161,7 +163,7 @@ fn end(run: &mut Run<'_>, bucket: &str, base: &Base) -> Result<(), Stop> {
     let now = run.timestamp;
     update(run, bucket, |history| {
         history.base = None;
-        if let Some(window) = &mut history.window {
+        for window in history.windows_mut() {
             window.gaps.push((base.id.timestamp, now));
             if window.gaps.len() > GAPS_MAX {
                 let (start, _) = window.gaps.remove(0);

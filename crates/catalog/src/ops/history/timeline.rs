@@ -14,15 +14,15 @@ pub(super) fn update(run: &mut Run<'_>, bucket: &str, change: impl FnOnce(&mut H
     let mut row = bucket_row(&run.draft, bucket)?;
     let had_history = row.history.is_some();
     let mut history = row.history.take().unwrap_or_default();
+    history.former.take_if(|former| former.until <= run.timestamp);
     change(&mut history);
-    if let Some(window) = &mut history.window {
+    for window in history.windows_mut() {
         let horizon = window.horizon.max(window.start(run.timestamp));
         window.horizon = horizon;
         window.gaps.retain(|(_, end)| *end > horizon);
     }
-    let is_needed = history.is_configured()
-        || history.base.is_some()
-        || (had_history && run.draft.any(Table::Catalog, &key::history::past_in(bucket))?);
+    let is_needed =
+        history.is_active() || (had_history && run.draft.any(Table::Catalog, &key::history::past_in(bucket))?);
     if is_needed && !had_history {
         // Only administrators may erase from now on, so an erasure that was allowed before has to be checked again.
         row.access_changed = Some(run.order(0));

@@ -57,7 +57,14 @@ pub(super) async fn diff(args: &DiffArgs, console: Console, environment: &Enviro
 fn settings(history: &History) -> Vec<(&'static str, String)> {
     let mut rows = vec![("retained", history.retained_bytes.map_or_else(|| "(counting)".to_owned(), bytes))];
     if let Some(window) = history.window {
-        rows.push(("window", format!("{}, readable from {}", period(window.keep_s), when::format(window.oldest_ms))));
+        rows.push((
+            "window",
+            format!("{}, readable from {}", period(window.keep_s), when::format_exact(window.oldest_ms)),
+        ));
+    }
+    if let Some(former) = history.former_window {
+        let until = when::format(former.until_ms);
+        rows.push(("former window", format!("{}, can be set again without loss until {until}", period(former.keep_s))));
     }
     if let Some(schedule) = history.schedule {
         rows.push(("schedule", format!("every {}, keeping {}", period(schedule.every_s), schedule.keep)));

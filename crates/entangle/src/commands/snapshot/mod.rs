@@ -14,7 +14,7 @@ use serde_json::json;
 use types::GroupId;
 use types::history::is_snapshot_name;
 
-use crate::cli::snapshot::{BucketArgs, CreateArgs, NamedArgs, SealArgs, SnapshotCommand};
+use crate::cli::snapshot::{BucketArgs, CreateArgs, NamedArgs, SealArgs, SnapshotCommand, WindowArgs};
 use crate::console::{Console, Report, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
@@ -59,14 +59,7 @@ pub(super) async fn run(
             }
             None => (&args.target, HistoryChange::Unschedule {}, "The bucket has no schedule.".to_owned()),
         },
-        SnapshotCommand::Window(args) => {
-            let keep_s = args.keep.map_or(0, |keep| keep.as_secs());
-            let text = match keep_s {
-                0 => "The bucket has no history window.".to_owned(),
-                _ => format!("From now on, the bucket keeps {} of history.", period(keep_s)),
-            };
-            (&args.target, HistoryChange::Window { keep_s }, text)
-        }
+        SnapshotCommand::Window(args) => return window(args, environment).await,
     };
     let changed = Bucket::open(target, environment)?.change(&change).await?;
     Ok(Report::done(changed.into_json(), text))
@@ -114,6 +107,34 @@ async fn create(args: &CreateArgs, environment: &Environment) -> anyhow::Result<
     let changed = bucket.change(&HistoryChange::Create { name: args.name.clone(), retain_until_ms }).await?;
     let alias = escaped(changed.alias.as_deref().unwrap_or_default());
     let text = format!("Took the snapshot {} of s3://{}. S3 clients read it as s3://{alias}", args.name, bucket.name);
+    Ok(Report::done(changed.into_json(), text))
+}
+
+async fn window(args: &WindowArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let (bucket, keep_s) = (Bucket::open(&args.target, environment)?, args.keep.map_or(0, |keep| keep.as_secs()));
+    let mut changed = bucket.change(&HistoryChange::Window { keep_s }).await?;
+    let mut text = match keep_s {
+        0 => "The bucket has no history window.".to_owned(),
+        _ => format!("From now on, the bucket keeps {} of history.", period(keep_s)),
+    };
+    match changed.former_window {
+        Some(_) if args.now => {
+            let discarded = bucket.remote.request(|api| api.discard_former_window(bucket.name)).await;
+            changed = discarded.map_err(|mut failure| {
+                failure.sentence.push_str("; the window is set, but the older history may still be kept");
+                failure
+            })?;
+            text.push_str(" The older history is discarded.");
+        }
+        Some(former) => text.push_str(&format!(
+            "\nThe older history keeps its space until {}; --now discards it at once.\n\
+             To get it back before then: entangle snapshot window s3://{} --keep {}",
+            when::format(former.until_ms),
+            bucket.name,
+            period(former.keep_s),
+        )),
+        None => {}
+    }
     Ok(Report::done(changed.into_json(), text))
 }
 

@@ -72,6 +72,7 @@ fn frees_space(op: &Op) -> bool {
             Change::Delete { .. }
                 | Change::Unseal { .. }
                 | Change::SetWindow { .. }
+                | Change::DiscardFormerWindow
                 | Change::SetSchedule(_)
                 | Change::Tick
                 | Change::Drop
