@@ -123,6 +123,9 @@ pub struct Erasure {
     /// progress, and all must become final. Since 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others: Option<Vec<String>>,
+    /// In the response of `POST erasures`: the forks of the bucket that still have an object of their own under the key. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forks: Option<Vec<String>>,
 }
 
 /// The progress of an erasure at one member.

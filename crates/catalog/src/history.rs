@@ -17,7 +17,7 @@ pub use pending::{
 };
 pub(crate) use pending::{Needs, is_blind_overwrite};
 pub(crate) use points::is_undo;
-pub use points::{forks, resolve, snapshot, snapshots};
+pub use points::{erasure_spans_forks, forks, resolve, snapshot, snapshots};
 pub use remote::{RemoteRollback, remote_rollback};
 pub(crate) use settings::{NO_SETTINGS_AT_A_TIME, lifecycle_to_undo};
 pub use settings::{current_settings, snapshot_settings};

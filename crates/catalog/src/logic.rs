@@ -98,6 +98,8 @@ const LOGIC_WITH_ATTRIBUTES: u32 = 3;
 pub const LOGIC_WITH_ACCESS: u32 = 3;
 /// The version that erases objects.
 pub const LOGIC_WITH_ERASURE: u32 = 4;
+/// The version in which an erasure reaches the copies that forks have made.
+pub(crate) const LOGIC_WITH_FORK_ERASURE: u32 = 7;
 /// The version from which on the members of an epoch tell each other which heads of the log they have signed. It changes nothing
 /// that is executed: an epoch that goes by it has no member whose build does not do that.
 pub const LOGIC_WITH_COSIGNATURES: u32 = 3;
@@ -157,6 +159,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_GENERATIONS;
         }
         Op::Group(_) => return LOGIC_WITH_GROUPS,
+        Op::Erase(erase) if erase.spans_forks => return LOGIC_WITH_FORK_ERASURE,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {
             return LOGIC_WITH_KEY_STATE;

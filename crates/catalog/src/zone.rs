@@ -71,6 +71,7 @@ pub fn summary(command: &Command) -> Vec<u8> {
             Some(keys) => keys.into_iter().for_each(|key| add(&history.bucket, key)),
             None => return EVERY_ZONE.to_vec(),
         },
+        Op::Erase(erase) if erase.spans_forks => return EVERY_ZONE.to_vec(),
         Op::Erase(erase) => add(&erase.bucket, &erase.key),
         Op::Batch(batch) => batch.puts().for_each(|put| add(&put.bucket, &put.key)),
         Op::Transact(transact) => transact.keys().for_each(|(bucket, key)| add(bucket, key)),

@@ -76,7 +76,7 @@ async fn a_reader_gets_a_lease_that_survives_the_pilot_and_yields_to_a_zone_set_
 async fn an_erasure_leaves_no_leased_directory_of_the_key_on_any_disk() {
     let group = group().await;
     read_until_leased(group.node(3)).await;
-    let erase = Erase { bucket: "people".to_owned(), key: KEY.to_owned(), told: None };
+    let erase = Erase { bucket: "people".to_owned(), key: KEY.to_owned(), told: None, spans_forks: false };
     let order = write(group.node(2), Op::Erase(erase)).await.order;
     within(PATIENCE, async || {
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -76,7 +76,7 @@ async fn tell(node: &Node) -> Vec<Written> {
 }
 
 async fn erase(node: &Node) -> OrderKey {
-    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: KEY.to_owned(), told: None });
+    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: KEY.to_owned(), told: None, spans_forks: false });
     let written = write(node, op).await;
     assert_eq!(written.outcome, Outcome::Done);
     written.order
@@ -104,7 +104,7 @@ async fn is_final(node: &Node, erasure: OrderKey) -> u64 {
 /// Returns when the background job has completed an erasure that began after every earlier write.
 async fn erase_another_object(node: &Node) {
     put(node, BUCKET, "another", b"another").await;
-    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None });
+    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None, spans_forks: false });
     is_final(node, write(node, op).await.order).await;
 }
 
@@ -171,7 +171,7 @@ async fn erasures_that_wait_share_one_copy_of_the_state() {
     let keys: Vec<String> = (0..100).map(|number| format!("{KEY}/{number}")).collect();
     futures::future::join_all(keys.iter().map(|key| put(&node, BUCKET, key, SHORT))).await;
     let erase_key =
-        |key: &String| write(&node, Op::Erase(Erase { bucket: BUCKET.to_owned(), key: key.clone(), told: None }));
+        |key: &String| write(&node, Op::Erase(Erase { bucket: BUCKET.to_owned(), key: key.clone(), told: None, spans_forks: false }));
     for written in futures::future::join_all(keys.iter().map(erase_key)).await {
         assert_eq!(is_final(&node, written.order).await, 2);
     }
@@ -208,7 +208,7 @@ async fn what_is_locked_is_not_erased() {
     let (body, len, digest) = (placed.body, placed.len, placed.digest);
     let held = PutObject { bucket, key, body, len, digest, md5, attributes, ..PutObject::default() };
     write(&node, Op::PutObject(held)).await;
-    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: KEY.to_owned(), told: None });
+    let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: KEY.to_owned(), told: None, spans_forks: false });
     let refused = write(&node, op).await;
     assert_eq!(refused.outcome, Outcome::Refused(Refusal::Locked));
     erase_another_object(&node).await;
@@ -246,12 +246,12 @@ async fn an_erasure_takes_nothing_of_other_objects() {
     let kept = put_telling(&node, SHORT).await;
     let index = node.inclusion(kept.order).unwrap().proof.index;
     let pretended = within(PATIENCE, async || {
-        let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None });
+        let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None, spans_forks: false });
         let erasure = write(&node, op.clone()).await.order;
         let Op::Erase(begun) = op else { unreachable!() };
         let told = Some(Told { erasure, entries: vec![index], is_last: true, ..Told::default() });
         // Refused where the node has found out first that there is nothing to forget.
-        let ordered = write(&node, Op::Erase(Erase { told, ..begun })).await;
+        let ordered = write(&node, Op::Erase(Erase { told, ..begun, spans_forks: false })).await;
         (ordered.outcome == Outcome::Done).then_some(erasure)
     });
     is_final(&node, pretended.await).await;

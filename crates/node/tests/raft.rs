@@ -368,7 +368,7 @@ async fn its_keys_serve_one_folder_and_it_begins_no_erasure() {
     let node = Node::start(config.clone()).unwrap();
     assert!(Node::start(NodeConfig { data: folder.path().join("other"), ..config }).is_err());
     create_bucket(&node, "photos").await;
-    let op = Op::Erase(Erase { bucket: "photos".to_owned(), key: "cat".to_owned(), told: None });
+    let op = Op::Erase(Erase { bucket: "photos".to_owned(), key: "cat".to_owned(), told: None, spans_forks: false });
     let request = WriteRequest { principal: String::new(), request: None, op, wait: Wait::Commit, judged: Vec::new() };
     assert!(matches!(node.write(request).await, Err(WriteError::NoErasure)));
     node.shutdown().await;

@@ -118,7 +118,12 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
         delete(node, "photos", "coded").await;
         fs::write(&garbage, bytes(0, 2000)).unwrap();
         // The member that holds the snapshot cannot finish an erasure, so only the third one is awaited.
-        let erase = types::command::Erase { bucket: "photos".to_owned(), key: "nothing".to_owned(), told: None };
+        let erase = types::command::Erase {
+            bucket: "photos".to_owned(),
+            key: "nothing".to_owned(),
+            told: None,
+            spans_forks: false,
+        };
         requests::write(node, types::Op::Erase(erase)).await;
         let is_swept = async || group.folder().join("3/erased").exists().then_some(());
         within(std::time::Duration::from_secs(120), is_swept).await;

@@ -349,7 +349,7 @@ async fn erasure_reaches_vaults_and_a_restored_node_leaves_its_source_alone() {
 }
 
 pub(crate) fn erase(key: &str) -> Op {
-    Op::Erase(Erase { bucket: "photos".to_owned(), key: key.to_owned(), told: None })
+    Op::Erase(Erase { bucket: "photos".to_owned(), key: key.to_owned(), told: None, spans_forks: false })
 }
 
 /// An erasure also runs a sweep of the garbage collector.

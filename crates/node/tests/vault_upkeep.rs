@@ -183,7 +183,7 @@ async fn an_erasure_does_not_wait_for_a_body_that_a_sweep_listed_before_it_was_r
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     put(&node, "photos", "o0", &bytes(0, LEN)).await;
-    let erase = Erase { bucket: "photos".to_owned(), key: "o0".to_owned(), told: None };
+    let erase = Erase { bucket: "photos".to_owned(), key: "o0".to_owned(), told: None, spans_forks: false };
     let erasure = requests::write(&node, Op::Erase(erase)).await.order;
     within(TIMEOUT, async || node.erasure(erasure).await.unwrap().filter(node::Erasure::is_final)).await;
     assert!(clouds.iter().all(|cloud| cloud.pieces().is_empty()));

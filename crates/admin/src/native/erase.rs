@@ -1,14 +1,17 @@
 //! Erasure of an object, and its progress at each member.
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
-use access::{Action, RequestContext};
+use access::{Action, RequestContext, reads};
 use api::objects::{Erase as EraseRequest, Erasure, ErasureProgress};
+use catalog::{history, query};
 use http::{StatusCode, Uri};
 use node::{Wait, WriteRequest};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::Query;
 use types::command::Erase;
+use types::history::HistoryRefusal;
+use types::state::{ReadError, StateRead};
 use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
 use super::groups::find_group;
@@ -54,11 +57,12 @@ impl NativeRoutes {
                 }
             }
         }
+        let forks = started.iter_mut().find_map(|erasure| erasure.forks.take());
         let mut started = started.into_iter();
         let first = started.next().filter(|_| failures.is_empty()).ok_or_else(|| incomplete(&failures.join("; ")))?;
         let others: Vec<String> = started.map(|erasure| erasure.erasure).collect();
         let others = (!others.is_empty()).then_some(others);
-        json(StatusCode::ACCEPTED, &Erasure { r#final: first.r#final && others.is_none(), others, ..first })
+        json(StatusCode::ACCEPTED, &Erasure { r#final: first.r#final && others.is_none(), others, forks, ..first })
     }
 
     async fn erase_here(
@@ -77,18 +81,28 @@ impl NativeRoutes {
             if !is_former_owner {
                 judged.push(self.authorizer.authorize(&permission).await?);
             }
+            let spans_forks = history::erasure_spans_forks(&self.node.read(), bucket, self.node.cluster_version());
+            let spans_forks = spans_forks.map_err(|error| error::read(&error))?;
             let request = WriteRequest {
                 principal: context.caller.name().to_owned(),
                 request: None,
-                op: Op::Erase(Erase { bucket: bucket.clone(), key: key.clone(), told: None }),
+                op: Op::Erase(Erase { bucket: bucket.clone(), key: key.clone(), told: None, spans_forks }),
                 wait: Wait::Commit,
                 judged,
             };
             let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
             match written.outcome {
-                Outcome::Refused(Refusal::AccessChanged) => {}
+                Outcome::Refused(Refusal::AccessChanged) => reads::catch_up_shared(&self.node).await?,
                 Outcome::Refused(refusal) => return Err(refused(&refusal)),
-                _ => return self.progress(written.order).await,
+                _ => {
+                    // The key's home may have executed the command before this node.
+                    if spans_forks {
+                        reads::catch_up_shared(&self.node).await?;
+                    }
+                    let forks = forks_with_key(&self.node.read(), bucket, key).map_err(|error| error::read(&error))?;
+                    let progress = self.progress(written.order).await?;
+                    return Ok(Erasure { forks: (!forks.is_empty()).then_some(forks), ..progress });
+                }
             }
         }
         Err(error::refusal(&Refusal::AccessChanged))
@@ -111,8 +125,18 @@ impl NativeRoutes {
             waits_for: member.done.err(),
         });
         let members = members.collect();
-        Ok(Erasure { erasure: order.to_hex(), r#final, entries: erasure.entries, members, others: None })
+        Ok(Erasure { erasure: order.to_hex(), r#final, entries: erasure.entries, members, others: None, forks: None })
     }
+}
+
+fn forks_with_key(state: &dyn StateRead, bucket: &str, key: &str) -> Result<Vec<String>, ReadError> {
+    let mut found = Vec::new();
+    for (fork, _) in history::forks(state, bucket)? {
+        if query::stored_object(state, &fork, key, None)?.is_some() {
+            found.push(fork);
+        }
+    }
+    Ok(found)
 }
 
 fn incomplete(reason: &str) -> S3Error {
@@ -129,6 +153,12 @@ fn refused(refusal: &Refusal) -> S3Error {
             StatusCode::CONFLICT,
             "The object has more versions or parts than can be erased at once. Delete versions first, and then erase \
              it: the ledger's details of those versions are erased as well.",
+        ),
+        Refusal::History(HistoryRefusal::IsFork) => error::custom(
+            "BucketIsFork",
+            StatusCode::CONFLICT,
+            "The bucket is a fork, and would inherit the key again. Erase the key in its source first, or detach the \
+             fork. Before cluster version 7, only a detached fork can erase keys.",
         ),
         refusal => error::refusal(refusal),
     }

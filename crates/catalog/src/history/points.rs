@@ -7,6 +7,7 @@ use types::state::{ReadError, StateRead};
 use types::{OrderKey, Refusal};
 
 use crate::check::is_bucket_name;
+use crate::logic::LOGIC_WITH_FORK_ERASURE;
 use crate::query;
 use crate::rows::{Base, Row, SnapshotRow, key};
 
@@ -33,8 +34,20 @@ pub fn snapshots(state: &dyn StateRead, bucket: &str) -> Result<Vec<(String, Sna
 
 /// The forks that read from a bucket, by name.
 pub fn forks(state: &dyn StateRead, bucket: &str) -> Result<Vec<(String, Base)>, ReadError> {
+    if snapshots(state, bucket)?.iter().all(|(_, row)| row.users == 0) {
+        return Ok(Vec::new());
+    }
     let with_base = query::buckets(state)?.into_iter().filter_map(|(name, row)| Some((name, row.history?.base?)));
     Ok(with_base.filter(|(name, base)| base.source == bucket && name != bucket).collect())
+}
+
+/// The value of [`types::command::Erase::spans_forks`] for a bucket, at the cluster version `logic`.
+pub fn erasure_spans_forks(state: &dyn StateRead, bucket: &str, logic: u32) -> Result<bool, ReadError> {
+    if logic < LOGIC_WITH_FORK_ERASURE {
+        return Ok(false);
+    }
+    let is_fork = query::bucket(state, bucket)?.is_some_and(|row| row.base().is_some_and(|base| base.source != bucket));
+    Ok(is_fork || !forks(state, bucket)?.is_empty())
 }
 
 /// The position of a point, or why it cannot be read. For a time, the caller must ensure that the state has every write up to it.

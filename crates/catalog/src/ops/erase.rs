@@ -3,6 +3,7 @@
 //! Until those are found, a row names the object. Then only their numbers are left, and names of bodies, which tell nothing.
 
 use core::ops::ControlFlow;
+use std::collections::BTreeSet;
 
 use types::command::{Erase, Told};
 use types::fact::{Fact, FactDetail, FactKind};
@@ -13,6 +14,7 @@ use types::{OrderKey, Outcome, Refusal};
 
 use super::history;
 use crate::context::{Run, Stop, bodies, fact, versions};
+use crate::history::{erasure_spans_forks, forks};
 use crate::lock::Removal;
 use crate::query::{self, Name};
 use crate::retry;
@@ -21,16 +23,56 @@ use crate::rows::{ErasingRow, ErasureRow, ObjectRow, key};
 pub(crate) fn erase(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
     let name = Name::stored(&op.bucket, &op.key);
     match &op.told {
-        None => begin(run, name, whole),
+        None => begin(run, op, whole),
         Some(told) => forget(run, name, told, whole.order),
     }
 }
 
 /// Removes history rows, versions, uploads and kept outcomes. A key that has none may be in the ledger, so that is no reason to refuse.
 /// Each version that goes is told of, for whoever follows the changes: those entries are forgotten like the others.
-fn begin(run: &mut Run<'_>, name: Name<'_>, whole: &Fact) -> Result<Outcome, Stop> {
-    history::erase(run, name)?;
+fn begin(run: &mut Run<'_>, op: &Erase, whole: &Fact) -> Result<Outcome, Stop> {
+    ensure_erasable(run, op)?;
+    let copies = if op.spans_forks { forks_with_copy(run, op)? } else { Vec::new() };
     let mut told = vec![whole.clone()];
+    for bucket in [&op.bucket].into_iter().chain(&copies) {
+        begin_in_bucket(run, Name::stored(bucket, &op.key), whole, &mut told)?;
+    }
+    run.facts = told;
+    Ok(Outcome::Done)
+}
+
+fn ensure_erasable(run: &Run<'_>, op: &Erase) -> Result<(), Stop> {
+    // The proposer did not know of a fork yet. It checks again and repeats the command.
+    if !op.spans_forks && erasure_spans_forks(&run.draft, &op.bucket, run.command.logic)? {
+        return Err(Refusal::AccessChanged.into());
+    }
+    let Some(row) = query::bucket(&run.draft, &op.bucket)? else { return Ok(()) };
+    // The settle mark names the key and must go too. The fork would then inherit the source's object again, if there is one.
+    if let Some(base) = row.base().filter(|base| op.spans_forks && base.source != op.bucket)
+        && query::row_at(&run.draft, &base.source, &op.key, base.position)?.is_none()
+    {
+        return Ok(());
+    }
+    Ok(row.ensure_no_base(&op.bucket)?)
+}
+
+/// The forks that have settled the inherited object, and hold no other bytes under its key.
+fn forks_with_copy(run: &Run<'_>, op: &Erase) -> Result<Vec<String>, ReadError> {
+    let mut found = Vec::new();
+    for (fork, base) in forks(&run.draft, &op.bucket)? {
+        if query::is_marked(&run.draft, &fork, &op.key, &base)?
+            && let Some(inherited) = query::row_at(&run.draft, &op.bucket, &op.key, base.position)?
+            && query::stored_object(&run.draft, &fork, &op.key, None)?.is_none_or(|row| row.digest == inherited.digest)
+        {
+            found.push(fork);
+        }
+    }
+    Ok(found)
+}
+
+fn begin_in_bucket(run: &mut Run<'_>, name: Name<'_>, whole: &Fact, told: &mut Vec<Fact>) -> Result<(), Stop> {
+    let listed = released(run)?;
+    history::erase(run, name)?;
     while let Some(current) = versions::current(&run.draft, name)? {
         if told.len() >= DELETE_ITEMS_MAX || run.draft.changed() >= COMMAND_ROWS_MAX {
             return Err(Refusal::TooManyRows.into());
@@ -40,15 +82,15 @@ fn begin(run: &mut Run<'_>, name: Name<'_>, whole: &Fact) -> Result<Outcome, Sto
     }
     drop_uploads(run, name)?;
     retry::forget(&mut run.draft, (name.bucket, name.key), run.timestamp)?;
-    let all = key::all_references();
-    let references = run.draft.removed(Table::Catalog, &all).map(key::read_reference);
-    let placements: Result<Vec<PlacementId>, ReadError> = references.map(|found| Ok(found?.0)).collect();
-    let mut placements = placements?;
-    // They stand in the order of their names.
-    placements.dedup();
+    let placements = released(run)?.difference(&listed).copied().collect();
     run.draft.put_row(key::erasing(name.bucket, name.key, whole.order), &ErasingRow { placements });
-    run.facts = told;
-    Ok(Outcome::Done)
+    Ok(())
+}
+
+/// The bodies from which the command has removed a reference so far.
+fn released(run: &Run<'_>) -> Result<BTreeSet<PlacementId>, ReadError> {
+    let all = key::all_references();
+    run.draft.removed(Table::Catalog, &all).map(|place| Ok(key::read_reference(place)?.0)).collect()
 }
 
 /// Removes the current version, unless it is locked, and tells of it.

@@ -438,7 +438,7 @@ impl Draw {
         let erasures = self.erasures.clone();
         if erasures.is_empty() || self.one_in(3) {
             let (bucket, key, _) = self.object();
-            return Erase { bucket, key, told: None };
+            return Erase { bucket, key, told: None, spans_forks: false };
         }
         let (bucket, key, erasure) = self.pick(&erasures);
         let mut entries: Vec<u64> = (0..self.below(3)).collect();
@@ -446,7 +446,7 @@ impl Draw {
             entries = vec![1, 0];
         }
         let told = Told { erasure, entries, is_last: self.one_in(2), ..Told::default() };
-        Erase { bucket, key, told: Some(told) }
+        Erase { bucket, key, told: Some(told), spans_forks: false }
     }
 
     fn shared(&mut self) -> Op {

@@ -224,7 +224,7 @@ pub fn abort(key: &str, upload: OrderKey) -> Op {
 }
 
 pub fn erase(bucket: &str, key: &str, told: Option<Told>) -> Op {
-    Op::Erase(Erase { bucket: bucket.to_owned(), key: key.to_owned(), told })
+    Op::Erase(Erase { bucket: bucket.to_owned(), key: key.to_owned(), told, spans_forks: false })
 }
 
 pub fn put_key(id: &str) -> Op {

@@ -25,6 +25,7 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
     let first = begin(&remote, &request, args.remote.group.as_deref()).await?;
     let mistake = find_mistake(&remote, &request).await;
     let (erasure, others) = (first.erasure.clone(), first.others.clone().unwrap_or_default());
+    let forks = first.forks.clone().unwrap_or_default();
     let standing = wait(&remote, first, args, console).await?;
     let (is_final, waiting) = (standing.r#final, waits_for(&standing));
     let (mut entries, mut json) = (standing.entries.unwrap_or_default(), standing.into_json());
@@ -54,6 +55,13 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
                 &format!("\nThese erasures in other groups must become final too: {}.", escaped(&others.join(", ")));
         }
         json["others"] = others.into();
+    }
+    for fork in &forks {
+        let kept = escaped(&format!("s3://{fork}/{key}"));
+        text += &format!("\nA fork has its own object under this key, which remains. Erase it separately: {kept}");
+    }
+    if !forks.is_empty() {
+        json["forks"] = forks.into();
     }
     let exit = if is_final && entries == 0 && matches!(mistake, Ok(Some(_))) { Exit::NotFound } else { Exit::Done };
     let unknown = |failure| Some(format!("It is unknown whether objects remain below that name: {failure}."));

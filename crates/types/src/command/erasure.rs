@@ -18,6 +18,10 @@ pub struct Erase {
     /// What the ledger tells of it; `None`: the erasure begins.
     #[n(2)]
     pub told: Option<Told>,
+    /// The bucket is a fork or has forks. The command then touches every slot, because it reads and changes the key in several
+    /// buckets. Needs cluster version 7.
+    #[cbor(n(3), skip_if = "crate::attributes::is_default")]
+    pub spans_forks: bool,
 }
 
 /// Entries of the ledger that tell of an object that is being erased.

@@ -361,6 +361,7 @@ impl Command {
             Op::Autopilot(_) => SlotSet::of(vec![Autopilot::slot()]),
             Op::Notify(notify) => notify.slots(),
             Op::ChangeObject(change) => one(&change.bucket, &change.key),
+            Op::Erase(erase) if erase.spans_forks => SlotSet::All,
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
             Op::History(history) => history.slots(),
             Op::Batch(batch) => SlotSet::of(batch.puts().map(|put| Slot::of(&put.bucket, &put.key)).collect()),

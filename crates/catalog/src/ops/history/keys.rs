@@ -87,9 +87,6 @@ pub(super) fn prune(run: &mut Run<'_>, bucket: &str, rows: &[Stale]) -> Result<P
 
 /// Removes a key from the history of its bucket, which may be deleted. The caller removes the stored versions afterwards.
 pub(crate) fn erase(run: &mut Run<'_>, name: Name<'_>) -> Result<(), Stop> {
-    if let Some(row) = query::bucket(&run.draft, name.bucket)? {
-        row.ensure_no_base(name.bucket)?;
-    }
     for (_, snapshot) in history::snapshots(&run.draft, name.bucket)? {
         if snapshot.is_preserved(run.timestamp)
             && query::row_at(&run.draft, name.bucket, name.key, snapshot.position)?.is_some()

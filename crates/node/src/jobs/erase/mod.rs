@@ -169,7 +169,8 @@ fn told(rows: &dyn StateRead, erasure: OrderKey) -> Result<Told, ReadError> {
             all.entries += row.told.entries.len() as u64;
             (all.last, all.bodies_until, is_complete) = (row.order, row.told.bodies_until, row.told.is_last);
         }
-        if is_complete { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        // An erasure that reached forks has a last command for each bucket.
+        ControlFlow::Continue(())
     })?;
     Ok(if is_complete { Told::All(all) } else { Told::Nothing })
 }

@@ -172,7 +172,12 @@ async fn order(group: &Group, object: &Erasing, found: &Found) -> Result<(), Era
             bodies_until: object.erasure.timestamp.plus_ns(SKEW_NS),
             outcomes_until: found.outcomes_until,
         };
-        let op = Op::Erase(Erase { bucket: object.bucket.clone(), key: object.key.clone(), told: Some(told) });
+        let op = Op::Erase(Erase {
+            bucket: object.bucket.clone(),
+            key: object.key.clone(),
+            told: Some(told),
+            spans_forks: false,
+        });
         let request =
             WriteRequest { principal: String::new(), request: None, op, wait: Wait::Commit, judged: Vec::new() };
         let written = group.writes.write(request).await?;
