@@ -41,8 +41,13 @@ pub(crate) fn authorize(
     };
     let Context { operation, condition_values, observed } = context;
     if let Some(source) = rules.and_then(|rules| rules.source.as_ref()).filter(|_| action.reads_objects()) {
-        let query = principal.query(action, (&source.bucket, object), condition_values, observed);
-        if source.policy.evaluate(&query) == Some(Effect::Deny) {
+        let denies = |observed| {
+            let query = principal.query(action, (&source.bucket, object), condition_values, observed);
+            source.policy.evaluate(&query) == Some(Effect::Deny)
+        };
+        if denies(observed)
+            || observed.tags_in_source.iter().any(|tags| denies(Observed { object_tags: tags, ..observed }))
+        {
             return Decision::DeniedBySource;
         }
     }

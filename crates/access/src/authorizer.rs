@@ -17,6 +17,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
 use types::OrderKey;
+use types::attributes::Tags;
 use types::command::{AccessVersion, VersionSelector};
 
 use crate::action::Action;
@@ -83,15 +84,19 @@ impl Authorizer {
             access: rules.map_or_else(OrderKey::default, |rules| rules.access),
         };
         let (principal, rules) = current()?;
+        // Execution does not check the policy of a fork's source again, so a write that reads from a fork needs the current one.
+        let copies_from_fork = !permission.reads
+            && rules.as_ref().is_some_and(|rules| rules.is_fork)
+            && permission.actions.iter().any(|action| action.reads_objects());
         // A write is checked against the rules again when it is executed, but not against tags. So tags must be current here.
         if (rules.is_some() || !permission.is_in_bucket())
+            && !copies_from_fork
             && !reads_object_tags(&principal, rules.as_deref())
             && self.verdict(permission, &principal, rules.as_deref(), None)? != Verdict::Refused
         {
             return Ok(version(rules));
         }
-        Box::pin(reads::catch_up(&self.node, &permission.bucket, permission.object.as_deref().unwrap_or_default()))
-            .await?;
+        Box::pin(self.catch_up(permission)).await?;
         let (principal, rules) = current()?;
         match self.verdict(permission, &principal, rules.as_deref(), None)? {
             Verdict::Refused if rules.is_none() && permission.is_in_bucket() => Err(s3_error!(NoSuchBucket)),
@@ -161,18 +166,20 @@ impl Authorizer {
         let needs_row = || {
             reads_object_tags(principal, rules) || (permission.version.is_some() && reads_version_id(principal, rules))
         };
+        let tags_in_source = &self.tags_in_source(permission, rules)?;
         let object = match (shown, &permission.object) {
             (None, Some(key)) if needs_row() => match &permission.object_tags {
                 ObjectTags::Stored => self.object(&permission.bucket, key, permission.version)?,
                 ObjectTags::Of(object) => Some(Arc::clone(object)),
                 ObjectTags::Lost => {
-                    let observed = Observed { lacks_object_tags: true, ..self.observed(&[]) };
+                    let observed = Observed { lacks_object_tags: true, tags_in_source, ..self.observed(&[]) };
                     return Ok(permission.evaluate(principal, rules, observed));
                 }
             },
             (shown, _) => shown,
         };
-        Ok(permission.evaluate(principal, rules, self.observed_of(object.as_ref().map(|object| &object.row))))
+        let observed = Observed { tags_in_source, ..self.observed_of(object.as_ref().map(|object| &object.row)) };
+        Ok(permission.evaluate(principal, rules, observed))
     }
 
     /// Evaluates a permission to read `row` at a point. Conditions must hold for the tags that the key has now too: otherwise an object
@@ -197,6 +204,33 @@ impl Authorizer {
         }
         let is_granted = is_granted(row) && live.iter().all(|object| is_granted(&object.row));
         Ok(if is_granted { Verdict::Granted } else { Verdict::Refused })
+    }
+
+    /// Waits until the local state has every acknowledged change to the rules and tags that decide about a permission.
+    pub(crate) async fn catch_up(&self, permission: &Permission) -> S3Result<()> {
+        reads::catch_up(&self.node, &permission.bucket, permission.object.as_deref().unwrap_or_default()).await?;
+        let Some(key) = &permission.object else { return Ok(()) };
+        let rules = self.rules(&permission.bucket)?;
+        match rules.as_deref().and_then(Rules::source_reading_tags) {
+            Some(source) => reads::catch_up(&self.node, &source.bucket, key).await,
+            None => Ok(()),
+        }
+    }
+
+    /// See [`Observed::tags_in_source`]. The fork's own tags are not enough, because its writers can change them.
+    pub(crate) fn tags_in_source(&self, permission: &Permission, rules: Option<&Rules>) -> S3Result<Vec<Tags>> {
+        let Some((source, key)) = rules.and_then(Rules::source_reading_tags).zip(permission.object.as_ref()) else {
+            return Ok(Vec::new());
+        };
+        let inherited =
+            self.node.object_at(&source.bucket, key, &source.point).map_err(|error| error::history(&error))?;
+        let Some(inherited) = inherited else { return Ok(Vec::new()) };
+        let mut tags = vec![inherited.row.attributes.tags.clone()];
+        for version in [None, Some(inherited.row.selector())] {
+            let live = self.object(&source.bucket, key, version)?.filter(|object| !object.row.marker);
+            tags.extend(live.map(|object| object.row.attributes.tags.clone()));
+        }
+        Ok(tags)
     }
 
     pub(crate) fn node(&self) -> &Node {
@@ -260,7 +294,8 @@ impl Authorizer {
         }
         let object = permission.object.as_deref();
         let resource = Resource::S3 { bucket: &permission.bucket, object, rules: rules.as_deref() };
-        let observed = self.observed_of(Some(&shown.row));
+        let Ok(tags_in_source) = &self.tags_in_source(permission, rules.as_deref()) else { return false };
+        let observed = Observed { tags_in_source, ..self.observed_of(Some(&shown.row)) };
         let context = Context { operation: action, condition_values: &permission.condition_values, observed };
         authorize(&principal, action, resource, context).verdict() == Verdict::Granted
     }
@@ -320,7 +355,9 @@ impl Authorizer {
         row: &ObjectRow,
     ) -> bool {
         if permission.point.is_none() {
-            return permission.evaluate(principal, rules, self.observed_of(Some(row))) == Verdict::Granted;
+            let Ok(tags_in_source) = &self.tags_in_source(permission, rules) else { return false };
+            let observed = Observed { tags_in_source, ..self.observed_of(Some(row)) };
+            return permission.evaluate(principal, rules, observed) == Verdict::Granted;
         }
         matches!(self.verdict_at_point(permission, principal, rules, row), Ok(Verdict::Granted))
     }

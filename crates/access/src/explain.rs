@@ -10,9 +10,8 @@ use crate::authorizer::Authorizer;
 use crate::decision::{Decision, PolicySource, Verdict};
 use crate::operation::{Operation, action_of};
 use crate::permission::Permission;
-use crate::policy::{ConditionValues, Effect, Policy, PolicyQuery};
+use crate::policy::{ConditionValues, Effect, Observed, Policy, PolicyQuery};
 use crate::principal::{HEAD_BUCKET, Principal};
-use crate::reads;
 use crate::rules::{Rules, acl_lets_read};
 
 /// A request to explain.
@@ -90,7 +89,7 @@ impl Authorizer {
         let mut warnings = Vec::new();
         let (mut rules, mut object) = (None, None);
         if permission.is_in_bucket() {
-            reads::catch_up(self.node(), bucket, key.unwrap_or_default()).await?;
+            self.catch_up(&permission).await?;
             rules = self.rules(bucket)?;
             object = key.map(|key| self.object(bucket, key, permission.version)).transpose()?.flatten();
             warnings.extend(rules.is_none().then(|| format!("The bucket {bucket} does not exist.")));
@@ -103,7 +102,8 @@ impl Authorizer {
         let attributes = object.as_ref().map(|object| &object.row.attributes);
         let is_signed = principal.identity.is_some();
         let is_public = attributes.is_some_and(|attributes| acl_lets_read(attributes.acl, is_signed));
-        let observed = self.observed_of(object.as_ref().map(|object| &object.row));
+        let tags_in_source = &self.tags_in_source(&permission, subject.rules)?;
+        let observed = Observed { tags_in_source, ..self.observed_of(object.as_ref().map(|object| &object.row)) };
         let context =
             Context { operation: permission.actions[0], condition_values: &permission.condition_values, observed };
         let find = |&action: &Action| {

@@ -76,6 +76,8 @@ pub struct Observed<'a> {
     pub object_tags: &'a [(String, String)],
     /// The version is no longer stored. A denial that depends on its tags then applies, and an allowance does not.
     pub lacks_object_tags: bool,
+    /// In a fork: the sets of tags that the key has in the source, at the fork's snapshot and now.
+    pub tags_in_source: &'a [Vec<(String, String)>],
     /// The ID that the version had before it was imported. Conditions on `s3:VersionId` match it too.
     pub source_version: Option<&'a str>,
     /// The request reads a snapshot or a time.

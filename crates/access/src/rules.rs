@@ -6,6 +6,7 @@ use node::Kept;
 use s3s::dto::{CORSConfiguration, PublicAccessBlockConfiguration};
 use types::OrderKey;
 use types::attributes::{CannedAcl, DocumentKind, Ownership};
+use types::history::Point;
 use types::state::{ReadError, StateRead};
 
 use crate::action::{Action, Target};
@@ -31,6 +32,7 @@ pub struct Rules {
     pub cors: Option<Cors>,
     /// For a fork whose source has a policy.
     pub(crate) source: Option<Box<Source>>,
+    pub(crate) is_fork: bool,
     len: usize,
 }
 
@@ -38,6 +40,8 @@ pub struct Rules {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) bucket: String,
+    /// The snapshot that the fork reads from.
+    pub(crate) point: Point,
     pub(crate) policy: Policy,
 }
 
@@ -103,20 +107,29 @@ impl Rules {
         };
         let policy = document(bucket, DocumentKind::Policy)?.map(|row| read_policy(&row, bucket));
         let mut source = None;
-        if let Some(base) = row.base().filter(|base| base.source != bucket) {
+        let forked = row.base().filter(|base| base.source != bucket);
+        if let Some(base) = forked {
+            let point = Point::Snapshot(base.snapshot.clone());
             let policy = document(&base.source, DocumentKind::Policy)?.map(|row| read_policy(&row, &base.source));
-            source = policy.map(|policy| Box::new(Source { bucket: base.source.clone(), policy }));
+            source = policy.map(|policy| Box::new(Source { bucket: base.source.clone(), point, policy }));
         }
         let block = document(bucket, DocumentKind::PublicAccessBlock)?
             .map(|row| documents::read(&row.document.0).map_or(Block::ALL, |configuration| Block::of(&configuration)));
         let cors = document(bucket, DocumentKind::Cors)?
             .and_then(|row| Cors::read(&documents::read::<CORSConfiguration>(&row.document.0).ok()?).ok());
-        Ok(Some(Self { policy, cors, source, len, ..Self::of(&row, block.unwrap_or_default()) }))
+        Ok(Some(Self {
+            policy,
+            cors,
+            source,
+            is_fork: forked.is_some(),
+            len,
+            ..Self::of(&row, block.unwrap_or_default())
+        }))
     }
 
     fn of(row: &BucketRow, block: Block) -> Self {
         let (access, acl, ownership) = (row.access(), row.acl, row.ownership);
-        Self { access, acl, ownership, block, policy: None, cors: None, source: None, len: 0 }
+        Self { access, acl, ownership, block, policy: None, cors: None, source: None, is_fork: false, len: 0 }
     }
 
     /// Decides about an action that is part of `operation`. `own` is what allows it among the caller's own rights. What the policy
@@ -140,8 +153,12 @@ impl Rules {
 
     /// Whether a verdict can depend on the tags of an object.
     pub(crate) fn reads_object_tags(&self) -> bool {
-        self.policy.as_ref().is_some_and(Policy::reads_object_tags)
-            || self.source.as_ref().is_some_and(|source| source.policy.reads_object_tags())
+        self.policy.as_ref().is_some_and(Policy::reads_object_tags) || self.source_reading_tags().is_some()
+    }
+
+    /// The source of a fork, if its policy depends on the tags of objects.
+    pub(crate) fn source_reading_tags(&self) -> Option<&Source> {
+        self.source.as_deref().filter(|source| source.policy.reads_object_tags())
     }
 
     /// Whether ACLs are enabled.

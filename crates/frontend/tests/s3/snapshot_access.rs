@@ -145,6 +145,27 @@ async fn a_fork_needs_the_whole_source_and_keeps_its_denials() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fork_obeys_the_tags_that_a_key_has_and_had_in_its_source() {
+    let (server, admin) = Server::with_bucket().await;
+    admin.put("/bkt/early").header("x-amz-tagging", "class=secret").body("early").send().await.expect_status(200);
+    furnish(&admin).await;
+    fork(&admin, "fork").await.expect_status(200);
+    let writer = add_key(&admin, "AKWRITER", allow("write:s3://fork")).await;
+    let mut by_tag = statement("Deny", "AKWRITER", &["s3:GetObject"], &["bkt/*"]);
+    by_tag["Condition"] = json!({ "StringEquals": { "s3:ExistingObjectTag/class": "secret" } });
+    set_policy(&admin, &by_tag).await;
+    let tags = "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>";
+    admin.put("/bkt/secret/k?tagging").body(tags).send().await.expect_status(200);
+    admin.delete("/bkt/early").send().await.expect_status(204);
+    writer.delete("/fork/early?tagging").send().await.expect_status(204);
+    for (target, status) in [("/fork/early", 403), ("/fork/secret/k", 403), ("/fork/open/k", 200)] {
+        writer.get(target).send().await.expect_status(status);
+        writer.put("/fork/copy").header("x-amz-copy-source", target).send().await.expect_status(status);
+    }
+    server.stop().await;
+}
+
 /// Deletes and overwrites what it can, and tries every way to remove history.
 async fn destroy(thief: &Client) {
     put(thief, "/bkt/open/k", "encrypted for ransom").await;
