@@ -382,6 +382,7 @@ interface Change {
 interface LogEntry {
   index: number;
   time_ms: number;
+  action?: string;
   kind: string;
   outcome: string;
   principal: string;

@@ -42,6 +42,12 @@ pub struct LogEntry {
     pub time_ms: u64,
     /// The kind of command, such as `put` or `bucket-create`.
     pub kind: String,
+    /// For a change to the history of a bucket: which one, such as `rollback` or `snapshot-delete`. Added in 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<String>,
+    /// The snapshot or time that the action names. Added in 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub point: Option<String>,
     /// Whether the command took effect.
     pub outcome: LogOutcome,
     /// Who made the request; empty for the cluster itself.

@@ -73,17 +73,15 @@ impl Kind {
     /// The event for a change.
     #[must_use]
     pub fn of(change: &Change) -> Self {
-        // Only lifecycle rules delete without a principal: even an anonymous client has one.
-        let is_expiry = change.principal.is_empty();
         match change.kind {
             ChangeKind::Create | ChangeKind::Overwrite => match change.operation {
                 FactKind::Copy => COPY,
                 FactKind::Complete => COMPLETE,
                 _ => PUT,
             },
-            ChangeKind::Delete | ChangeKind::Remove if is_expiry => EXPIRE,
+            ChangeKind::Delete | ChangeKind::Remove if change.is_expiry => EXPIRE,
             ChangeKind::Delete | ChangeKind::Remove => DELETE,
-            ChangeKind::DeleteMarker if is_expiry => EXPIRE_MARKER,
+            ChangeKind::DeleteMarker if change.is_expiry => EXPIRE_MARKER,
             ChangeKind::DeleteMarker => MARKER,
             // The ledger keeps only a hash of a long command, and only tags can be that long.
             ChangeKind::Attributes => match change.attribute.unwrap_or("tags") {

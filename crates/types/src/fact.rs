@@ -177,6 +177,17 @@ pub struct FactDetail {
     pub import: Option<Origin>,
 }
 
+impl FactDetail {
+    /// The start of the condition of every removal by a lifecycle rule. It is part of the ledger's format.
+    pub const LIFECYCLE_CONDITION: &str = "due by the lifecycle";
+
+    /// Whether a lifecycle rule asked for the change.
+    #[must_use]
+    pub fn is_expiry(&self) -> bool {
+        self.condition.as_ref().is_some_and(|condition| condition.starts_with(Self::LIFECYCLE_CONDITION))
+    }
+}
+
 /// What a change did to the versions of its key, beyond what the rest of [`FactDetail`] says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Effect {

@@ -194,11 +194,11 @@ async function searchBack(filter, end, signal) {
 }
 
 /** @param {LogEntry} entry */
-function entryRow({ index, time_ms, kind, outcome, bucket, key, principal }) {
+function entryRow({ index, time_ms, kind, action, outcome, bucket, key, principal }) {
   return [
     count(index),
     moment(time_ms),
-    [words(kind), outcome !== "applied" && [" ", badge("warn", words(outcome))]],
+    [words(action ?? kind), outcome !== "applied" && [" ", badge("warn", words(outcome))]],
     bucket && key
       ? h("a", { class: "entry", href: objectHref(bucket, key) }, name(`${bucket}/${key}`))
       : name(bucket || key),

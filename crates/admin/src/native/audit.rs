@@ -6,9 +6,12 @@ use ledger::Entry;
 use ledger::side::Readable;
 use node::LogQuery;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::alias::format_point;
 use s3wire::request::Query;
 use types::fact::{FactKind, FactOutcome};
+use types::history::Change;
 use types::limits::LIST_PAGE_MAX;
+use types::{Command, Op};
 
 use super::{NativeRoutes, json, proof};
 
@@ -44,11 +47,14 @@ fn describe((index, entry, Readable { bucket, key, detail, .. }): (u64, Entry, R
         FactOutcome::Refused => LogOutcome::Refused,
         FactOutcome::Replayed => LogOutcome::Replayed,
     };
+    let (action, point) = detail.configuration.as_deref().and_then(history_action).unzip();
     LogEntry {
         index,
         order: entry.order.to_hex(),
         time_ms: entry.order.timestamp.unix_ms(),
         kind: kind_name(entry.kind).to_owned(),
+        action: action.map(str::to_owned),
+        point: point.flatten(),
         outcome,
         principal: detail.principal,
         bucket,
@@ -61,6 +67,34 @@ fn describe((index, entry, Readable { bucket, key, detail, .. }): (u64, Entry, R
             modified_ms: origin.modified_ms,
         }),
     }
+}
+
+/// What a command did to the history of a bucket, and the point that it names. The ledger has one kind for all these commands.
+fn history_action(command: &[u8]) -> Option<(&'static str, Option<String>)> {
+    let Op::History(op) = Command::from_bytes(command).ok()?.op else { return None };
+    Some(match op.change {
+        Change::Create { name, .. } => ("snapshot-create", Some(name)),
+        Change::Delete { name } => ("snapshot-delete", Some(name)),
+        Change::Retain { name, .. } => ("snapshot-retain", Some(name)),
+        Change::Seal { name, .. } => ("snapshot-seal", Some(name)),
+        Change::Attest(attest) => ("snapshot-attest", Some(attest.name)),
+        Change::Unseal { name } => ("snapshot-unseal", Some(name)),
+        Change::SetWindow { .. } => ("window-set", None),
+        Change::DiscardFormerWindow => ("window-discard", None),
+        Change::SetSchedule(_) => ("schedule-set", None),
+        Change::Tick => ("history-tick", None),
+        Change::Rollback(at)
+        | Change::Recover { at, .. }
+        | Change::RollbackReverted { at, .. }
+        | Change::RollbackWithAcls { at, .. } => ("rollback", Some(format_point(&at))),
+        Change::RevertSettings { .. } => ("settings-revert", None),
+        Change::Fork { at, .. } => ("fork", Some(format_point(&at))),
+        Change::Detach => ("fork-detach", None),
+        Change::Drop => ("fork-drop", None),
+        Change::Finish { .. } => ("rewrite-finish", None),
+        // These name keys, so the ledger does not record them.
+        Change::Settle { .. } | Change::Restore { .. } | Change::Prune(_) => return None,
+    })
 }
 
 pub(crate) fn kind_name(kind: FactKind) -> &'static str {

@@ -15,7 +15,7 @@ use types::transaction::{Compare, Operation};
 use types::{OrderKey, Refusal};
 
 use crate::condition;
-use crate::logic::{LOGIC_WITH_EFFECTS, principal_len_max};
+use crate::logic::{LOGIC_WITH_EFFECTS, LOGIC_WITH_REVERSIBLE_HISTORY, principal_len_max};
 use crate::rows::{self, ObjectRow};
 
 /// The fact of a whole command, as if it were applied; execution adds what it finds. For a multi-delete it
@@ -366,6 +366,13 @@ fn without_secrets(command: &Command) -> Command {
         && let Change::Seal { salt, .. } = &mut history.change
     {
         *salt = [0; 32];
+    }
+    // With a long policy among the settings, the ledger would not record the command at all.
+    if let Op::History(history) = &mut command.op
+        && let Change::RollbackReverted { before, .. } | Change::RollbackWithAcls { before, .. } = &mut history.change
+        && command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY
+    {
+        before.clear();
     }
     if let Op::Notify(notify) = &mut command.op
         && let Notify::PutTarget { target, .. } = &mut **notify

@@ -1,7 +1,7 @@
 //! Whether a removal that the lifecycle asks for takes place: judged when it is executed.
 
 use types::command::{AbortUpload, DeleteItem};
-use types::fact::Fact;
+use types::fact::{Fact, FactDetail};
 use types::lifecycle::{Expired, Lifecycle};
 use types::state::ReadError;
 use types::{Refusal, Timestamp};
@@ -27,7 +27,7 @@ fn refused() -> Stop {
 /// The rule by which something goes now is what its fact says.
 fn tell(expiry: Option<Expiry<'_>>, now: Timestamp, told: &mut Fact) -> Result<(), Stop> {
     let expiry = expiry.filter(|expiry| expiry.is_due(now)).ok_or_else(refused)?;
-    told.detail.condition = Some(format!("due by the lifecycle, rule {}", quoted(&expiry.rule.id)));
+    told.detail.condition = Some(format!("{}, rule {}", FactDetail::LIFECYCLE_CONDITION, quoted(&expiry.rule.id)));
     Ok(())
 }
 
@@ -41,7 +41,7 @@ pub(super) fn judge(
 ) -> Result<(), Stop> {
     let Some(expired) = &item.expired else { return Ok(()) };
     check::delete_item(item)?;
-    told.detail.condition = Some("due by the lifecycle".to_owned());
+    told.detail.condition = Some(FactDetail::LIFECYCLE_CONDITION.to_owned());
     // The rules apply to a key once it is settled.
     if record::is_unsettled(draft, name)? {
         return Err(refused());
@@ -110,6 +110,6 @@ pub(super) fn judge_upload(
     now: Timestamp,
     told: &mut Fact,
 ) -> Result<(), Stop> {
-    told.detail.condition = Some("due by the lifecycle".to_owned());
+    told.detail.condition = Some(FactDetail::LIFECYCLE_CONDITION.to_owned());
     tell(upload_expiry(lifecycle.ok_or_else(refused)?, &op.key, op.upload.timestamp), now, told)
 }

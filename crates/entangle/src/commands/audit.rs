@@ -136,6 +136,8 @@ fn line(entry: &LogEntry, group: &str) -> String {
     let target = if bucket.is_empty() { key } else { format!("s3://{bucket}/{key}") };
     let principal = if entry.principal.is_empty() { "the cluster".to_owned() } else { escaped(&entry.principal) };
     let outcome = if entry.outcome == LogOutcome::Applied { String::new() } else { format!("  ({})", entry.outcome) };
-    let kind = format!("{}{}", if entry.import.is_some() { "import " } else { "" }, escaped(&entry.kind));
-    format!("{}  {group}{kind:<16}  {target}  by {principal}{outcome}\n", when::format(entry.time_ms))
+    let point = entry.point.as_deref().map(|point| format!(" at {}", escaped(point))).unwrap_or_default();
+    let action = escaped(entry.action.as_ref().unwrap_or(&entry.kind));
+    let kind = format!("{}{action}", if entry.import.is_some() { "import " } else { "" });
+    format!("{}  {group}{kind:<16}  {target}{point}  by {principal}{outcome}\n", when::format(entry.time_ms))
 }

@@ -46,6 +46,8 @@ pub struct Change {
     pub left: Option<Option<VersionSelector>>,
     /// For a removal: what was removed is a delete marker.
     pub was_marker: bool,
+    /// A lifecycle rule made the change.
+    pub is_expiry: bool,
     /// For an attribute: which one.
     pub attribute: Option<&'static str>,
     /// For a change of tags: none are left.
@@ -74,7 +76,7 @@ impl Change {
             ChangeKind::Delete | ChangeKind::Remove | ChangeKind::Attributes => detail.version,
         };
         let selector = |null: bool, order| if null { VersionSelector::Null } else { VersionSelector::Id(order) };
-        let is_removal = kind == ChangeKind::Remove;
+        let (is_removal, is_expiry) = (kind == ChangeKind::Remove, detail.is_expiry());
         let changed = detail.configuration.filter(|_| kind == ChangeKind::Attributes).and_then(|bytes| changed(&bytes));
         Ok(Some(Self {
             index,
@@ -86,6 +88,7 @@ impl Change {
             version: effect.zip(named).map(|(effect, order)| selector(effect.null, order)),
             left: effect.filter(|_| is_removal).map(|effect| effect.left.map(|left| selector(left.null, left.order))),
             was_marker: effect.is_some_and(|effect| effect.was_marker),
+            is_expiry,
             attribute: changed.as_ref().map(attribute),
             removes_tags: matches!(&changed, Some(ObjectChange::Tags(tags)) if tags.is_empty()),
             etag: detail.etag,
