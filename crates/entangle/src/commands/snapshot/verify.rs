@@ -48,7 +48,8 @@ pub(crate) struct Findings {
     pub(crate) seal: Seal,
     /// The number of paths at which the directory differs.
     pub(crate) problem_count: u64,
-    problems: Vec<(Problem, String)>,
+    /// Each with its path, and with the object's key if that cannot be a path.
+    problems: Vec<(Problem, String, Option<String>)>,
     cosigned_by: Vec<String>,
     bytes: u64,
 }
@@ -100,13 +101,14 @@ impl Verification<'_> {
             cosigned_by,
             bytes: inventory.bytes,
         };
-        let found = inventory.walk(self.directory, |problem, path| findings.add(problem, &path.to_string_lossy()))?;
+        let found =
+            inventory.walk(self.directory, |problem, path| findings.add(problem, &path.to_string_lossy(), None))?;
         let (mut objects, mut done) = (Objects::open(self.export, &seal)?.peekable(), 0);
         while objects.peek().is_some() {
             let batch = objects.by_ref().take(BATCH_FILES).collect::<anyhow::Result<Vec<_>>>()?;
             let batch: Vec<_> = batch.into_iter().filter_map(|Placed { leaf, path }| Some((path?, leaf))).collect();
-            for (path, problem) in self.check_files(&batch)? {
-                findings.add(problem, path);
+            for (path, key, problem) in self.check_files(&batch)? {
+                findings.add(problem, path, (key != path).then_some(key));
             }
             done += batch.iter().map(|(_, leaf)| leaf.size()).sum::<u64>();
             progress.show("verifying", done, inventory.bytes, true);
@@ -134,13 +136,13 @@ impl Verification<'_> {
     }
 
     /// Checks files on several threads, and returns those that differ, sorted.
-    fn check_files<'b>(&self, files: &'b [(String, Leaf)]) -> anyhow::Result<Vec<(&'b str, Problem)>> {
+    fn check_files<'b>(&self, files: &'b [(String, Leaf)]) -> anyhow::Result<Vec<(&'b str, &'b str, Problem)>> {
         let next = AtomicUsize::new(0);
-        let work = || -> anyhow::Result<Vec<(&'b str, Problem)>> {
+        let work = || -> anyhow::Result<Vec<(&'b str, &'b str, Problem)>> {
             let mut problems = Vec::new();
             while let Some((path, leaf)) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let problem = check_file(&self.directory.join(path), leaf, self.customer_keys)?;
-                problems.extend(problem.map(|problem| (path.as_str(), problem)));
+                problems.extend(problem.map(|problem| (path.as_str(), leaf.key.as_str(), problem)));
             }
             Ok(problems)
         };
@@ -151,17 +153,17 @@ impl Verification<'_> {
             for worker in workers {
                 problems.extend(worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
             }
-            problems.sort_unstable_by_key(|(path, _)| *path);
+            problems.sort_unstable_by_key(|(path, ..)| *path);
             Ok(problems)
         })
     }
 }
 
 impl Findings {
-    fn add(&mut self, problem: Problem, path: &str) {
+    fn add(&mut self, problem: Problem, path: &str, key: Option<&str>) {
         self.problem_count += 1;
         if self.problems.len() < PROBLEMS_SHOWN_MAX {
-            self.problems.push((problem, path.to_owned()));
+            self.problems.push((problem, path.to_owned(), key.map(str::to_owned)));
         }
     }
 
@@ -171,8 +173,11 @@ impl Findings {
         let time_ms = position.timestamp.unix_ms();
         let snapshot =
             format!("the snapshot {} of s3://{} at {}", escaped(name), escaped(bucket), when::format(time_ms));
-        let problems: Vec<_> =
-            self.problems.iter().map(|(problem, path)| json!({ "problem": word(*problem), "path": path })).collect();
+        let problems: Vec<_> = self
+            .problems
+            .iter()
+            .map(|(problem, path, key)| json!({ "problem": word(*problem), "path": path, "key": key }))
+            .collect();
         let mut json = json!({
             "verified": self.problem_count == 0, "bucket": bucket, "snapshot": name, "position": position.to_hex(),
             "time_ms": time_ms, "objects": objects, "bytes": self.bytes, "root": root, "cosigned_by": self.cosigned_by,
@@ -191,12 +196,18 @@ impl Findings {
         let reason =
             format!("{directory} differs from {snapshot} in {}", counted(self.problem_count, "place", "places"));
         let mut text = format!("{} {reason}.\n", console.style.bad("Not verified:"));
-        for (problem, path) in &self.problems {
-            text.push_str(&format!("  {:<9}  {}\n", word(*problem), escaped(path)));
+        for (problem, path, key) in &self.problems {
+            let key = key.as_deref().map(|key| format!(", for the key {}", escaped(key))).unwrap_or_default();
+            text.push_str(&format!("  {:<9}  {}{key}\n", word(*problem), escaped(path)));
         }
         let hidden = self.problem_count - self.problems.len() as u64;
         if hidden > 0 {
             text.push_str(&format!("  and {} more\n", count(hidden)));
+        }
+        if self.problems.iter().any(|(problem, _, key)| *problem == Problem::Missing && key.is_some()) {
+            text.push_str(
+                "Other tools rename or skip keys that cannot be paths. Put each such object at the path shown.\n",
+            );
         }
         json["reason"] = json!(reason);
         Report { exit: Exit::Unverified, json, text }
