@@ -17,7 +17,6 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
 use types::OrderKey;
-use types::attributes::Tags;
 use types::command::{AccessVersion, VersionSelector};
 
 use crate::action::Action;
@@ -218,7 +217,11 @@ impl Authorizer {
     }
 
     /// See [`Observed::tags_in_source`]. The fork's own tags are not enough, because its writers can change them.
-    pub(crate) fn tags_in_source(&self, permission: &Permission, rules: Option<&Rules>) -> S3Result<Vec<Tags>> {
+    pub(crate) fn tags_in_source(
+        &self,
+        permission: &Permission,
+        rules: Option<&Rules>,
+    ) -> S3Result<Vec<Vec<(String, String)>>> {
         let Some((source, key)) = rules.and_then(Rules::source_reading_tags).zip(permission.object.as_ref()) else {
             return Ok(Vec::new());
         };

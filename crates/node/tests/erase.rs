@@ -170,8 +170,9 @@ async fn erasures_that_wait_share_one_copy_of_the_state() {
     put(&node, BUCKET, "kept", b"kept").await;
     let keys: Vec<String> = (0..100).map(|number| format!("{KEY}/{number}")).collect();
     futures::future::join_all(keys.iter().map(|key| put(&node, BUCKET, key, SHORT))).await;
-    let erase_key =
-        |key: &String| write(&node, Op::Erase(Erase { bucket: BUCKET.to_owned(), key: key.clone(), told: None, spans_forks: false }));
+    let erase_key = |key: &String| {
+        write(&node, Op::Erase(Erase { bucket: BUCKET.to_owned(), key: key.clone(), told: None, spans_forks: false }))
+    };
     for written in futures::future::join_all(keys.iter().map(erase_key)).await {
         assert_eq!(is_final(&node, written.order).await, 2);
     }
@@ -246,12 +247,13 @@ async fn an_erasure_takes_nothing_of_other_objects() {
     let kept = put_telling(&node, SHORT).await;
     let index = node.inclusion(kept.order).unwrap().proof.index;
     let pretended = within(PATIENCE, async || {
-        let op = Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None, spans_forks: false });
+        let op =
+            Op::Erase(Erase { bucket: BUCKET.to_owned(), key: "another".to_owned(), told: None, spans_forks: false });
         let erasure = write(&node, op.clone()).await.order;
         let Op::Erase(begun) = op else { unreachable!() };
         let told = Some(Told { erasure, entries: vec![index], is_last: true, ..Told::default() });
         // Refused where the node has found out first that there is nothing to forget.
-        let ordered = write(&node, Op::Erase(Erase { told, ..begun, spans_forks: false })).await;
+        let ordered = write(&node, Op::Erase(Erase { told, ..begun })).await;
         (ordered.outcome == Outcome::Done).then_some(erasure)
     });
     is_final(&node, pretended.await).await;

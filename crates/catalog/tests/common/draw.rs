@@ -438,7 +438,8 @@ impl Draw {
         let erasures = self.erasures.clone();
         if erasures.is_empty() || self.one_in(3) {
             let (bucket, key, _) = self.object();
-            return Erase { bucket, key, told: None, spans_forks: false };
+            let spans_forks = key.len().is_multiple_of(2);
+            return Erase { bucket, key, told: None, spans_forks };
         }
         let (bucket, key, erasure) = self.pick(&erasures);
         let mut entries: Vec<u64> = (0..self.below(3)).collect();

@@ -227,6 +227,12 @@ pub fn erase(bucket: &str, key: &str, told: Option<Told>) -> Op {
     Op::Erase(Erase { bucket: bucket.to_owned(), key: key.to_owned(), told, spans_forks: false })
 }
 
+/// The erasure that a node proposes.
+pub fn erase_at(state: &dyn types::state::StateRead, bucket: &str, key: &str) -> Op {
+    let spans_forks = catalog::history::erasure_spans_forks(state, bucket, catalog::LOGIC_VERSION).unwrap();
+    Op::Erase(Erase { bucket: bucket.to_owned(), key: key.to_owned(), told: None, spans_forks })
+}
+
 pub fn put_key(id: &str) -> Op {
     Op::PutAccessKey(PutAccessKey {
         access_key: id.to_owned(),

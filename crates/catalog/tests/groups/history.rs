@@ -8,6 +8,7 @@ use types::history::{Change, HistoryRefusal, Point, Revert};
 use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 
 use super::*;
+use crate::semantics::recovery::finish as finish_rollback;
 
 pub(super) fn snapshot() -> Op {
     Change::Create { name: "one".into(), retain_until_ms: None }.of(BUCKET)
@@ -103,7 +104,8 @@ fn roll_back(cluster: &mut Cluster, name: &str, restores_settings: bool) -> Stri
 }
 
 fn plan(cluster: &Cluster, name: &str, restores_settings: bool) -> Result<RemoteRollback, Refusal> {
-    remote_rollback(cluster.state(EU), BUCKET, Point::Snapshot(name.into()), restores_settings).unwrap()
+    remote_rollback(cluster.state(EU), BUCKET, Point::Snapshot(name.into()), restores_settings, catalog::LOGIC_VERSION)
+        .unwrap()
 }
 
 fn settings(cluster: &Cluster, group: GroupId) -> SettingsRow {
@@ -138,8 +140,12 @@ fn a_rollback_restores_settings_through_the_root_and_can_be_undone() {
     assert_eq!([settings(&cluster, ROOT), settings(&cluster, EU)], [original.clone(), original]);
     assert_ne!(cluster.bucket(EU, BUCKET).unwrap().access(), access);
     assert_eq!(cluster.at(EU).read("key").as_deref(), Some("good"));
-    assert_eq!(snapshot_settings(cluster.state(EU), BUCKET, &undo).unwrap(), Some(damaged));
+    assert_eq!(snapshot_settings(cluster.state(EU), BUCKET, &undo).unwrap(), Some(damaged.clone()));
     assert_eq!(plan(&cluster, &undo, true), Err(HistoryRefusal::RollingBack.into()));
+    assert!(cluster.bucket(EU, BUCKET).unwrap().base().unwrap().rollback.as_ref().unwrap().restores_acls);
+    finish_rollback(cluster.at(EU));
+    roll_back(&mut cluster, &undo, true);
+    assert_eq!(settings(&cluster, EU), damaged);
 }
 
 #[test]
@@ -150,10 +156,17 @@ fn a_rollback_disables_only_the_rules_that_its_snapshot_lacks() {
     cluster.sync(EU);
     cluster.at(EU).run(Change::Create { name: "two".into(), retain_until_ms: None }.of(BUCKET));
     assert_eq!(plan(&cluster, "two", false).unwrap().at_root, []);
-    roll_back(&mut cluster, "one", false);
+    let undo = roll_back(&mut cluster, "one", false);
     cluster.done(ROOT, GroupOp::Resync(EU));
     cluster.sync(EU);
     assert!(!settings(&cluster, EU).lifecycle.unwrap().lifecycle.rules[0].enabled);
+    finish_rollback(cluster.at(EU));
+    // The first attempt to undo it ends after the root's part.
+    let enable = plan(&cluster, &undo, false).unwrap().at_root.remove(0);
+    cluster.done(ROOT, enable);
+    cluster.sync(EU);
+    roll_back(&mut cluster, &undo, false);
+    assert!(settings(&cluster, EU).lifecycle.unwrap().lifecycle.rules[0].enabled);
 }
 
 #[test]

@@ -25,7 +25,8 @@ impl Scenario {
                 let keep_s = pick(&mut self.draw, &[None, Some(5), Some(30), Some(500)]);
                 self.set_window(bucket, keep_s);
             }
-            11..13 => assert_eq!(self.run(Change::Tick.of(bucket)), Outcome::Done),
+            11 => self.interrupt_window(bucket),
+            12 => assert_eq!(self.run(Change::Tick.of(bucket)), Outcome::Done),
             13..16 => self.roll_back(bucket),
             16..19 => self.fork(bucket),
             19..21 => self.restore(bucket),
@@ -97,11 +98,25 @@ impl Scenario {
         assert_eq!(self.run(change.of(bucket)), Outcome::Done);
     }
 
+    /// Sets the window for good.
     pub(super) fn set_window(&mut self, bucket: &str, keep_s: Option<u64>) {
         assert_eq!(self.run(Change::SetWindow { keep_s, may_shorten: true }.of(bucket)), Outcome::Done);
+        assert_eq!(self.run(Change::DiscardFormerWindow.of(bucket)), Outcome::Done);
         let fresh = Window { keep_s: 0, promised: self.now, copies: Default::default() };
         let window = &mut self.bucket(bucket).window;
         *window = keep_s.map(|keep_s| Window { keep_s, ..window.take().unwrap_or(fresh) });
+    }
+
+    /// Turns the window off by mistake, and on again after a write and a pruning. No time may be lost.
+    fn interrupt_window(&mut self, bucket: &str) {
+        let keep_s = self.model[bucket].window.as_ref().map(|window| window.keep_s);
+        if keep_s >= Some(30) {
+            self.run(Change::SetWindow { keep_s: None, may_shorten: true }.of(bucket));
+            self.write(bucket);
+            self.prune();
+            self.run(Change::SetWindow { keep_s, may_shorten: false }.of(bucket));
+            self.count("window restored");
+        }
     }
 
     /// The base for a point, after the command that set it. A time has become a snapshot.
@@ -116,7 +131,7 @@ impl Scenario {
 
     fn roll_back(&mut self, bucket: &str) {
         let Some((point, contents)) = self.point(bucket) else { return };
-        let is_undo = matches!(&point, Point::Snapshot(name) if name.starts_with("undo-"));
+        let is_undo = is_undo(&point);
         let outcome = self.run(Change::Rollback(point).of(bucket));
         if let Some(refusal) = self.base_refusal(bucket) {
             return assert_eq!(outcome, refusal);
@@ -126,7 +141,7 @@ impl Scenario {
         let model = self.bucket(bucket);
         model.snapshots.insert(undo.name, Snapshot { contents: model.contents(), ..Snapshot::default() });
         for key in KEYS {
-            model.restore(key, &contents);
+            model.restore(key, &contents, is_undo);
         }
         model.base = base;
         self.count(if is_undo { "undone" } else { "rolled back" });
@@ -146,13 +161,15 @@ impl Scenario {
 
     fn restore(&mut self, bucket: &str) {
         let Some((at, contents)) = self.point(bucket) else { return };
+        let is_undo = is_undo(&at);
         let keys = [self.key(), self.key(), self.key()];
         let outcome = self.run(Change::Restore { at, keys: keys.map(str::to_owned).into() }.of(bucket));
         if let Some(refusal) = self.base_refusal(bucket) {
             return assert_eq!(outcome, refusal);
         }
         let Outcome::Progress(progress) = outcome else { panic!("not restored: {outcome:?}") };
-        let changed: u32 = keys.into_iter().map(|key| u32::from(self.bucket(bucket).restore(key, &contents))).sum();
+        let changed: u32 =
+            keys.into_iter().map(|key| u32::from(self.bucket(bucket).restore(key, &contents, is_undo))).sum();
         assert_eq!((progress.handled, progress.written + progress.deleted), (3, changed));
         self.count("restored");
     }
@@ -234,6 +251,10 @@ impl Scenario {
             assert_eq!(kept, needed, "space did not return");
         }
     }
+}
+
+fn is_undo(point: &Point) -> bool {
+    matches!(point, Point::Snapshot(name) if name.starts_with("undo-"))
 }
 
 fn refused(refusal: HistoryRefusal) -> Outcome {

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use catalog::history::{self, Diff};
-use catalog::query::{self, ListObjects, ListVersions, ObjectsPage, SegmentAt, VersionEntry};
+use catalog::query::{self, ListObjects, ListVersions, ObjectsPage, SegmentAt, VersionEntry, VersionMarker};
 use catalog::rows::ObjectRow;
 use catalog::testing::MemoryState;
 use types::OrderKey;
 use types::attributes::CannedAcl;
-use types::command::Versioning;
 use types::history::Point;
 
 use super::KEYS;
@@ -19,14 +18,25 @@ use crate::common::draw::Draw;
 pub(super) fn bucket(state: &MemoryState, name: &str, model: &Bucket, draw: &mut Draw) {
     let live = model.contents();
     contents(state, (name, None), &live, draw);
-    // A rollback writes the versions of a versioned bucket only as its keys are settled.
-    for key in KEYS.into_iter().filter(|key| model.versioning == Versioning::Off || model.is_settled(key)) {
+    let max = super::pick(draw, &[1, 2, 1000]);
+    let settled = all_versions(name, max, |list| query::list_settled_versions(state, list).unwrap());
+    if model.base.is_some() {
+        // Clients see the same list without repeated IDs, and can read each entry.
+        let (mut distinct, mut ids) = (settled.clone(), BTreeSet::new());
+        distinct.retain(|entry| ids.insert((entry.key.clone(), entry.row.version_id())));
+        assert_eq!(all_versions(name, max, |list| query::list_versions(state, list).unwrap()), distinct);
+        for VersionEntry { key, row, is_latest } in distinct {
+            let get = |version| query::object(state, name, &key, version).unwrap().unwrap();
+            assert_eq!((get(Some(row.selector())).order, get(None) == row), (row.order, is_latest));
+        }
+    }
+    for key in KEYS {
         let version = |VersionEntry { row, .. }| Version {
             object: (!row.marker).then(|| read(state, &row)),
             is_null: row.null,
             is_held: row.attributes.legal_hold == Some(true),
         };
-        let found: Vec<Version> = versions(state, name, key).into_iter().map(version).collect();
+        let found: Vec<Version> = settled.iter().filter(|entry| entry.key == key).cloned().map(version).collect();
         assert_eq!(found, model.versions.get(key).cloned().unwrap_or_default(), "versions of {name}/{key:?}");
     }
     let snapshots = history::snapshots(state, name).unwrap();
@@ -61,6 +71,25 @@ pub(super) fn walked_placements(state: &MemoryState) -> BTreeSet<u8> {
     })
     .unwrap();
     found
+}
+
+fn all_versions(
+    bucket: &str,
+    max: usize,
+    read_page: impl Fn(&ListVersions<'_>) -> query::VersionsPage,
+) -> Vec<VersionEntry> {
+    let (mut all, mut after) = (Vec::new(), None::<VersionMarker>);
+    loop {
+        let (key_after, version_after) =
+            after.as_ref().map_or((None, None), |after| (Some(&*after.key), after.version));
+        let page = read_page(&ListVersions { bucket, key_after, version_after, max, ..ListVersions::default() });
+        all.extend(page.versions);
+        assert!(all.len() < 1000, "the listing does not end");
+        after = page.next;
+        if after.is_none() {
+            return all;
+        }
+    }
 }
 
 /// Compares point reads, a paged listing and a scan of a bucket, now or at a position.

@@ -69,6 +69,7 @@ fn explore(seeds: Range<u64>) {
         "fork deleted",
         "unsettled",
         "pruned",
+        "window restored",
     ] {
         assert!(seen.get(wanted).is_some_and(|count| *count >= 5), "{wanted} is rare: {seen:?}");
     }

@@ -107,13 +107,23 @@ impl Bucket {
         self.settle(key);
     }
 
-    /// Makes a key what it is in `contents`. Returns whether that changed it.
-    pub(super) fn restore(&mut self, key: &str, contents: &Contents) -> bool {
-        let differs = self.object(key).as_ref() != contents.get(key);
-        if differs {
-            self.set(key, contents.get(key).cloned());
+    /// Makes a key what it is in `contents`. Only an undo publishes a private object. Returns whether the key changed.
+    pub(super) fn restore(&mut self, key: &str, contents: &Contents, is_undo: bool) -> bool {
+        let present = self.object(key);
+        let stays_private = !is_undo && present.as_ref().is_some_and(|object| !object.is_public);
+        let object = contents.get(key).map(|old| if stays_private { old.private() } else { old.clone() });
+        if present == object {
+            return false;
         }
-        differs
+        if self.versioning == Versioning::Off {
+            self.set(key, object);
+        } else {
+            self.versions
+                .entry(key.to_owned())
+                .or_default()
+                .insert(0, Version { object, is_null: false, is_held: false });
+        }
+        true
     }
 
     pub(super) fn settle(&mut self, key: &str) {
@@ -128,6 +138,9 @@ impl Bucket {
 
     pub(super) fn erase(&mut self, key: &str) {
         self.versions.remove(key);
+        if let Some(base) = &mut self.base {
+            base.settled.remove(key);
+        }
         let copies = self.window.iter_mut().flat_map(|window| window.copies.values_mut());
         for contents in self.snapshots.values_mut().map(|snapshot| &mut snapshot.contents).chain(copies) {
             contents.remove(key);

@@ -10,7 +10,7 @@ use types::object::SealedKey;
 use types::transaction::{Compare, Operation, Transact};
 use types::{Op, Outcome, Refusal};
 
-use super::model::{Bytes, Object, Segment};
+use super::model::{Base, Bytes, Object, Segment};
 use super::{KEYS, Scenario, compare, pick};
 use crate::common::ops;
 
@@ -204,11 +204,18 @@ impl Scenario {
     }
 
     fn erase(&mut self, bucket: &str, key: &str) {
-        let outcome = self.run(ops::erase(bucket, key, None));
+        let outcome = self.run(ops::erase_at(&self.state, bucket, key));
         let model = &self.model[bucket];
         let mut holding = model.snapshots.values().filter(|snapshot| snapshot.contents.contains_key(key));
         let is_in_history = holding.clone().next().is_some();
-        if let Some(refusal) = self.base_refusal(bucket) {
+        let inherited = |base: &Base| self.model[&base.source].snapshots[&base.snapshot].contents.get(key);
+        let is_own_key = model.base.as_ref().is_some_and(|base| base.source != bucket && inherited(base).is_none());
+        let copies = self.model.iter().filter(|(_, fork)| {
+            let old = fork.base.as_ref().filter(|base| base.source == bucket).and_then(inherited);
+            old.is_some_and(|old| fork.object(key).is_none_or(|object| object.segments == old.segments))
+        });
+        let copies: Vec<String> = copies.map(|(name, _)| name.clone()).collect();
+        if let Some(refusal) = self.base_refusal(bucket).filter(|_| !is_own_key) {
             assert_eq!(outcome, refusal);
         } else if holding.any(|snapshot| snapshot.is_sealed || snapshot.retained_until_ms > self.now.unix_ms()) {
             assert_eq!(outcome, Outcome::Refused(HistoryRefusal::KeyPreserved.into()));
@@ -218,11 +225,7 @@ impl Scenario {
         } else {
             assert_eq!(outcome, Outcome::Done);
             self.bucket(bucket).erase(key);
-            for fork in self.model.values_mut().filter(|fork| !fork.is_settled(key)) {
-                if fork.base.as_ref().is_some_and(|base| base.source == bucket) {
-                    fork.versions.remove(key);
-                }
-            }
+            copies.iter().for_each(|fork| self.bucket(fork).erase(key));
             if is_in_history {
                 self.count("erased from a snapshot");
             }

@@ -146,7 +146,25 @@ fn a_large_rollback_is_listed_settled_and_pruned_in_pages() {
 }
 
 #[test]
-fn a_rollback_reaches_every_lease_and_a_settle_those_of_its_keys() {
+fn an_erasure_removes_the_copy_in_a_fork_and_leaves_its_own_object() {
+    let mut world = World::new();
+    for op in [put("copied", "one"), put("own", "two"), create("v1"), fork(), settle(FORK, &["copied"])] {
+        world.run(op);
+    }
+    world.written(Op::PutObject(put_object(FORK, "own", "three")));
+    assert_eq!(world.refused(erase(BUCKET, "copied", None)), Refusal::AccessChanged);
+    assert_eq!(world.refused(erase_at(&world.state, FORK, "own")), HistoryRefusal::IsFork.into());
+    for (bucket, key, is_left) in [(BUCKET, "copied", false), (BUCKET, "own", true), (FORK, "own", false)] {
+        assert_eq!(world.run(erase_at(&world.state, bucket, key)), Outcome::Done);
+        assert_eq!(query::object(&world.state, FORK, key, None).unwrap().is_some(), is_left);
+    }
+    assert_eq!(query::erasing(&world.state, 10).unwrap().len(), 4, "the ledger is searched for both buckets");
+    assert!(world.state.rows[&Table::Catalog].keys().all(|place| b"bSq".contains(&place[0])));
+    assert_eq!(world.state.count(Table::Bodies), 0);
+}
+
+#[test]
+fn a_rollback_and_an_erasure_with_forks_reach_every_lease_and_a_settle_those_of_its_keys() {
     let summary = |op| {
         let (principal, judged) = (String::new(), Vec::new());
         zone::summary(&types::Command {
@@ -160,6 +178,12 @@ fn a_rollback_reaches_every_lease_and_a_settle_those_of_its_keys() {
         })
     };
     assert!(zone::touches(b"bucket/any", &summary(Change::Rollback(named("v1")).of(BUCKET))));
+    let mut world = World::new();
+    taken(&mut world, create("v1"));
+    assert!(!zone::touches(b"fork/", &summary(erase_at(&world.state, BUCKET, "a"))));
+    taken(&mut world, fork());
+    assert!(zone::touches(b"fork/", &summary(erase_at(&world.state, BUCKET, "a"))));
+    assert_eq!(catalog::logic_needed(&erase_at(&world.state, BUCKET, "a")), 7);
     assert!(zone::touches(b"fork/a", &summary(settle(FORK, &["a"]))));
     assert!(!zone::touches(b"fork/b", &summary(settle(FORK, &["a"]))));
 }
@@ -170,16 +194,23 @@ fn the_documented_vectors_are_what_the_code_writes() {
     for op in [put("k", "one"), create("v1"), fork(), settle(FORK, &["k"]), put("k", "two")] {
         world.run(op);
     }
+    let mut later = World { state: world.state.clone(), now: world.now, counter: world.counter, ..World::empty() };
+    let window = |keep_s| Change::SetWindow { keep_s, may_shorten: true };
+    for change in [window(Some(60)), window(None), Change::Rollback(named("v1"))] {
+        later.run(change.of(BUCKET));
+    }
     let row =
         |tag: &str| world.state.rows[&Table::Catalog].iter().find(|(key, _)| key.starts_with(tag.as_bytes())).unwrap();
     let vectors = crate::documented::vectors(include_str!("../../../../docs/formats/history.md"));
-    assert_eq!(vectors.len(), 10);
+    assert_eq!(vectors.len(), 12);
     for (name, documented) in vectors {
         let bytes = match name.split_once(' ').unwrap_or((&name, "")) {
             ("create", _) => minicbor::to_vec(create("v1")).unwrap(),
             ("fork", _) => minicbor::to_vec(fork()).unwrap(),
             ("settle", _) => minicbor::to_vec(settle(FORK, &["k"])).unwrap(),
             ("history", _) => minicbor::to_vec(query::bucket(&world.state, FORK).unwrap().unwrap().history).unwrap(),
+            ("later", _) => minicbor::to_vec(query::bucket(&later.state, BUCKET).unwrap().unwrap().history).unwrap(),
+            ("erase", _) => minicbor::to_vec(erase_at(&world.state, BUCKET, "k")).unwrap(),
             ("key", tag) => row(tag).0.to_vec(),
             (_, tag) => row(tag).1.to_vec(),
         };

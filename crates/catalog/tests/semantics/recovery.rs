@@ -43,7 +43,7 @@ fn enabled_rules(world: &World) -> Vec<String> {
 }
 
 /// Ends a rollback as the node's job does.
-pub(super) fn finish(world: &mut World) {
+pub(crate) fn finish(world: &mut World) {
     let base = query::bucket(&world.state, BUCKET).unwrap().unwrap().base().unwrap().clone();
     let keys = history::settle_candidates(&world.state, BUCKET, &base, None).unwrap().keys;
     if !keys.is_empty() {
@@ -88,7 +88,7 @@ fn one_command_restores_objects_and_settings_and_another_undoes_that() {
 
     taken(&mut world, recover(named(&undo.name), true));
     assert_eq!(world.read("key").as_deref(), Some("bad"));
-    assert_eq!(settings(&world).differences(&damaged), ["versioning"]);
+    assert_eq!(settings(&world), damaged);
 }
 
 #[test]
@@ -135,6 +135,7 @@ fn a_snapshot_keeps_a_version_that_expires_as_noncurrent() {
     let version = Some(VersionSelector::Id(old));
     let expired = DeleteItem { expired: Some(Expired { newer: vec![new] }), ..item("key", version) };
     world.run(delete_all(BUCKET, vec![expired]));
+    assert!(world.last.as_ref().unwrap().facts[0].detail.is_expiry());
     assert_eq!(world.read_version("key", version), None);
     taken(&mut world, recover(named("v1"), false));
     finish(&mut world);
@@ -153,4 +154,20 @@ fn the_settings_of_a_snapshot_go_with_it() {
     }
     world.run(Change::Delete { name: "v1".to_owned() }.of(BUCKET));
     assert_eq!(count(&world), 1);
+}
+
+#[test]
+fn an_undo_enables_the_rules_that_its_rollback_disabled_unless_rules_were_put_since() {
+    let mut world = World::new();
+    let mut name = taken(&mut world, create("v1")).name;
+    world.run(expire_all());
+    // A rollback, its undo, and the undo of that.
+    for enabled in [1, 3, 1] {
+        name = taken(&mut world, recover(named(&name), false)).name;
+        finish(&mut world);
+        assert_eq!(enabled_rules(&world).len(), enabled);
+    }
+    world.run(configure(BucketChange::Lifecycle(settings(&world).lifecycle.map(|row| row.lifecycle))));
+    taken(&mut world, recover(named(&name), false));
+    assert_eq!(enabled_rules(&world), ["uploads"]);
 }

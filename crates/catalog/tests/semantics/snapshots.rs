@@ -216,6 +216,44 @@ fn the_window_starts_when_it_is_turned_on_and_moves_with_the_ticks() {
 }
 
 #[test]
+fn a_shortened_window_comes_back_within_a_day_unless_it_is_discarded() {
+    let month = Some(30 * 86_400);
+    for (logic, wait_s, discards, is_kept) in
+        [(7, 86_000, false, true), (7, 86_400, false, false), (7, 0, true, false), (6, 0, false, false)]
+    {
+        let mut world = World { logic, ..World::new() };
+        world.run(window(month, false));
+        let time = Point::Time(world.written(put("key", "old")).order.timestamp);
+        let is_readable = |world: &World| history::resolve(&world.state, BUCKET, &time).unwrap().is_ok();
+        for op in [put("other", ""), window(Some(1), true), window(None, true), put("key", "newer")] {
+            world.run(op);
+        }
+        assert!(!is_readable(&world));
+        if discards {
+            world.run(Change::DiscardFormerWindow.of(BUCKET));
+        }
+        world.now = world.now.plus_ns(wait_s * SECOND);
+        assert_eq!(is_tick_due(&world), wait_s == 86_400);
+        world.run(Change::Tick.of(BUCKET));
+        prune(&mut world);
+        world.run(window(month, false));
+        assert_eq!((is_readable(&world), retained(&world) == [3]), (is_kept, is_kept));
+        assert_eq!(query::bucket(&world.state, BUCKET).unwrap().unwrap().history.unwrap().former, None);
+    }
+}
+
+#[test]
+fn the_start_of_a_window_is_readable_even_if_it_was_set_during_a_rollback() {
+    let mut world = World::new();
+    for op in [create("v1"), Change::Rollback(named("v1")).of(BUCKET), window(Some(100), false)] {
+        world.run(op);
+    }
+    super::recovery::finish(&mut world);
+    let history = query::bucket(&world.state, BUCKET).unwrap().unwrap().history.unwrap();
+    assert!(history.covers(types::Timestamp(history.window.as_ref().unwrap().oldest_ms() * 1_000_000)));
+}
+
+#[test]
 fn retained_bytes_count_each_version_once_after_it_has_left_the_bucket() {
     let mut world = World::new();
     world.written(put("key", "12345"));

@@ -18,6 +18,7 @@ impl Draw {
             6 => Change::Retain { name, until_ms },
             7..9 => Change::SetWindow { keep_s: (!self.one_in(4)).then_some(period), may_shorten: self.one_in(2) },
             9 => Change::SetSchedule(Some(Schedule { every_s: period, keep: 1 })),
+            10 if keys.len() > 3 => Change::DiscardFormerWindow,
             10 => Change::Tick,
             11 if period == 1 => Change::Rollback(at),
             11 => Change::Recover { at, restores_settings: keys.len() > 2 },

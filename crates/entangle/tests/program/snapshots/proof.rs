@@ -181,6 +181,8 @@ async fn encrypted_and_multipart_objects_and_odd_keys_are_exported_and_verified(
     admin.says(2, "snapshot export s3://set v1 out --customer-key wrong", "name it with --customer-key");
     let export = "snapshot export s3://set v1 out --customer-key key";
     assert_eq!(admin.json(0, export)["displaced"], odd.len());
+    fs::create_dir(place.path("synced")).unwrap();
+    admin.says(3, "snapshot verify synced --proof out --policy policy --customer-key key", "for the key a//b");
     for key in odd {
         assert_eq!(fs::read_to_string(place.path("out").join(displaced_path(key))).unwrap(), key);
     }

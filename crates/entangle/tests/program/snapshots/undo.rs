@@ -190,11 +190,20 @@ async fn a_window_reaches_any_time_and_a_schedule_keeps_the_newest() {
     // This waits for that time, so the deletion comes later.
     assert_eq!(admin.json(0, &format!("snapshot diff s3://photos {time}"))["differences"], json!([]));
     admin.delete("/photos/a").await;
+    admin.says(0, "snapshot window s3://photos --off", "snapshot window s3://photos --keep 7d");
+    admin.says(4, &format!("snapshot diff s3://photos {time}"), "TimeUnavailable");
+    admin.json(0, "snapshot window s3://photos --keep 7d");
+    admin.says(0, "snapshot list s3://photos", &format!("readable from {time}"));
     assert_eq!(admin.json(0, &format!("snapshot diff s3://photos {time}"))["deleted"], 1);
     admin.says(4, "snapshot rollback s3://photos @1h --yes", "TimeUnavailable");
     admin.says(1, "snapshot rollback s3://photos 2999-01-01T00:00:00Z --yes", "future");
     admin.json(0, &format!("snapshot rollback s3://photos {time} --yes --wait"));
     assert_eq!(admin.contents("photos").await, ORIGINAL);
+    let is_rollback = |entry: &Value| entry["action"] == "rollback";
+    admin.until("ledger log --bucket photos", |log| log["entries"].as_array().unwrap().iter().any(is_rollback));
+    admin.says(0, "ledger log --bucket photos", "rollback");
+    admin.says(0, "snapshot window s3://photos --off --now", "discarded");
+    assert_eq!(admin.json(0, "snapshot list s3://photos")["former_window"], Value::Null);
 
     fill(&admin, "logs").await;
     admin.json(0, "snapshot schedule s3://logs --every 1s --keep 2");
@@ -204,4 +213,23 @@ async fn a_window_reaches_any_time_and_a_schedule_keeps_the_newest() {
     let history = admin.json(0, "snapshot list s3://logs");
     assert_eq!((names(&history).len(), &history["schedule"]), (2, &Value::Null));
     assert_eq!(admin.contents(history["snapshots"][1]["alias"].as_str().unwrap()).await, ORIGINAL);
+}
+
+#[tokio::test]
+async fn an_erasure_becomes_final_in_a_fork_and_names_a_fork_that_it_leaves() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    let admin = User::at(&place, &node, &node);
+    fill(&admin, "photos").await;
+    admin.json(0, "snapshot create s3://photos v1");
+    for fork in ["copied", "own"] {
+        admin.json(0, &format!("snapshot fork s3://photos v1 s3://{fork}"));
+    }
+    admin.try_send(Method::PUT, "/copied/a", &[("if-none-match", "*")], b"").await.unwrap_err();
+    admin.put("/own/a", "other").await;
+    admin.says(1, "erase s3://own/a", "in its source first");
+    assert_eq!(admin.json(0, "erase s3://photos/a")["forks"], json!(["own"]));
+    assert_eq!(admin.contents("copied").await, ORIGINAL[1..]);
+    assert_eq!(admin.json(0, "ledger log --bucket copied/a")["entries"], json!([]));
+    assert_eq!(admin.contents("own").await[0], "a=other");
 }
