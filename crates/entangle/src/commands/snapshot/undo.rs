@@ -35,7 +35,7 @@ pub(super) async fn rollback(
     text.push_str(if args.settings {
         "Objects have the ACLs that they had then, including public ones.\n"
     } else {
-        "Deleted objects are back with their ACLs, including public ones.\n"
+        "Any deleted objects are back with their ACLs, including public ones.\n"
     });
     if !changed.restored_settings.is_empty() {
         text.push_str(&format!("Restored these settings: {}\n", escaped(&changed.restored_settings.join(", "))));
