@@ -75,10 +75,12 @@ impl NativeRoutes {
         let permission = permission.to(Action::DeleteObjectVersion, bucket, key);
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
-            // A former owner has neither the bucket's rules nor its objects, only their traces.
-            let is_former_owner = self.node.group_id() != GroupId::ROOT
-                && self.node.bucket(bucket).map_err(|error| error::read(&error))?.is_none();
-            if !is_former_owner {
+            // The key's owner evaluates the rules, which may test its tags. Other shards and former owners have only traces.
+            let is_owner = match self.node.bucket(bucket).map_err(|error| error::read(&error))? {
+                Some(row) => row.admits(Some(key)) != Err(Refusal::WrongGroup),
+                None => self.node.group_id() == GroupId::ROOT,
+            };
+            if is_owner {
                 judged.push(self.authorizer.authorize(&permission).await?);
             }
             let spans_forks = history::erasure_spans_forks(&self.node.read(), bucket, self.node.cluster_version());

@@ -2,6 +2,7 @@
 
 mod copies;
 mod endpoint;
+mod erasure;
 pub(crate) mod events;
 mod listings;
 mod locations;
