@@ -18,7 +18,7 @@ use s3wire::names::is_bucket_name;
 use types::command::AccessVersion;
 use types::history::{Change, Point, Schedule};
 use types::identity::ClusterRight;
-use types::{Outcome, Refusal, Timestamp};
+use types::{GroupId, Outcome, Refusal, Timestamp};
 
 use super::{NativeRoutes, decode, document, json, no_such_route};
 use crate::limits::{DIFF_PAGE_KEYS_MAX, SMALL_DOCUMENT_LEN_MAX};
@@ -138,11 +138,26 @@ impl Call<'_> {
                     return Err(s3_error!(InvalidBucketName));
                 }
                 authorizer.authorize(&base.to_bucket(Action::CreateBucket, self.bucket)).await?;
+                self.ensure_fork_is_at_root()?;
                 judged.push(authorizer.authorize_whole_bucket(self.context, source).await?);
             }
             _ => return self.authorize_administrator().await,
         }
         Ok(judged)
+    }
+
+    /// Only the root knows the rules of every source. A fork is routed to another group only if its name is taken there.
+    fn ensure_fork_is_at_root(&self) -> S3Result<()> {
+        let node = &self.routes.node;
+        if node.group_id() == GroupId::ROOT {
+            return Ok(());
+        }
+        let row = node.bucket(self.bucket).map_err(|error| error::read(&error))?;
+        Err(error::refusal(&match row.filter(|row| row.admits(None) != Err(Refusal::WrongGroup)) {
+            Some(row) if row.owner == self.context.caller.name() => Refusal::BucketAlreadyOwnedByYou,
+            Some(_) => Refusal::BucketAlreadyExists,
+            None => Refusal::WrongGroup,
+        }))
     }
 
     async fn authorize_administrator(&self) -> S3Result<Vec<AccessVersion>> {

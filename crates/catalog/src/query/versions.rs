@@ -262,7 +262,8 @@ fn list_merged(
         if view::is_absent(&entry.row) {
             absent += 1;
             // A marker that is a common prefix would skip the keys below it.
-            if absent >= LIST_VISITS_MAX && common_prefix(&entry.key, list.prefix, list.delimiter) != Some(&*entry.key) {
+            if absent >= LIST_VISITS_MAX && common_prefix(&entry.key, list.prefix, list.delimiter) != Some(&*entry.key)
+            {
                 page.next = Some(VersionMarker { key: entry.key, version: None });
                 break;
             }

@@ -104,8 +104,7 @@ fn roll_back(cluster: &mut Cluster, name: &str, restores_settings: bool) -> Stri
 }
 
 fn plan(cluster: &Cluster, name: &str, restores_settings: bool) -> Result<RemoteRollback, Refusal> {
-    remote_rollback(cluster.state(EU), BUCKET, Point::Snapshot(name.into()), restores_settings, catalog::LOGIC_VERSION)
-        .unwrap()
+    remote_rollback(cluster.state(EU), BUCKET, Point::Snapshot(name.into()), restores_settings, LOGIC_VERSION).unwrap()
 }
 
 fn settings(cluster: &Cluster, group: GroupId) -> SettingsRow {

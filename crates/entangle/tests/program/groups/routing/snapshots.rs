@@ -34,6 +34,9 @@ async fn a_bucket_in_another_group_has_snapshots_and_a_sharded_one_has_none() {
     // A fork stays beside its source.
     let fork = |source: &str| json!({ "fork": { "source": source, "at": { "snapshot": "v1" } } });
     change(&client, "trial", &fork("paris")).await.ok();
+    for taken in ["trial", "texas"] {
+        change(&client, taken, &fork("paris")).await.fails(409, "BucketAlreadyOwnedByYou");
+    }
     assert_eq!(call(&client, "GET /trial/kept").await.ok().text(), "old");
     assert_eq!(call_with(&client, "PUT /trial/more", "x").await.ok().group(), cluster.id("eu"));
 
