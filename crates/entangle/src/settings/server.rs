@@ -54,6 +54,9 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
     config.storage = settings.storage;
+    // One setting shortens the pauses of both jobs, so that a test need not wait a minute for an expiry.
+    config.lifecycle_every =
+        config.lifecycle_every.min(settings.storage.repair_every.max(std::time::Duration::from_secs(1)));
     config
 }
 
