@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use rustix::process::Signal;
 
-use super::node::Node;
+use crate::rig::node::Node;
 
 /// Lets the threads of a process come to a halt after SIGSTOP.
 const STOP_TIME: Duration = Duration::from_millis(100);

@@ -12,10 +12,10 @@ use client::Client;
 use client::api::disks::{DiskChange, DiskPath, DiskState};
 use client::api::storage::RepairReport;
 
-use super::disks::{Disk, Hung};
 use super::worker::{BUCKET, Shared};
 use super::world::World;
 use super::{Code, Crew, Options, Summary, Unfounded, all_serve};
+use crate::rig::disks::{Disk, Hung};
 
 /// The lengths of the first checked objects: one short chunk, a full one, and two.
 const LENS: [usize; 6] = [140_000, 300_001, 700_000, 1 << 20, 4 << 20, (5 << 20) + 17];

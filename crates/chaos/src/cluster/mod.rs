@@ -10,13 +10,10 @@
 mod check;
 mod clone;
 mod coded;
-mod disks;
 mod gaps;
 mod groups;
 mod history;
-mod node;
 mod plan;
-mod relay;
 mod rolling;
 mod settle;
 mod summary;
@@ -39,11 +36,11 @@ use settle::Roots;
 use worker::{Known, Shared, Worker};
 use world::World;
 
+pub use crate::rig::node::has_hooks;
+pub use crate::rig::relay::BlockUdp;
 pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
 pub use groups::{Defect, GroupsReport, three_groups};
-pub use node::has_hooks;
-pub use relay::BlockUdp;
 pub use rolling::{Rolling, roll};
 pub use summary::Summary;
 pub use watch::{Watched, Watching, watch};

@@ -14,11 +14,11 @@ use rustix::process::Signal;
 use serde_json::{Value as Json, json};
 
 use super::Options;
-use super::disks::Disk;
-use super::node::{Make, Node, free_udp_port};
 use super::plan::{Fault, Point, Way};
-use super::relay::{Network, Rule};
 use super::worker::{BUCKET, Shared, client};
+use crate::rig::disks::Disk;
+use crate::rig::node::{Make, Node, free_udp_port};
+use crate::rig::relay::{Network, Rule};
 
 /// What is asked for again and again is there within this.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -28,6 +28,10 @@ const CHANGED_WITHIN: Duration = Duration::from_secs(300);
 const HEARD_WITHIN: Duration = Duration::from_millis(200);
 /// How long a change of members has to do without a node that ended in it.
 const DEAD_FOR: Duration = Duration::from_secs(2);
+
+/// With a code, repair runs often enough to overlap with the faults, and no cache hides a shard that cannot be read.
+const CODED_FLAGS: [&str; 5] =
+    ["--repair-interval=5s", "--repair-after=10s", "--repair-grace=10s", "--disk-cache=0", "--disk-timeout=5s"];
 
 /// The nodes by place, and the network between them.
 pub(super) struct World {
@@ -57,8 +61,9 @@ impl World {
             hooks: options.hooks.clone(),
             raft: options.raft,
             clock_offset_s: 0,
-            is_coded: options.code.is_some(),
+            flags: if options.code.is_some() { &CODED_FLAGS } else { &[] },
             disks: options.disks,
+            ..Make::default()
         };
         let mut first = new_node(&make, &network, 1, &mut random).await?;
         first.found().context("cluster init")?;

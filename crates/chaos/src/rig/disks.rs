@@ -8,13 +8,13 @@ use std::{fmt, io};
 use rustix::fs::{CWD, FileType, Mode, OFlags};
 
 /// A disk of the node at a place.
-pub(super) struct Disk {
-    pub(super) place: usize,
-    pub(super) path: PathBuf,
+pub(crate) struct Disk {
+    pub(crate) place: usize,
+    pub(crate) path: PathBuf,
 }
 
 /// A disk whose files were replaced by one named pipe, so that opening any of them blocks.
-pub(super) struct Hung {
+pub(crate) struct Hung {
     pipe: PathBuf,
     /// Each file, and where its contents are meanwhile.
     files: Vec<(PathBuf, PathBuf)>,
@@ -22,7 +22,7 @@ pub(super) struct Hung {
 
 impl Disk {
     /// Flips a bit in every chunk and shard.
-    pub(super) fn corrupt(&self) -> io::Result<()> {
+    pub(crate) fn corrupt(&self) -> io::Result<()> {
         for path in self.bodies()? {
             // The node may have removed the file meanwhile.
             let Ok(file) = File::options().read(true).write(true).open(path) else { continue };
@@ -34,7 +34,7 @@ impl Disk {
     }
 
     /// Leaves an empty directory, like a new disk or one that is not mounted.
-    pub(super) fn empty(&self) -> io::Result<()> {
+    pub(crate) fn empty(&self) -> io::Result<()> {
         let old = self.beside("old")?;
         fs::rename(&self.path, old.join("disk"))?;
         fs::create_dir(&self.path)?;
@@ -44,7 +44,7 @@ impl Disk {
     }
 
     /// Makes every read block, and every write, because a write reads the marker first.
-    pub(super) fn hang(&self) -> io::Result<Hung> {
+    pub(crate) fn hang(&self) -> io::Result<Hung> {
         let kept = self.beside("hung")?;
         let mut hung = Hung { pipe: kept.join("pipe"), files: Vec::new() };
         rustix::fs::mknodat(CWD, &hung.pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
@@ -78,7 +78,7 @@ impl Disk {
 
 impl Hung {
     /// Puts the files back, and ends the calls that are blocked.
-    pub(super) fn release(self) -> io::Result<()> {
+    pub(crate) fn release(self) -> io::Result<()> {
         for (path, contents) in self.files.iter().rev() {
             fs::rename(contents, path)?;
         }

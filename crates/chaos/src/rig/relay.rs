@@ -39,23 +39,23 @@ pub enum BlockUdp {
 
 /// What happens to datagrams of one direction of a pair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// None arrives.
-    pub(super) cut: bool,
+    pub(crate) cut: bool,
     /// Each takes this much longer, and up to as much again.
-    pub(super) delay_ms: u64,
+    pub(crate) delay_ms: u64,
     /// So many of a hundred are lost.
-    pub(super) loss_percent: u64,
+    pub(crate) loss_percent: u64,
 }
 
 impl Rule {
     /// Nothing arrives.
-    pub(super) const CUT: Self = Self { cut: true, delay_ms: 0, loss_percent: 0 };
+    pub(crate) const CUT: Self = Self { cut: true, delay_ms: 0, loss_percent: 0 };
 }
 
 /// What is between the nodes.
 #[derive(Clone)]
-pub(super) struct Network {
+pub(crate) struct Network {
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -71,14 +71,14 @@ struct Inner {
 
 impl Network {
     /// Nodes that are so far from each other.
-    pub(super) fn new(seed: u64, way: Duration, blocks_udp: Option<BlockUdp>) -> Self {
+    pub(crate) fn new(seed: u64, way: Duration, blocks_udp: Option<BlockUdp>) -> Self {
         let inner =
             Inner { ports: BTreeMap::new(), rules: BTreeMap::new(), way, blocks_udp, random: Random::new(seed) };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Opens the relay of a node that listens on `port`; gives the relay's own port. Ends with the runtime.
-    pub(super) async fn relay(&self, node: u32, port: u16) -> anyhow::Result<u16> {
+    pub(crate) async fn relay(&self, node: u32, port: u16) -> anyhow::Result<u16> {
         let (front, listener) = loop {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("a relay")?;
             match UdpSocket::bind(listener.local_addr()?).await {
@@ -95,12 +95,12 @@ impl Network {
     }
 
     /// Sets what happens from one node to another.
-    pub(super) fn set(&self, from: u32, to: u32, rule: Rule) {
+    pub(crate) fn set(&self, from: u32, to: u32, rule: Rule) {
         self.inner.lock().rules.insert((from, to), rule);
     }
 
     /// Takes all rules away.
-    pub(super) fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.inner.lock().rules.clear();
     }
 

@@ -1,5 +1,6 @@
 //! A node of the cluster, as a process.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::os::unix::process::ExitStatusExt as _;
@@ -20,24 +21,22 @@ const PORTS: std::ops::Range<u64> = 12_000..30_000;
 /// The number of the gateway. Those of nodes start at 1.
 const GATEWAY: u32 = 0;
 
-/// With a code, repair runs often enough to overlap with the faults, and no cache hides a shard that cannot be read.
-const CODED_FLAGS: [&str; 5] =
-    ["--repair-interval=5s", "--repair-after=10s", "--repair-grace=10s", "--disk-cache=0", "--disk-timeout=5s"];
-
 /// How nodes are made.
-#[derive(Clone)]
-pub(super) struct Make {
-    pub(super) binary: PathBuf,
-    pub(super) folder: PathBuf,
+#[derive(Clone, Default)]
+pub(crate) struct Make {
+    pub(crate) binary: PathBuf,
+    pub(crate) folder: PathBuf,
     /// If the build has faults of its own: the rules that it is to do without.
-    pub(super) hooks: Option<Vec<String>>,
+    pub(crate) hooks: Option<Vec<String>>,
     /// Whether they run the engine `raft`.
-    pub(super) raft: bool,
+    pub(crate) raft: bool,
     /// How far the wall clock is from the true time while no fault changes it, in seconds.
-    pub(super) clock_offset_s: i64,
-    /// Whether the bucket has an erasure code.
-    pub(super) is_coded: bool,
-    pub(super) disks: usize,
+    pub(crate) clock_offset_s: i64,
+    /// More flags of `serve`.
+    pub(crate) flags: &'static [&'static str],
+    /// Variables of every process.
+    pub(crate) environment: BTreeMap<&'static str, String>,
+    pub(crate) disks: usize,
 }
 
 /// Whether a build has faults of its own (the feature `faults`).
@@ -48,9 +47,9 @@ pub fn has_hooks(binary: &Path) -> anyhow::Result<bool> {
 }
 
 /// Where a node is, and its process if it has one.
-pub(super) struct Node {
-    pub(super) number: u32,
-    pub(super) s3_port: u16,
+pub(crate) struct Node {
+    pub(crate) number: u32,
+    pub(crate) s3_port: u16,
     make: Make,
     mesh_port: u16,
     relay_port: u16,
@@ -58,12 +57,12 @@ pub(super) struct Node {
     /// Whether it was asked to end by itself.
     is_doomed: bool,
     /// It was killed, and only an explicit start brings it back.
-    pub(super) is_lost: bool,
+    pub(crate) is_lost: bool,
 }
 
 impl Node {
     /// A node that does not run yet.
-    pub(super) fn new(make: Make, number: u32, (mesh_port, relay_port): (u16, u16)) -> Self {
+    pub(crate) fn new(make: Make, number: u32, (mesh_port, relay_port): (u16, u16)) -> Self {
         Self {
             number,
             s3_port: free_tcp_port(u64::from(mesh_port)),
@@ -76,35 +75,40 @@ impl Node {
         }
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         if self.number == GATEWAY { "gateway".to_owned() } else { format!("n{}", self.number) }
     }
 
     /// The directory that holds its data and keys directories.
-    pub(super) fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         &self.make.folder
     }
 
     /// A node with the same name and advertised address, in another directory and on other ports.
-    pub(super) fn twin(&self, folder: &Path, mesh_port: u16) -> Self {
+    pub(crate) fn twin(&self, folder: &Path, mesh_port: u16) -> Self {
         Self::new(Make { folder: folder.to_owned(), ..self.make.clone() }, self.number, (mesh_port, self.relay_port))
     }
 
-    pub(super) fn disks(&self) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn disks(&self) -> impl Iterator<Item = PathBuf> {
         (1..=self.make.disks).map(|disk| self.make.folder.join(format!("{}-disk{disk}", self.name())))
     }
 
-    pub(super) fn endpoint(&self) -> String {
+    pub(crate) fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.s3_port)
     }
 
     /// Takes another build from the next start on.
-    pub(super) fn build(&mut self, binary: &Path) {
+    pub(crate) fn build(&mut self, binary: &Path) {
         binary.clone_into(&mut self.make.binary);
     }
 
+    /// Sets a variable from the next start on.
+    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.make.environment.insert(name, value.to_owned());
+    }
+
     /// Makes it the first of a cluster.
-    pub(super) fn found(&self) -> anyhow::Result<()> {
+    pub(crate) fn found(&self) -> anyhow::Result<()> {
         let mut command = self.command();
         command.args(["cluster", "init", "--data", &self.name(), "--name", &self.name()]);
         command.args(["--region", "us-east-1", "--mesh", &self.relay_address()]);
@@ -112,14 +116,14 @@ impl Node {
     }
 
     /// A token with which another one joins. The node that founded the cluster makes them.
-    pub(super) fn token(&self) -> anyhow::Result<String> {
+    pub(crate) fn token(&self) -> anyhow::Result<String> {
         let mut command = self.command();
         command.args(["cluster", "token", "--data", &self.name()]);
         Ok(output(command)?.trim_end().to_owned())
     }
 
     /// A gateway for this node's cluster, as a process that runs.
-    pub(super) fn gateway(&self) -> anyhow::Result<Self> {
+    pub(crate) fn gateway(&self) -> anyhow::Result<Self> {
         let mut command = self.command();
         command.args(["cluster", "token", "--gateway", "--data", &self.name()]);
         let token = output(command)?;
@@ -133,7 +137,7 @@ impl Node {
     }
 
     /// What the credentials file of the cluster's first node holds.
-    pub(super) fn credentials(&self) -> anyhow::Result<client::Credentials> {
+    pub(crate) fn credentials(&self) -> anyhow::Result<client::Credentials> {
         let path = self.make.folder.join(format!("{}-keys", self.name())).join("credentials");
         let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let value = |name: &str| {
@@ -145,12 +149,12 @@ impl Node {
     }
 
     /// The ID of its process, if it runs.
-    pub(super) fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
     /// Starts the process.
-    pub(super) fn start(&mut self, token: Option<&str>) -> anyhow::Result<()> {
+    pub(crate) fn start(&mut self, token: Option<&str>) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.name());
         let log = File::options().create(true).append(true).open(self.log()).context("the log")?;
         let mut command = self.command();
@@ -161,9 +165,7 @@ impl Node {
         for disk in self.disks() {
             command.arg("--disk").arg(disk);
         }
-        if self.make.is_coded {
-            command.args(CODED_FLAGS);
-        }
+        command.args(self.make.flags).env(super::clock::NODE_VARIABLE, self.number.to_string());
         self.is_lost = false;
         if self.make.raft {
             command.args(["--engine", "raft"]);
@@ -180,18 +182,18 @@ impl Node {
     }
 
     /// Asks the build to end where it comes to a point, until it is asked for something else.
-    pub(super) fn doom(&mut self, point: &str) -> anyhow::Result<()> {
+    pub(crate) fn doom(&mut self, point: &str) -> anyhow::Result<()> {
         self.is_doomed = true;
         self.ask(&format!("die_at = {point}"))
     }
 
     /// It is to live, and has heard of that.
-    pub(super) fn spare(&mut self) {
+    pub(crate) fn spare(&mut self) {
         self.is_doomed = false;
     }
 
     /// Asks the build for a fault, and for no other. `""`: for none.
-    pub(super) fn ask(&self, fault: &str) -> anyhow::Result<()> {
+    pub(crate) fn ask(&self, fault: &str) -> anyhow::Result<()> {
         let Some(without) = &self.make.hooks else { return Ok(()) };
         let rules = without.iter().map(|rule| format!("without = {rule}\n"));
         let text: String = rules.chain([format!("clock_offset_s = {}\n{fault}\n", self.make.clock_offset_s)]).collect();
@@ -200,7 +202,7 @@ impl Node {
     }
 
     /// Steps the wall clock for good.
-    pub(super) fn step_clock(&mut self, seconds: i64) -> anyhow::Result<()> {
+    pub(crate) fn step_clock(&mut self, seconds: i64) -> anyhow::Result<()> {
         self.make.clock_offset_s += seconds;
         self.ask("")
     }
@@ -210,7 +212,7 @@ impl Node {
     }
 
     /// `kill -9`
-    pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
         self.is_alive()?;
         if let Some(child) = &mut self.child {
             child.kill().context("kill")?;
@@ -221,28 +223,33 @@ impl Node {
     }
 
     /// SIGSTOP or SIGCONT
-    pub(super) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = self.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
         kill_process(pid.context("no process")?, signal).context("kill")
     }
 
     /// SIGTERM, and the exit code 0 that has to follow.
-    pub(super) async fn stop(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::TERM)?;
+        self.stopped().await
+    }
+
+    /// Waits for the exit after a SIGTERM.
+    pub(crate) async fn stopped(&mut self) -> anyhow::Result<()> {
         let status = self.ended_within(END_WITHIN).await?;
         ensure!(status.success(), "{} ended with {status} on SIGTERM:\n{}", self.name(), self.last_words());
         Ok(())
     }
 
     /// Waits for the end that a removed node comes to by itself.
-    pub(super) async fn left(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn left(&mut self) -> anyhow::Result<()> {
         let status = self.ended_within(END_WITHIN).await?;
         ensure!(status.success(), "{} was removed and ended with {status}:\n{}", self.name(), self.last_words());
         Ok(())
     }
 
     /// Waits for the exit of a clone that its cluster refuses.
-    pub(super) async fn refused(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn refused(&mut self) -> anyhow::Result<()> {
         let status = self.ended_within(END_WITHIN).await.context("a clone was not refused")?;
         let words = self.last_words();
         let is_refused =
@@ -251,12 +258,12 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.child.is_some()
     }
 
     /// A node that ended by itself is a violation.
-    pub(super) fn is_alive(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn is_alive(&mut self) -> anyhow::Result<()> {
         if let Some(child) = &mut self.child
             && let Some(status) = child.try_wait()?
         {
@@ -284,7 +291,8 @@ impl Node {
         }
     }
 
-    fn relay_address(&self) -> String {
+    /// The mesh address that it advertises.
+    pub(crate) fn relay_address(&self) -> String {
         format!("127.0.0.1:{}", self.relay_port)
     }
 
@@ -293,14 +301,15 @@ impl Node {
     }
 
     /// The last lines of its log.
-    pub(super) fn last_words(&self) -> String {
+    pub(crate) fn last_words(&self) -> String {
         let text = std::fs::read(self.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(12)..].join("\n")
     }
 
-    fn command(&self) -> Command {
+    /// Its binary, to run in its directory.
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.make.binary);
         // What is set for other nodes is not meant for this one.
         for (name, _) in std::env::vars_os() {
@@ -309,6 +318,7 @@ impl Node {
                 command.env_remove(&name);
             }
         }
+        command.envs(&self.make.environment);
         command.env("AWS_EC2_METADATA_DISABLED", "true").current_dir(&self.make.folder).stdin(Stdio::null());
         command
     }
@@ -338,7 +348,7 @@ fn free_tcp_port(seed: u64) -> u16 {
 }
 
 /// A port that was free for UDP and TCP a moment ago.
-pub(super) fn free_udp_port(seed: u64) -> u16 {
+pub(crate) fn free_udp_port(seed: u64) -> u16 {
     free_port(seed, |port| {
         UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
     })

@@ -1,0 +1,147 @@
+//! Commands of the `entangle` program.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{Read as _, Seek as _};
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde_json::Value as Json;
+
+use super::Deployment;
+use crate::product::model::verdict::{Check, Reported};
+
+/// The exit code after which a retry may succeed.
+pub(crate) const UNAVAILABLE: i32 = 5;
+/// A command may wait for a member that is down. After this long, the faults end.
+const BLOCKED_AFTER: Duration = Duration::from_secs(5);
+const SHOWN_LEN_MAX: usize = 900;
+
+/// A command in progress. Dropping it kills the process.
+pub(crate) struct Running {
+    child: Child,
+    output: File,
+    line: String,
+}
+
+/// A command that has ended.
+pub(crate) struct Ran {
+    pub(crate) code: i32,
+    pub(crate) json: Json,
+    /// An earlier attempt may have taken effect.
+    pub(crate) is_retry: bool,
+    line: String,
+}
+
+impl Deployment {
+    /// A command for a member. Its words are separated by spaces, and `~/` stands for the directory of the cluster.
+    pub(crate) fn command(&self, member: usize, line: &str) -> Command {
+        let mut command = self.members[member].node.command();
+        command.arg("--json").env("ENTANGLE_ENDPOINT", self.members[member].node.endpoint());
+        let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));
+        command.args(line.split_whitespace().map(expand));
+        command
+    }
+
+    /// Runs a command, again if the cluster is unavailable.
+    pub(crate) fn cli(&mut self, member: usize, line: &str) -> Result<Ran> {
+        let (began, mut is_retry) = (Instant::now(), false);
+        loop {
+            let ran = Ran { is_retry, ..self.complete(self.command(member, line))? };
+            if ran.code != UNAVAILABLE {
+                return Ok(ran);
+            }
+            Check::Recovery.that(began.elapsed() < self.host.timeout, "a command stays unavailable", ran)?;
+            is_retry = true;
+            self.heal()?;
+            self.pause(began)?;
+        }
+    }
+
+    /// Runs a command that the run cannot do without, at any member.
+    pub(crate) fn require(&mut self, line: &str) -> Result<Json> {
+        let member = self.any_member();
+        self.cli(member, line)?.required()
+    }
+
+    pub(crate) fn complete(&mut self, command: Command) -> Result<Ran> {
+        self.finish(self.spawn(command)?)
+    }
+
+    pub(crate) fn spawn(&self, mut command: Command) -> Result<Running> {
+        let output = tempfile::tempfile_in(&self.make.folder)?;
+        let words: Vec<_> = command.get_args().skip(1).map(|word| word.to_string_lossy()).collect();
+        let line = words.join(" ");
+        self.trace(&format!("  entangle {line}"));
+        let child = command.stdout(output.try_clone()?).stderr(self.host.trace.try_clone()?).spawn()?;
+        Ok(Running { child, output, line })
+    }
+
+    pub(crate) fn finish(&mut self, mut running: Running) -> Result<Ran> {
+        let began = Instant::now();
+        let status = loop {
+            if let Some(status) = running.child.try_wait()? {
+                break status;
+            }
+            if began.elapsed() > BLOCKED_AFTER {
+                self.heal()?;
+            }
+            Check::Recovery.that(began.elapsed() < self.host.timeout, "a command does not end", &running.line)?;
+            std::thread::sleep((began.elapsed() / 20).clamp(Duration::from_millis(2), Duration::from_millis(100)));
+        };
+        let mut text = String::new();
+        running.output.rewind()?;
+        running.output.read_to_string(&mut text)?;
+        let (Some(code), Ok(json)) = (status.code(), serde_json::from_str(&text)) else {
+            return Err(Check::Outcome.violation("a command prints no result", (&running.line, status, text)).into());
+        };
+        let ran = Ran { code, json, is_retry: false, line: running.line.clone() };
+        self.trace(&format!("  {ran:?}"));
+        Ok(ran)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Ran {
+    pub(crate) fn is_ok(&self) -> bool {
+        self.code == 0
+    }
+
+    pub(crate) fn reported(&self) -> Reported {
+        match (self.is_ok(), self.is_retry) {
+            (true, _) => Reported::Done,
+            (false, false) => Reported::Refused,
+            (false, true) => Reported::Unknown,
+        }
+    }
+
+    pub(crate) fn required(self) -> Result<Json> {
+        let name = self.line.split(' ').next().unwrap_or_default();
+        Check::Outcome.that(self.is_ok(), &format!("the command {name} fails"), &self)?;
+        Ok(self.json)
+    }
+}
+
+impl fmt::Debug for Ran {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}` exits with {}: {:.SHOWN_LEN_MAX$}", self.line, self.code, self.json.to_string())
+    }
+}
+
+/// The elements of a JSON array.
+pub(crate) fn items(array: &Json) -> &[Json] {
+    array.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// One text field of each element of a JSON array.
+pub(crate) fn texts(array: &Json, field: &str) -> Vec<String> {
+    items(array).iter().filter_map(|item| item[field].as_str()).map(str::to_owned).collect()
+}

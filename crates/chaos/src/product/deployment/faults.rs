@@ -1,0 +1,166 @@
+//! Faults that last over several steps, and their repair.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use rustix::process::Signal;
+
+use super::Deployment;
+use crate::rig::clock;
+use crate::rig::disks::Disk;
+use crate::rig::relay::Rule;
+
+/// How long writes are tried before full or lost storage is repaired.
+const WRITES_BLOCKED_FOR: Duration = Duration::from_millis(500);
+/// A clock that is ahead may have moved the cluster time by this much.
+const SKEW_MAX: Duration = Duration::from_millis(600);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Fault {
+    /// An index of [`Deployment::members`].
+    pub(crate) member: usize,
+    pub(crate) damage: Damage,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Damage {
+    Killed,
+    Partitioned,
+    /// By so many seconds.
+    WrongClock(i64),
+    /// The node's reserve exceeds the size of its disks. Unless it is alone, it may be unable to store the state that it needs to catch up.
+    Full {
+        is_alone: bool,
+    },
+    /// The disk with this directory name is emptied.
+    LostDisk(String),
+    /// This vault of the member's group is emptied.
+    LostVault(String),
+}
+
+impl Fault {
+    pub(super) fn stops(&self, member: usize) -> bool {
+        self.member == member && (!self.is_of_storage() || self.damage == Damage::Full { is_alone: false })
+    }
+
+    fn is_of_storage(&self) -> bool {
+        matches!(self.damage, Damage::Full { .. } | Damage::LostDisk(_) | Damage::LostVault(_))
+    }
+}
+
+impl Deployment {
+    pub(crate) fn inject(&mut self, fault: Fault) -> Result<()> {
+        self.trace(&format!("  {}: {:?}", self.members[fault.member].node.name(), fault.damage));
+        let number = self.members[fault.member].node.number;
+        match &fault.damage {
+            Damage::Killed => self.kill(fault.member)?,
+            Damage::Partitioned => {
+                // The relays know the gateway as 0.
+                for other in 0..=self.host.nodes.get() {
+                    self.network.set(number, other, Rule::CUT);
+                    self.network.set(other, number, Rule::CUT);
+                }
+            }
+            Damage::WrongClock(seconds) => clock::shift(number, *seconds)?,
+            Damage::Full { .. } => self.restart_with_reserve(fault.member, "1000000GiB")?,
+            Damage::LostDisk(name) | Damage::LostVault(name) => self.empty(name)?,
+        }
+        self.faults.push(fault);
+        self.await_ready()
+    }
+
+    /// Ends all faults, as an operator would.
+    pub(crate) fn heal(&mut self) -> Result<()> {
+        let faults = std::mem::take(&mut self.faults);
+        if faults.is_empty() {
+            return Ok(());
+        }
+        self.trace("  the faults end");
+        self.network.heal();
+        for Fault { member, damage } in &faults {
+            match damage {
+                Damage::Killed => self.members[*member].node.start(None)?,
+                Damage::WrongClock(seconds) => {
+                    clock::shift(self.members[*member].node.number, -seconds)?;
+                    std::thread::sleep(SKEW_MAX);
+                }
+                Damage::Full { .. } => self.restart_with_reserve(*member, "")?,
+                _ => {}
+            }
+        }
+        self.await_ready()?;
+        for Fault { member, damage } in &faults {
+            let line = match damage {
+                Damage::LostDisk(name) => format!("disk replace ~/{name}"),
+                Damage::LostVault(name) => format!("vault adopt {name}"),
+                _ => continue,
+            };
+            self.cli(*member, &line)?.required()?;
+        }
+        Ok(())
+    }
+
+    /// The health figures promise reads. Writes and jobs may have to wait until full or lost storage is back.
+    pub(crate) fn unblock_writes(&mut self, waiting_since: Instant) -> Result<()> {
+        let lacks_storage = self.faults.iter().any(Fault::is_of_storage);
+        if lacks_storage && waiting_since.elapsed() > WRITES_BLOCKED_FOR { self.heal() } else { Ok(()) }
+    }
+
+    /// Stops all members, and starts them again later.
+    pub(crate) fn stop_for(&mut self, time: Duration) -> Result<()> {
+        let stop = |this: &mut Self| {
+            this.members.iter().try_for_each(|member| member.node.signal(Signal::TERM))?;
+            this.members.iter_mut().try_for_each(|member| this.host.runtime.block_on(member.node.stopped()))?;
+            clock::advance(time)
+        };
+        self.restart_all(stop)
+    }
+
+    /// Kills all members, calls `meanwhile`, and starts them again.
+    pub(crate) fn reboot(&mut self, meanwhile: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        self.restart_all(|this| {
+            (0..this.members.len()).try_for_each(|member| this.kill(member))?;
+            meanwhile(this)
+        })
+    }
+
+    fn restart_all(&mut self, stop: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.heal()?;
+        let had_gateway = self.gateway.take().is_some();
+        stop(self)?;
+        self.members.iter_mut().try_for_each(|member| member.node.start(None))?;
+        self.await_ready()?;
+        if had_gateway { self.start_gateway() } else { Ok(()) }
+    }
+
+    /// Kills a member and starts it again.
+    pub(crate) fn restart(&mut self, member: usize) -> Result<()> {
+        self.trace(&format!("  {} is killed and started", self.members[member].node.name()));
+        self.kill(member)?;
+        self.members[member].node.start(None)
+    }
+
+    /// The directory name of one of a member's disks.
+    pub(crate) fn disk(&self, member: usize, choice: usize) -> Option<String> {
+        let path = self.members[member].node.disks().nth(choice.checked_rem(self.make.disks)?)?;
+        Some(path.file_name()?.to_str()?.to_owned())
+    }
+
+    /// Empties a disk or a vault.
+    pub(crate) fn empty(&self, name: &str) -> Result<()> {
+        let path = self.make.folder.join(name);
+        fs::create_dir_all(&path)?;
+        Ok(Disk { place: 0, path }.empty()?)
+    }
+
+    fn kill(&mut self, member: usize) -> Result<()> {
+        self.check_alive()?;
+        self.host.runtime.block_on(self.members[member].node.kill())
+    }
+
+    fn restart_with_reserve(&mut self, member: usize, reserve: &str) -> Result<()> {
+        self.members[member].node.set_variable("ENTANGLE_DISK_RESERVE", reserve);
+        self.restart(member)
+    }
+}

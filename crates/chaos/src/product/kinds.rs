@@ -1,0 +1,146 @@
+//! The table of steps and their arguments. Plans are drawn from it and checked against it.
+
+/// A kind of step.
+#[derive(PartialEq, Debug)]
+pub(super) struct Kind {
+    pub(super) name: &'static str,
+    pub(super) class: Class,
+    /// The feature that a seed must have chosen, or `""`.
+    pub(super) feature: &'static str,
+    /// How often it is drawn, relative to the others.
+    pub(super) weight: u64,
+    pub(super) arguments: &'static [Argument],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Class {
+    /// Requests for objects, which may also run during an operator's command.
+    Application,
+    /// Other things that applications do.
+    Setting,
+    Operator,
+    /// An operator's step that needs every node, and so ends all faults first.
+    CalmOperator,
+    Fault,
+}
+
+/// A name, the feature without which the argument keeps its default, and the values. The first value is the default, and a
+/// repeated one is drawn more often.
+pub(super) type Argument = (&'static str, &'static str, &'static str);
+
+impl Kind {
+    pub(super) fn is_operator(&self) -> bool {
+        matches!(self.class, Class::Operator | Class::CalmOperator)
+    }
+}
+
+const BUCKET: Argument = ("bucket", "", "main main main side side fork");
+const KEY: Argument = ("key", "", "0 0 1 2");
+const ACTOR: Argument = ("as", "keys", "admin admin admin admin owner owner owner writer writer reader anonymous");
+const SIZE: Argument = ("size", "", "small small large");
+const TAG: Argument = ("tag", "tags", "no no yes");
+const PUBLIC: Argument = ("public", "acls", "no yes");
+const ENCRYPT: Argument = ("encrypt", "encryption", "no no yes");
+const CONDITION: Argument = ("if", "conditions", "always always always absent match mismatch");
+const SEND: Argument = ("send", "retries", "once once once once abandon truncate");
+const VERSION: Argument = ("version", "versions", "current current current newest oldest");
+const POINT: Argument = ("point", "", "newest newest oldest");
+const NODE: Argument = ("node", "", "0 1 2 3 4 5 6");
+const DISK: Argument = ("disk", "", "0 1 2");
+const WAIT: Argument = ("wait", "", "yes no");
+/// `interrupt` kills the command after `ms`, and `crash` kills its node. The command is then run again.
+const RUN: Argument = ("run", "interruptions", "once once once once twice twice interrupt interrupt crash");
+const MS: Argument = ("ms", "interruptions", "10 5 15 25 60 200");
+/// So many of the next application steps run during the command.
+const OVERLAP: Argument = ("overlap", "", "0 2 4");
+
+const fn kind(
+    name: &'static str,
+    class: Class,
+    feature: &'static str,
+    weight: u64,
+    arguments: &'static [Argument],
+) -> Kind {
+    Kind { name, class, feature, weight, arguments }
+}
+
+/// The first line of a plan.
+pub(super) static LAYOUT: Kind = kind(
+    "layout",
+    Class::Setting,
+    "",
+    0,
+    &[
+        ("members", "", "1 1 1 3 3 3 3 5"),
+        ("groups", "", "1 1 1 2 2 3"),
+        ("shards", "", "no yes yes"),
+        ("disks", "", "0 1 3"),
+        ("code", "", "no yes"),
+        ("vaults", "", "no no yes"),
+        ("gateway", "", "no no yes"),
+        ("events", "events", "no yes yes yes"),
+        ("locked", "locks", "none main side side"),
+    ],
+);
+
+#[rustfmt::skip]
+pub(super) static KINDS: &[Kind] = {
+    use Class::{Application, CalmOperator, Fault, Operator, Setting};
+    &[
+        kind("put", Application, "", 40, &[BUCKET, KEY, ACTOR, SIZE, TAG, PUBLIC, ENCRYPT, CONDITION, SEND, ("digest", "", "md5 md5 signature")]),
+        kind("delete", Application, "", 12, &[BUCKET, KEY, ACTOR, VERSION, SEND, ("bypass", "locks", "no yes")]),
+        kind("copy", Application, "copies", 14, &[BUCKET, KEY, ACTOR, ENCRYPT, CONDITION, SEND, ("from", "", BUCKET.2), ("from-key", "", KEY.2), ("alias", "snapshots", "no no yes")]),
+        kind("begin-upload", Application, "multipart", 6, &[BUCKET, KEY, SIZE, TAG, PUBLIC, ENCRYPT, ("parts", "", "1 1 1 1 1 1 1 1 1 1 1 2")]),
+        kind("end-upload", Application, "multipart", 7, &[CONDITION, SEND, ("abort", "", "no no no yes")]),
+        kind("tag", Application, "tags", 10, &[BUCKET, KEY, ACTOR, VERSION, SEND]),
+        kind("acl", Application, "acls", 10, &[BUCKET, KEY, ACTOR, VERSION, SEND]),
+        kind("lock", Application, "locks", 6, &[BUCKET, KEY, ACTOR, VERSION, ("mode", "", "hold hold governance compliance")]),
+        kind("retry", Application, "retries", 8, &[]),
+        kind("versioning", Setting, "versions", 8, &[BUCKET]),
+        kind("default-encryption", Setting, "encryption", 2, &[BUCKET]),
+        kind("default-retention", Setting, "locks", 2, &[BUCKET]),
+        kind("ignore-acls", Setting, "acls", 1, &[BUCKET]),
+        kind("lifecycle", Setting, "lifecycle", 3, &[BUCKET, ("expire", "", "current noncurrent")]),
+        kind("recreate-bucket", Setting, "buckets", 3, &[BUCKET, ("as", "keys", "admin owner owner"), ("empty", "", "yes yes no")]),
+        kind("read-events", Setting, "events", 3, &[]),
+        kind("skip-days", Setting, "lifecycle", 1, &[]),
+
+        kind("snapshot", Operator, "snapshots", 10, &[BUCKET, RUN, MS, OVERLAP]),
+        kind("delete-snapshot", Operator, "snapshots", 2, &[BUCKET, POINT, RUN, MS]),
+        kind("window", Operator, "snapshots", 3, &[BUCKET, RUN, MS, ("keep", "", "long long briefly-short off")]),
+        kind("rollback", Operator, "snapshots", 9, &[BUCKET, POINT, WAIT, RUN, MS, ("settings", "", "no no yes"), ("undo", "", "no no yes")]),
+        kind("restore-objects", Operator, "snapshots", 3, &[BUCKET, POINT, RUN, MS, ("delete", "", "no yes")]),
+        kind("seal", Operator, "snapshots", 2, &[BUCKET, POINT, RUN, MS]),
+        kind("fork", Operator, "snapshots", 4, &[BUCKET, POINT, RUN, MS]),
+        kind("detach", Operator, "snapshots", 2, &[("bucket", "", "fork fork fork side"), RUN, MS, ("drop", "", "no no yes")]),
+        kind("erase", Operator, "erasure", 4, &[BUCKET, KEY, RUN, MS]),
+        kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes")]),
+        kind("policy", Operator, "policies", 6, &[BUCKET, ("public", "", "no yes"), ("deny", "", "nothing tag tag prefix")]),
+        kind("revoke", Operator, "keys", 3, &[RUN, MS, ("who", "", "reader writer owner"), ("how", "", "disable remove rotate")]),
+        kind("rotate-keys", CalmOperator, "rotation", 2, &[RUN, MS, OVERLAP]),
+        kind("placement", Operator, "storage", 3, &[BUCKET, RUN, MS, OVERLAP, ("to", "", "copies code vault-copies vault-code")]),
+        kind("leases", Operator, "leases", 3, &[BUCKET, RUN, MS, OVERLAP]),
+        kind("scrub", Operator, "storage", 2, &[RUN, MS, OVERLAP]),
+        kind("drain-disk", Operator, "storage", 2, &[NODE, DISK, WAIT, RUN, MS, OVERLAP]),
+        kind("drain-vault", CalmOperator, "storage", 2, &[NODE, RUN, MS, OVERLAP]),
+        kind("maintenance", Operator, "membership", 2, &[NODE]),
+        kind("add-member", CalmOperator, "membership", 1, &[NODE, RUN, MS, OVERLAP]),
+        kind("remove-member", CalmOperator, "membership", 1, &[NODE, RUN, MS, OVERLAP]),
+        kind("replace-member", Operator, "membership", 2, &[NODE, RUN, MS, OVERLAP]),
+        kind("add-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
+        kind("remove-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
+        kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
+        kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),
+        kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS]),
+        kind("restore-group", CalmOperator, "backups", 1, &[NODE, RUN, MS]),
+
+        kind("kill", Fault, "kills", 3, &[NODE]),
+        kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),
+        kind("partition", Fault, "partitions", 3, &[NODE]),
+        kind("wrong-clock", Fault, "clocks", 3, &[NODE, ("seconds", "", "5 -5 3600 -3600")]),
+        kind("fill-disks", Fault, "disk-faults", 2, &[NODE]),
+        kind("lose-disk", Fault, "disk-faults", 3, &[NODE, DISK]),
+        kind("lose-vault", Fault, "disk-faults", 2, &[NODE, DISK]),
+        kind("heal", Fault, "", 6, &[]),
+    ]
+};

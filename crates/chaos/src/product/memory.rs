@@ -1,0 +1,62 @@
+//! What steps leave for later ones, outside the model.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use client::{MultipartUpload, Part, Request};
+use serde_json::Value as Json;
+
+use super::deployment::Deployment;
+use super::deployment::s3::Reply;
+use super::model::Model;
+use super::model::object::Version;
+
+#[derive(Default)]
+pub(super) struct Memory {
+    pub(super) uploads: VecDeque<Upload>,
+    /// The latest acknowledged writes, which a client may still retry.
+    pub(super) writes: VecDeque<Sent>,
+    /// The buckets whose events are replayed.
+    pub(super) subscribed: BTreeSet<String>,
+    pub(super) erasures: Vec<Erasure>,
+    /// The kept backups, oldest first.
+    pub(super) backups: Vec<Backup>,
+    /// The stores to import from.
+    pub(super) sources: BTreeMap<usize, Deployment>,
+    /// The sizes that each source has had under each key.
+    pub(super) offered: BTreeMap<(usize, String), Vec<u64>>,
+    /// What each group tolerated before the present faults.
+    pub(super) tolerances: BTreeMap<String, Json>,
+    /// A bucket has been given a placement without a code.
+    pub(super) has_plain_placement: bool,
+    pub(super) forks: usize,
+}
+
+pub(super) struct Erasure {
+    pub(super) bucket: String,
+    pub(super) key: String,
+    /// One for each group in which it runs.
+    pub(super) ids: Vec<String>,
+}
+
+pub(super) struct Upload {
+    pub(super) upload: MultipartUpload,
+    pub(super) parts: Vec<Part>,
+    pub(super) version: Version,
+}
+
+#[derive(Clone)]
+pub(super) struct Sent {
+    pub(super) actor: &'static str,
+    pub(super) bucket: String,
+    pub(super) key: String,
+    pub(super) request: Request,
+    pub(super) reply: Reply,
+}
+
+#[derive(Clone)]
+pub(super) struct Backup {
+    pub(super) id: String,
+    pub(super) groups: Vec<String>,
+    /// Every state from its start to its end.
+    pub(super) states: Vec<Model>,
+}

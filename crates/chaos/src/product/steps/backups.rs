@@ -1,0 +1,201 @@
+//! Backups, and the three ways to restore one.
+
+use anyhow::{Context as _, Result};
+
+use super::keys::write_private;
+use super::operate::{operate, operate_at};
+use super::storage;
+use crate::product::audit::{self, Depth};
+use crate::product::deployment::cli::{Ran, texts};
+use crate::product::deployment::s3::{delete, get};
+use crate::product::deployment::{Deployment, Member, ROOT};
+use crate::product::memory::Backup;
+use crate::product::model::access::ADMIN;
+use crate::product::model::backup::check_restored;
+use crate::product::model::bucket::{Bucket, EXPIRING};
+use crate::product::model::object::check_read;
+use crate::product::model::verdict::{Check, Checked};
+use crate::product::plan::Step;
+use crate::product::run::Run;
+use crate::rig::node::Node;
+
+const REPOSITORY: &str = "../repository --key-file ../backup.key";
+
+pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
+    write_private(run, "backup.key", &blake3::hash(b"backup").to_hex())?;
+    let (keep, flag) = (step.number("keep"), if step.has("verify") { "--verify" } else { "" });
+    let member = run.live.any_member();
+    let (ran, states) = operate_at(run, step, member, &format!("backup --to {REPOSITORY} --keep {keep} {flag}"))?;
+    Check::Backup.that(ran.is_ok(), "a backup fails", ran)?;
+    let listing = run.live.require(&format!("restore --list --from {REPOSITORY}"))?;
+    let mut kept = texts(&listing["backups"], "id");
+    kept.retain(|id| listing["incomplete"][id].is_null());
+    kept.sort();
+    let (backups, groups) = (&mut run.memory.backups, run.live.groups());
+    let known = backups.len();
+    for id in &kept {
+        if backups.iter().all(|backup| backup.id != *id) {
+            backups.push(Backup { id: id.clone(), groups: groups.clone(), states: states.clone() });
+        }
+    }
+    let has_newest = backups.len() > known && backups.iter().rev().take(keep).all(|backup| kept.contains(&backup.id));
+    backups.retain(|backup| kept.contains(&backup.id));
+    run.note("", Check::Backup.that(has_newest, "a backup that must be kept is not listed", listing.to_string()));
+    Ok(())
+}
+
+/// Restores a bucket into the live cluster, compares it and deletes it.
+pub(super) fn restore_bucket(run: &mut Run, step: &Step) -> Result<()> {
+    let (name, mut backup) = (run.bucket(step.get("bucket")), choose(run, step)?);
+    if !backup.states[0].buckets.contains_key(&name) {
+        backup = fresh(run)?;
+    }
+    restore_into_live(run, &backup, &name, |run, line| operate(run, step, line))
+}
+
+/// Restores every bucket of every kept backup.
+pub(super) fn check_all(run: &mut Run) -> Result<()> {
+    for backup in run.memory.backups.clone() {
+        for name in backup.states[0].buckets.keys() {
+            restore_into_live(run, &backup, name, |run, line| run.live.cli(0, line))?;
+        }
+    }
+    Ok(())
+}
+
+/// Restores all groups as a second cluster, which must leave the live one alone.
+pub(super) fn drill(run: &mut Run, step: &Step) -> Result<()> {
+    let backup = choose(run, step)?;
+    let mut copy = run.live.beside(&format!("drill{}", run.model.serial()))?;
+    for group in &backup.groups {
+        let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
+        restore_node(run, step, &backup, group, &node, token.as_deref())?;
+        node.start(None)?;
+        copy.members.push(Member { node, group: group.clone() });
+        if group == ROOT {
+            copy.document_at(0, "maintenance")?;
+        }
+    }
+    copy.await_ready()?;
+    for (name, bucket) in &backup.states[0].buckets {
+        // The copy applies the lifecycle rules of its backup, which may be due by now.
+        let is_expiring = bucket.settings.rule.is_some_and(|rule| rule.day < run.model.day);
+        let checked = compare(&mut copy, &backup, (name, name), |key| !is_expiring || !key.starts_with(EXPIRING))?;
+        run.note(name, checked);
+    }
+    audit::everything(run, Depth::Sample)
+}
+
+/// Loses all members of a group right after a backup, and restores the group in their place.
+pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
+    let (backup, (_, group), mut node) = (fresh(run)?, run.member(step), run.live.new_node()?);
+    let sponsor = run.live.groups().into_iter().find(|other| *other != group);
+    let token = sponsor.map(|other| run.live.members[run.live.serving_in(&other)?].node.token()).transpose()?;
+    restore_node(run, step, &backup, &group, &node, token.as_deref())?;
+    let (size, had_gateway) = (run.live.size(&group), run.live.gateway.take().is_some());
+    run.live.members.retain(|member| member.group != group);
+    node.start(None)?;
+    run.live.admit(node, &group)?;
+    let member = run.live.serving_in(&group)?;
+    if run.live.document_at(member, "status")?["quarantined"] == true {
+        run.live.require("cluster release")?;
+    }
+    (1..size).try_for_each(|_| run.live.add_member(&group))?;
+    if run.layout.has("vaults") {
+        run.live.wait(|live| {
+            let states = texts(&live.document_at(member, "storage")?["health"]["vaults"], "state");
+            Ok(Check::Recovery.that(
+                states.contains(&"inherited".into()),
+                "a restored group keeps its old folders",
+                states,
+            ))
+        })??;
+        storage::remove_inherited_vaults(run, &step.plain(), member)?;
+    }
+    if had_gateway { run.live.start_gateway() } else { Ok(()) }
+}
+
+fn restore_into_live(
+    run: &mut Run,
+    backup: &Backup,
+    name: &str,
+    command: impl Fn(&mut Run, &str) -> Result<Ran>,
+) -> Result<()> {
+    let (into, bucket) = (format!("restored{}", run.model.serial()), &backup.states[0].buckets[name]);
+    let mut line = format!("bucket restore s3://{name} --from {REPOSITORY} --backup {} --into {into}", backup.id);
+    if !bucket.is_sharded && bucket.location.as_ref().is_some_and(|group| run.live.size(group) == 0) {
+        run.live.require(&format!("location add spare --groups {ROOT} --replace"))?;
+        line += " --location spare";
+    }
+    run.model.copied.extend(backup.states.iter().flat_map(|state| state.buckets[name].objects.keys().cloned()));
+    let ran = command(run, &line)?;
+    if run.note(name, Check::Backup.that(ran.is_ok(), "a kept backup does not restore", ran)) {
+        let checked = compare(&mut run.live, backup, (name, &into), |_| true)?;
+        run.note(name, checked);
+    }
+    if run.live.exists(&into)? {
+        run.live.purge(&into, "")?;
+        run.live.send(ADMIN, &delete(&into))?;
+    }
+    Ok(())
+}
+
+fn restore_node(
+    run: &mut Run,
+    step: &Step,
+    backup: &Backup,
+    group: &str,
+    node: &Node,
+    token: Option<&str>,
+) -> Result<()> {
+    let (name, directory) = (node.name(), node.folder().strip_prefix(&run.directory)?.display());
+    let mut line = format!("restore --from {REPOSITORY} --backup {} --data ../{directory}/{name}", backup.id);
+    line += &format!(" --name {name} --mesh {}", node.relay_address());
+    if group != ROOT {
+        line += &format!(" --group {group}");
+    }
+    if let Some(token) = token {
+        write_private(run, "token", token)?;
+        line += " --join @../token";
+    }
+    let ran = operate(run, step, &line)?;
+    // A restore that has finished refuses to run again. No node starts on one that has not.
+    Ok(Check::Backup.that(ran.is_ok() || ran.is_retry, "a kept backup does not restore", ran)?)
+}
+
+fn compare(
+    cluster: &mut Deployment,
+    backup: &Backup,
+    (name, restored): (&str, &str),
+    counts: impl Fn(&str) -> bool,
+) -> Result<Checked> {
+    let mut states: Vec<Bucket> = backup.states.iter().map(|state| state.buckets[name].clone()).collect();
+    let mut listing = cluster.versions(restored, "")?;
+    states.iter_mut().for_each(|state| state.objects.retain(|key, _| counts(key)));
+    listing.retain(|key, _| counts(key));
+    for (key, listed) in &listing {
+        for entry in listed.iter().filter(|entry| entry.size.is_some()) {
+            let request = get(&format!("{restored}/{key}"));
+            let request = if entry.is_latest { request } else { request.query("versionId", &entry.id) };
+            let read = cluster.send(ADMIN, &request)?.read();
+            let mut versions =
+                states.iter().flat_map(|state| state.versions(key)).filter(|version| version.size == entry.size);
+            let is_known = versions.clone().next().is_some();
+            if is_known && !versions.any(|version| check_read("", Some(version), read).is_ok()) {
+                return Ok(Err(Check::Backup.violation("a restored version has changed", (key, entry, read))));
+            }
+        }
+    }
+    Ok(check_restored(&Vec::from_iter(&states), &listing))
+}
+
+fn choose(run: &mut Run, step: &Step) -> Result<Backup> {
+    let backups = &run.memory.backups;
+    let backup = if step.get("point") == "oldest" { backups.first() } else { backups.last() };
+    backup.cloned().map_or_else(|| fresh(run), Ok)
+}
+
+fn fresh(run: &mut Run) -> Result<Backup> {
+    back_up(run, &"backup".parse()?)?;
+    run.memory.backups.last().cloned().context("no backup is listed")
+}

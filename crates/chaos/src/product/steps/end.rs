@@ -1,0 +1,162 @@
+//! What must hold after the last step: health returns, jobs finish, and deleted data gives its space back.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use super::{backups, buckets, history, objects, storage};
+use crate::product::audit::{self, Depth};
+use crate::product::deployment::Deployment;
+use crate::product::deployment::cli::{items, texts};
+use crate::product::memory::Erasure;
+use crate::product::model::verdict::{Check, Checked};
+use crate::product::run::Run;
+use crate::rig::clock;
+
+/// How long a collection gets before another is begun.
+const COLLECTION_TIME: Duration = Duration::from_secs(5);
+/// A body is collected two hours or more after its upload.
+const GARBAGE_AGE: Duration = Duration::from_secs(3 * 3600);
+
+pub(super) fn check(run: &mut Run) -> Result<()> {
+    run.live.heal()?;
+    (0..run.live.members.len()).try_for_each(|member| storage::end_drains(run, member))?;
+    audit::await_rollbacks(run)?;
+    health(run)?;
+    run.memory.sources.clear();
+    for (name, bucket) in run.model.buckets.clone().iter().filter(|(_, bucket)| bucket.has_window) {
+        bucket.points.iter().filter(|point| point.is_time()).try_for_each(|point| audit::point(run, name, point))?;
+        run.live.require(&format!("snapshot window s3://{name} --off"))?;
+        run.model.bucket(name).points.retain(|point| !point.is_time());
+    }
+    buckets::skip_days(run)?;
+    erasures(run)?;
+    audit::everything(run, Depth::Full)?;
+    audit::events(run)?;
+    backups::check_all(run)?;
+    let checked = run.receipts.check_ledgers(&mut run.live)?;
+    run.note("", checked);
+    let verified = run.live.cli(0, "ledger verify")?;
+    run.note("", Check::Record.that(verified.is_ok(), "the ledger does not verify", verified));
+    clock::advance(GARBAGE_AGE)?;
+    delete_everything(run)?;
+    space(run)
+}
+
+fn health(run: &mut Run) -> Result<()> {
+    for group in run.live.groups() {
+        let healthy = run.live.wait(|live| {
+            let health = live.document_at(live.serving_in(&group)?, "status")?["health"].take();
+            // Release 0.3.0 has no state.
+            let is_healthy = health["cluster"]["state"].as_str().is_none_or(|state| state == "healthy")
+                && ["under_replicated", "unavailable", "lost", "moving"].iter().all(|flaw| health["repair"][flaw] == 0);
+            Ok(Check::Recovery.that(
+                is_healthy,
+                "health does not return",
+                format!("{} {}", health["cluster"], health["repair"]),
+            ))
+        })?;
+        run.note(&group, healthy);
+    }
+    Ok(())
+}
+
+/// Each erasure becomes final, and then neither the ledger nor any file of a member names its key.
+fn erasures(run: &mut Run) -> Result<()> {
+    for Erasure { bucket, key, ids } in std::mem::take(&mut run.memory.erasures) {
+        for id in ids {
+            let is_final = await_collection(&mut run.live, COLLECTION_TIME, |live| {
+                let erasure = live.document(&format!("erasures/{id}"))?;
+                Ok(Check::Recovery.that(
+                    erasure["final"] == true,
+                    "an erasure does not become final",
+                    erasure.to_string(),
+                ))
+            })?;
+            if !run.note(&key, is_final) {
+                return Ok(());
+            }
+        }
+        let log = run.live.require(&format!("ledger log --bucket {bucket}/{key}"))?;
+        let is_named = texts(&log["entries"], "key").contains(&key);
+        run.note(&key, Check::Access.that(!is_named, "the ledger names an erased key", log.to_string()));
+        if !run.model.copied.contains(&key) {
+            let files: Vec<_> =
+                directories(&run.live).iter().flat_map(|path| testkit::disk::find(path, &[&key])).collect();
+            run.note(&key, Check::Access.that(files.is_empty(), "a file names an erased key", files));
+        }
+    }
+    Ok(())
+}
+
+fn delete_everything(run: &mut Run) -> Result<()> {
+    let names = Vec::from_iter(run.model.buckets.keys().cloned());
+    for name in &names {
+        objects::empty(run, name)?;
+        if run.model.buckets[name].base.is_some() {
+            run.live.require(&format!("snapshot detach s3://{name} --drop"))?;
+        }
+    }
+    for name in &names {
+        for snapshot in history::snapshots(run, name)? {
+            run.live.require(&format!("snapshot delete s3://{name} {snapshot}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn space(run: &mut Run) -> Result<()> {
+    let pruned = run.live.wait(|live| {
+        let usage = live.document("usage")?;
+        let used = items(&usage["buckets"]).iter().find(|bucket| bucket["bytes"] != 0 || bucket["retained_bytes"] != 0);
+        Ok(Check::Recovery.that(used.is_none(), "an emptied bucket keeps bytes", used.map(ToString::to_string)))
+    })?;
+    if !run.note("", pruned) {
+        return Ok(());
+    }
+    let collected = await_collection(&mut run.live, Duration::ZERO, |live| {
+        let mut files = directories(live).into_iter().flat_map(|path| testkit::disk::files(&path));
+        let left = files.find(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file)));
+        Ok(Check::Recovery.that(left.is_none(), "deleted data keeps its space", left))
+    })?;
+    run.note("", collected);
+    Ok(())
+}
+
+/// Waits for something that may need a garbage collection. Collections are ten minutes apart, but every erasure begins one, so
+/// after `first`, and then ever more rarely, a key that never existed is erased in each group.
+fn await_collection(
+    live: &mut Deployment,
+    first: Duration,
+    check: impl Fn(&mut Deployment) -> Result<Checked>,
+) -> Result<Checked> {
+    let (mut due, mut pause) = (Instant::now() + first, COLLECTION_TIME);
+    live.wait(|live| {
+        let checked = check(live)?;
+        if checked.is_err() && Instant::now() >= due {
+            for group in live.groups() {
+                // Release 0.3.0 refuses the flag.
+                if !live.cli(0, &format!("erase s3://unused/nothing --no-wait --group {group}"))?.is_ok() {
+                    live.cli(0, "erase s3://main/nothing --no-wait")?;
+                    live.cli(0, "erase s3://side/nothing --no-wait")?;
+                }
+            }
+            (due, pause) = (Instant::now() + pause, pause * 2);
+        }
+        Ok(checked)
+    })
+}
+
+/// Chunks, shards and pieces lie in a vault, below a directory that is named by two hex digits.
+fn is_body(file: &Path) -> bool {
+    let mut below = file.iter().map(|name| name.as_encoded_bytes()).skip_while(|name| !name.starts_with(b"vault"));
+    below.any(|name| name.len() == 2 && name.iter().all(u8::is_ascii_hexdigit))
+}
+
+/// The data directories and disks of the members, and the vaults.
+fn directories(live: &Deployment) -> Vec<PathBuf> {
+    let nodes = live.members.iter().map(|member| &member.node);
+    let own = nodes.flat_map(|node| node.disks().chain([node.folder().join(node.name())]));
+    own.chain(live.vaults.iter().map(|vault| live.vault_path(&vault.1))).collect()
+}

@@ -1,0 +1,108 @@
+//! Chooses faults, up to what the cluster's status says that it tolerates.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use serde_json::{Value as Json, json};
+
+use super::storage::CODE_DISKS;
+use crate::product::audit::{self, Depth};
+use crate::product::deployment::Deployment;
+use crate::product::deployment::cli::items;
+use crate::product::deployment::faults::{Damage, Fault};
+use crate::product::model::verdict::Check;
+use crate::product::plan::Step;
+use crate::product::run::Run;
+
+pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
+    let (member, group) = run.member(step);
+    let in_cluster = |damage| (run.live.size(&group) > 2).then_some(damage);
+    let (damage, figure) = match step.kind.name {
+        "heal" => return run.live.heal(),
+        "reboot" => {
+            run.live.reboot(|live| move_disks(live, step.get("disks")))?;
+            return audit::everything(run, Depth::Sample);
+        }
+        "kill" => (in_cluster(Damage::Killed), "members"),
+        "partition" => (in_cluster(Damage::Partitioned), "members"),
+        "wrong-clock" => (in_cluster(Damage::WrongClock(step.get("seconds").parse()?)), "members"),
+        "fill-disks" => (Some(Damage::Full { is_alone: run.live.size(&group) == 1 }), "members"),
+        "lose-disk" => (run.live.disk(member, step.number("disk")).map(Damage::LostDisk), "disks"),
+        "lose-vault" => {
+            (run.live.vaults_of(&group).into_iter().nth(step.number("disk")).map(Damage::LostVault), "vaults")
+        }
+        other => bail!("the step {other} is not implemented"),
+    };
+    let Some(damage) = damage else { return Ok(()) };
+    // The figures do not add up, so every fault of the group counts against each of them.
+    let faults = || run.live.faults.iter().filter(|fault| run.live.members[fault.member].group == group);
+    let tolerated = run.memory.tolerances.get(&group).and_then(|figures| figures[figure].as_u64());
+    if faults().any(|fault| fault.member == member || tolerated <= Some(faults().count() as u64)) {
+        run.live.heal()?;
+    }
+    if run.live.faults.iter().all(|fault| run.live.members[fault.member].group != group) {
+        let figures = tolerance(run, member, &group)?;
+        // Full disks lose nothing, so even a single node must keep serving reads.
+        if figures[figure].as_u64() < Some(1) && damage != (Damage::Full { is_alone: true }) {
+            return Ok(());
+        }
+        run.memory.tolerances.insert(group, figures);
+    }
+    run.live.inject(Fault { member, damage })?;
+    audit::everything(run, Depth::Sample)
+}
+
+/// The figures of a group without faults. The scrub ends the time in which earlier damage may be undetected.
+fn tolerance(run: &mut Run, member: usize, group: &str) -> Result<Json> {
+    let flag = if run.live.groups().len() > 1 { format!("--group {group}") } else { String::new() };
+    let scrubbed = run.live.cli(member, &format!("scrub {flag}"))?;
+    run.note("", Check::Durability.that(scrubbed.is_ok(), "a scrub fails", scrubbed));
+    let is_coded = run.layout.has("code") && run.live.make.disks == CODE_DISKS && !run.memory.has_plain_placement;
+    let mut figures = Json::Null;
+    run.live.wait(|live| {
+        let health = live.document_at(member, "status")?["health"].take();
+        figures = match items(&health["cluster"]["groups"]).iter().find(|verdict| verdict["name"] == group) {
+            Some(verdict) => verdict["tolerates"].clone(),
+            // Release 0.3.0 reports only the members. The rest is what its manual says of the placements.
+            None => {
+                let members = health["failures_tolerated"].as_u64();
+                json!({ "members": members, "disks": members.max(Some(is_coded.into())), "vaults": 1 })
+            }
+        };
+        Ok(Check::Recovery.that(!figures.is_null(), "health stays unknown", health["cluster"].to_string()))
+    })??;
+    run.live.trace(&format!("  {group} tolerates {figures}"));
+    Ok(figures)
+}
+
+/// What can happen to the disks of a stopped machine without any loss of data.
+fn move_disks(live: &Deployment, how: &str) -> Result<()> {
+    for node in live.members.iter().map(|member| &member.node) {
+        match (how, &node.disks().collect::<Vec<_>>()[..]) {
+            ("reordered", [first, .., last]) => {
+                let aside = first.with_extension("aside");
+                [(first, &aside), (last, first), (&aside, last)]
+                    .iter()
+                    .try_for_each(|(from, to)| fs::rename(from, to))?;
+            }
+            ("copied", disks) => {
+                disks
+                    .iter()
+                    .chain([&node.folder().join(node.name())])
+                    .try_for_each(|disk| drop_empty_directories(disk))?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Many tools that copy files leave out empty directories.
+fn drop_empty_directories(disk: &Path) -> Result<()> {
+    for entry in fs::read_dir(disk.join("vault"))? {
+        // Fails for all that is not an empty directory.
+        let _ = fs::remove_dir(entry?.path());
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Changes of members and groups, and the maintenance permit.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use super::operate::{conclude, insist, operate, operate_at};
+use super::storage;
+use crate::product::audit::{self, Depth};
+use crate::product::deployment::cli::{items, texts};
+use crate::product::deployment::faults::{Damage, Fault};
+use crate::product::deployment::{Deployment, ROOT};
+use crate::product::model::verdict::{Check, Verdict};
+use crate::product::plan::Step;
+use crate::product::run::Run;
+
+/// Steps add no member or group to a cluster of this many nodes.
+const NODES_MAX: usize = 8;
+/// Members ask each other for their health every 3 s.
+const DETECTED_WITHIN: Duration = Duration::from_secs(4);
+
+pub(super) fn add(run: &mut Run, step: &Step) -> Result<()> {
+    if run.live.members.len() >= NODES_MAX {
+        return Ok(());
+    }
+    let (member, group) = run.member(step);
+    let node = run.live.spare(&group)?;
+    let name = node.name();
+    insist(run, step, member, &format!("cluster add {name}"), |live, _| {
+        Ok(live.membership(&group, &name)? == Some(true))
+    })?;
+    run.live.admit(node, &group)
+}
+
+pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
+    let (member, group) = run.member(step);
+    let name = run.live.members[member].node.name();
+    let line = format!("cluster remove {name}");
+    if run.live.size(&group) == 1 {
+        let (ran, _) = operate_at(run, step, member, &line)?;
+        conclude(run, step, &ran, Verdict::Refuse, ran.is_ok());
+        return Ok(());
+    }
+    // A single node with a code and too few disks would be degraded for good.
+    if run.live.size(&group) == 2 && run.live.make.disks < storage::CODE_DISKS {
+        run.live.add_member(&group)?;
+    }
+    let _leaving = run.live.members.remove(member);
+    insist(run, step, run.live.serving_in(&group)?, &line, |live, _| Ok(live.membership(&group, &name)? != Some(true)))
+}
+
+/// Replaces the member that was killed, or else a running one.
+pub(super) fn replace(run: &mut Run, step: &Step) -> Result<()> {
+    let member = match run.live.faults[..] {
+        [Fault { member, damage: Damage::Killed }] if step.get("run") != "crash" => member,
+        _ => run.live.heal().map(|()| run.member(step).0)?,
+    };
+    let group = run.live.members[member].group.clone();
+    // The command needs a member that stays.
+    if run.live.size(&group) == 1 {
+        run.live.add_member(&group)?;
+    }
+    run.meet(step);
+    run.live.faults.clear();
+    let (leaving, node) = (run.live.members.remove(member), run.live.spare(&group)?);
+    let (old, new) = (leaving.node.name(), node.name());
+    insist(run, step, run.live.serving_in(&group)?, &format!("cluster replace {old} {new}"), |live, _| {
+        Ok(live.membership(&group, &new)? == Some(true) && live.membership(&group, &old)? != Some(true))
+    })?;
+    run.live.admit(node, &group)
+}
+
+/// Asks for the permit, whatever faults there are. If it is granted, every object must be readable without the member.
+pub(super) fn maintain(run: &mut Run, step: &Step) -> Result<()> {
+    let (member, group) = run.member(step);
+    if run.live.faults.iter().any(|fault| fault.member == member) {
+        return Ok(());
+    }
+    if !run.live.faults.is_empty() {
+        std::thread::sleep(DETECTED_WITHIN);
+    }
+    run.meet(step);
+    let name = run.live.members[member].node.name();
+    if !run.live.cli(member, &format!("cluster maintenance begin {name}"))?.is_ok() {
+        return Ok(());
+    }
+    run.operated.insert(step.kind.name);
+    if run.live.size(&group) > 2 {
+        run.live.inject(Fault { member, damage: Damage::Killed })?;
+        audit::everything(run, Depth::Sample)?;
+        run.live.heal()?;
+    }
+    insist(run, step, member, &format!("cluster maintenance end {name}"), |_, ran| Ok(ran.is_ok()))
+}
+
+/// Adds a group of one member, with a location of its name.
+pub(super) fn add_group(run: &mut Run, step: &Step) -> Result<()> {
+    if run.live.members.len() >= NODES_MAX {
+        return Ok(());
+    }
+    let (name, root) = (format!("group{}", run.model.serial()), run.live.serving_in(ROOT)?);
+    let ran = operate(run, step, &format!("group add {name} --members 1"))?;
+    let exists = has_group(&mut run.live, &name)?;
+    conclude(run, step, &ran, Verdict::Accept, exists);
+    let issued = run.live.cli(root, &format!("group token {name}"))?.required()?;
+    let mut node = run.live.new_node()?;
+    node.start(Some(issued["token"].as_str().context("`group token` printed no token")?))?;
+    run.live.admit(node, &name)?;
+    run.live.wait(|live| {
+        let groups = live.document_at(root, "groups")?;
+        let is_active = items(&groups["groups"]).iter().all(|group| group["state"] == "active");
+        Ok(Check::Recovery.that(is_active, "a group does not become active", groups.to_string()))
+    })??;
+    run.live.require(&format!("location add {name} --groups {name} --replace"))?;
+    storage::set_up(run, &name)
+}
+
+/// Removes the newest group, which must be refused while it holds a bucket.
+pub(super) fn remove_group(run: &mut Run, step: &Step) -> Result<()> {
+    let name = run.live.groups().pop().context("there is no group")?;
+    let is_in_layout = run.live.groups().len() <= run.layout.number("groups");
+    let is_in_use = name == ROOT
+        || (is_in_layout && run.layout.has("shards"))
+        || run.model.buckets.values().any(|bucket| bucket.location.as_ref() == Some(&name));
+    let mut leaving = Vec::new();
+    if !is_in_use {
+        // Its ledger and its waiting events go with it.
+        audit::events(run)?;
+        let checked = run.receipts.check_ledgers(&mut run.live)?;
+        run.note(&name, checked);
+        run.live.require(&format!("location remove {name}"))?;
+        leaving.extend(run.live.members.extract_if(.., |member| member.group == name));
+        // The ID of an erasure names its group, which can no longer be asked.
+        run.memory.erasures.clear();
+        run.live.vaults.retain(|vault| vault.0 != name);
+    }
+    let ran = operate(run, step, &format!("group remove {name}"))?;
+    let is_gone = !has_group(&mut run.live, &name)?;
+    conclude(run, step, &ran, Verdict::only_if(!is_in_use), is_gone);
+    drop(leaving);
+    Ok(())
+}
+
+fn has_group(live: &mut Deployment, name: &str) -> Result<bool> {
+    Ok(texts(&live.document_at(live.serving_in(ROOT)?, "groups")?["groups"], "name").iter().any(|other| other == name))
+}

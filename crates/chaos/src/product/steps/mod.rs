@@ -1,0 +1,131 @@
+//! Carries out the steps of a plan.
+
+mod backups;
+mod buckets;
+mod end;
+mod faults;
+mod history;
+mod imports;
+mod keys;
+mod members;
+mod objects;
+mod operate;
+mod storage;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, bail};
+
+use super::audit::{self, Depth};
+use super::deployment::ROOT;
+use super::kinds::Class;
+use super::model::access::{ADMIN, GRANTS};
+use super::model::verdict::{Check, Violation};
+use super::plan::Step;
+use super::run::Run;
+use crate::rig::clock;
+
+/// A violation ends the run only if the state is unknown afterwards, or if its kind contains `until`.
+pub(super) fn run_all(run: &mut Run, until: Option<&str>) {
+    let mut all = || {
+        set_up(run)?;
+        while let Some((number, step)) = run.queue.pop_front() {
+            run.position = format!("step {number} ({step})");
+            run.live.trace(&run.position);
+            perform(run, &step)?;
+            run.live.check_alive()?;
+            if until.is_some_and(|until| run.violations.keys().any(|kind| kind.contains(until))) {
+                return Ok(());
+            }
+        }
+        "the end".clone_into(&mut run.position);
+        run.live.trace(&run.position);
+        end::check(run)
+    };
+    if let Err(error) = all() {
+        let other = |error| Check::Recovery.violation("the run cannot continue", format!("{error:#}"));
+        run.note("(ends the run)", Err(error.downcast::<Violation>().unwrap_or_else(other)));
+    }
+}
+
+fn set_up(run: &mut Run) -> Result<()> {
+    // Begin at 01:00 UTC, so that no midnight makes a lifecycle rule due by itself.
+    let (day_s, now_s) = (buckets::DAY.as_secs(), SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
+    clock::advance(Duration::from_secs(day_s - now_s % day_s + 3600))?;
+    let layout = run.layout.clone();
+    let has_single_node = layout.number("members") == 1 || layout.number("groups") > 1;
+    run.live.make.disks =
+        if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
+    run.live.bootstrap()?;
+    (1..layout.number("members")).try_for_each(|_| run.live.add_member(ROOT))?;
+    storage::set_up(run, ROOT)?;
+    (1..layout.number("groups")).try_for_each(|_| members::add_group(run, &layout))?;
+    if layout.has("gateway") {
+        run.live.start_gateway()?;
+    }
+    if layout.has("events") {
+        run.live.require(&format!("target add {} {}", buckets::TARGET, run.webhook.url))?;
+    }
+    GRANTS.iter().try_for_each(|grant| keys::add(run, grant.0))?;
+    for name in ["main", "side"] {
+        run.model.create(name).has_object_lock = layout.get("locked") == name;
+    }
+    let groups = run.live.groups();
+    run.model.bucket("main").location = groups[1..].last().cloned();
+    if layout.has("shards") && groups.len() > 1 {
+        run.live.require(&format!("location add wide --groups {} --shards {}", groups.join(","), groups.len()))?;
+        let side = run.model.bucket("side");
+        (side.location, side.is_sharded) = (Some("wide".to_owned()), true);
+    }
+    ["main", "side"].iter().try_for_each(|name| buckets::create(run, name, ADMIN))
+}
+
+fn perform(run: &mut Run, step: &Step) -> Result<()> {
+    match step.kind.class {
+        Class::Application => return objects::perform(run, step),
+        Class::Fault => return faults::perform(run, step),
+        Class::CalmOperator => run.live.heal()?,
+        Class::Setting | Class::Operator => {}
+    }
+    match step.kind.name {
+        "versioning" => buckets::toggle_versioning(run, step),
+        "default-encryption" | "default-retention" | "ignore-acls" | "lifecycle" | "policy" => {
+            buckets::configure(run, step)
+        }
+        "recreate-bucket" => buckets::recreate(run, step),
+        "read-events" => return audit::events(run),
+        "skip-days" => buckets::skip_days(run),
+        "snapshot" => history::snapshot(run, step),
+        "delete-snapshot" => history::delete_snapshot(run, step),
+        "window" => history::window(run, step),
+        "rollback" => history::rollback(run, step),
+        "restore-objects" => history::restore(run, step),
+        "seal" => history::toggle_seal(run, step),
+        "fork" => history::fork(run, step),
+        "detach" => history::detach(run, step),
+        "erase" => history::erase(run, step),
+        "import" => imports::import(run, step),
+        "revoke" => keys::revoke(run, step),
+        "rotate-keys" => keys::rotate(run, step),
+        "placement" => storage::place(run, step),
+        "leases" => storage::lease(run, step),
+        "scrub" => storage::scrub(run, step),
+        "drain-disk" => storage::drain_disk(run, step),
+        "drain-vault" => storage::drain_vault(run, step),
+        "maintenance" => members::maintain(run, step),
+        "add-member" => members::add(run, step),
+        "remove-member" => members::remove(run, step),
+        "replace-member" => members::replace(run, step),
+        "add-group" => members::add_group(run, step),
+        "remove-group" => members::remove_group(run, step),
+        "backup" => backups::back_up(run, step),
+        "restore-bucket" => backups::restore_bucket(run, step),
+        "restore-drill" => backups::drill(run, step),
+        "restore-group" => backups::restore_group(run, step),
+        other => bail!("the step {other} is not implemented"),
+    }?;
+    match step.get("bucket") {
+        "" => audit::everything(run, Depth::Sample),
+        role => audit::bucket(run, &run.bucket(role)),
+    }
+}
