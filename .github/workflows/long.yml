@@ -25,6 +25,26 @@ jobs:
         with:
           node-version: 22
       - run: .ci/long
+        env:
+          PRODUCT_SECONDS: 60 # the next job runs the full hour
+
+  product:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: .ci/long prepare product
+      - uses: actions/upload-artifact@v4
+        if: ${{ failure() }}
+        with:
+          name: product-failures
+          path: |
+            ~/.cache/entangle-target/product/*/steps
+            ~/.cache/entangle-target/product/*/trace
+            ~/.cache/entangle-target/product/*/*/*.log
 
   # A job of its own, so that a new advisory and a failed test do not hide each other.
   advisories:
