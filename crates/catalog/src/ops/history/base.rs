@@ -124,7 +124,7 @@ pub(crate) fn discard(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
         snapshot::remove(run, bucket, &name, &snapshot)?;
     }
     update(run, bucket, |history| {
-        (history.newest, history.window, history.former, history.schedule) = (None, None, None, None)
+        (history.newest, history.window, history.former, history.schedule) = (None, None, None, None);
     })
 }
 
