@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use node::{Change, ChangeError, Node, Wait, WriteError, WriteRequest};
+use node::{Change, ChangeError, Engine, Node, Wait, WriteError, WriteRequest};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put, put_op};
 use testkit::wait::within;
@@ -130,6 +130,34 @@ async fn one_node_becomes_three_and_the_first_is_replaced_under_load() {
 }
 
 /// The bytes of a large object are in the vaults of some members before there is a command that names them.
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_additions_keep_each_others_members() {
+    for engine in [Engine::Dace, Engine::Raft { leader: None }] {
+        let mut group = Group::found(4, 0, Duration::from_millis(5));
+        group.engine = engine;
+        group.founded_by(1);
+        for node in 1..=4 {
+            group.start_node(node);
+        }
+        group.is_ready(1).await;
+        let first = group.node(1);
+        for node in 2..=4 {
+            first.put_node("", group.entry_of(node)).await.unwrap();
+        }
+        let add = async |node| {
+            let is_added = async || match first.change(Change::Add(ReplicaId(node))).await {
+                Ok(_) | Err(ChangeError::Member(_)) => Some(()),
+                Err(error @ ChangeError::Spent(_)) => panic!("{error}"),
+                Err(_) => None,
+            };
+            within(4 * PATIENCE, is_added).await;
+        };
+        futures::future::join_all([2, 3, 4].map(add)).await;
+        assert_eq!(first.membership().members, [1, 2, 3, 4].map(ReplicaId));
+        group.stop().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_outlives_the_members_that_had_it_when_it_was_written() {
     let mut group = Group::start_with(5, 3, 1, Duration::from_millis(1)).await;

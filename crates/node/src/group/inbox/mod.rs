@@ -85,6 +85,8 @@ pub(crate) struct Following {
 
 /// A change of members, and who waits for it.
 pub(crate) struct Changing {
+    /// The epoch whose members `next` was derived from. In any later one, `next` would undo another change.
+    pub(crate) base: Epoch,
     pub(crate) next: Reconfig,
     pub(crate) answer: oneshot::Sender<Result<(Epoch, CommandId), ChangeError>>,
 }

@@ -145,11 +145,11 @@ impl Engine {
                     Err(error) => RaftFailure::library(error).into(),
                 }
             }),
-            Call::Change(body) => {
+            Call::Change(body, base) => {
                 let next = dace::Reconfig::from_body(body);
                 self.answer_with(from, number, async move {
                     let Some(next) = next else { return Answer::Refused("no members".to_owned()) };
-                    match engine.change_here(next).await {
+                    match engine.change_here(base, next).await {
                         Ok((epoch, id)) => Answer::Changes(epoch, id),
                         Err(failure) => failure.into(),
                     }

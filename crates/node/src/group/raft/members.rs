@@ -30,19 +30,28 @@ impl Engine {
     pub(super) fn change(self: &Arc<Self>, changing: Changing) {
         let engine = self.clone();
         self.runtime.spawn(async move {
-            let Changing { next, answer } = changing;
+            let Changing { base, next, answer } = changing;
+            let present = engine.group.upgrade().map(|group| group.members.current());
+            if let Some(present) = present.filter(|present| present.epoch > base && !is_of(present, &next)) {
+                return drop(answer.send(Err(ChangeError::Overtaken(present.epoch.0))));
+            }
             let changed = match engine.leading() {
                 None => Err(RaftFailure::NoLeader),
-                Some(leading) if leading.leader == engine.replica => engine.change_here(next).await,
-                Some(leading) => engine.change_there(leading.leader, &next).await,
+                Some(leading) if leading.leader == engine.replica => engine.change_here(Some(base), next).await,
+                Some(leading) => engine.change_there(leading.leader, base, &next).await,
             };
             // Who asked may be gone. Whatever failed is tried again for a while.
             let _ = answer.send(changed.map_err(|failure| ChangeError::Unfinished(failure.to_string())));
         });
     }
 
-    async fn change_there(&self, leader: ReplicaId, next: &Reconfig) -> Result<(Epoch, CommandId), RaftFailure> {
-        match self.calls.ask(leader, Call::Change(&next.to_body()), ANSWERED_WITHIN).await {
+    async fn change_there(
+        &self,
+        leader: ReplicaId,
+        base: Epoch,
+        next: &Reconfig,
+    ) -> Result<(Epoch, CommandId), RaftFailure> {
+        match self.calls.ask(leader, Call::Change(&next.to_body(), Some(base)), ANSWERED_WITHIN).await {
             Ok(Answer::Changes(epoch, id)) => Ok((epoch, id)),
             Ok(Answer::Refused(reason)) => Err(RaftFailure::Refused(reason)),
             Ok(_) => Err(RaftFailure::WrongResponse),
@@ -51,16 +60,20 @@ impl Engine {
     }
 
     /// As the leader. Gives the epoch that is over, and the command that ended it.
-    pub(super) async fn change_here(&self, next: Reconfig) -> Result<(Epoch, CommandId), RaftFailure> {
+    pub(super) async fn change_here(
+        &self,
+        base: Option<Epoch>,
+        next: Reconfig,
+    ) -> Result<(Epoch, CommandId), RaftFailure> {
         let changed = tokio::time::timeout(PATIENCE, async {
             // One change at a time.
             let _turn = self.changes.lock().await;
-            self.begin_epoch(next).await
+            self.begin_epoch(base, next).await
         });
         changed.await.unwrap_or_else(|_| Err(WriteError::TimedOut.into()))
     }
 
-    async fn begin_epoch(&self, next: Reconfig) -> Result<(Epoch, CommandId), RaftFailure> {
+    async fn begin_epoch(&self, base: Option<Epoch>, next: Reconfig) -> Result<(Epoch, CommandId), RaftFailure> {
         let group = self.group.upgrade().ok_or(RaftFailure::Stopping)?;
         let mut memberships = group.members.subscribe();
         let present = memberships.borrow_and_update().clone();
@@ -69,6 +82,9 @@ impl Engine {
         {
             // Whoever asks again had no answer.
             return Ok((Epoch(present.epoch.0.saturating_sub(1)), entry.reconfig));
+        }
+        if base.is_some_and(|base| base != present.epoch) {
+            return Err(RaftFailure::Refused(format!("the leader is in epoch {}", present.epoch.0)));
         }
         self.change_voters(&present, &next).await?;
         // It is proposed for as long as this waits.

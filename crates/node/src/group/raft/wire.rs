@@ -48,9 +48,9 @@ pub(super) enum Call<'a> {
     /// The leader with this vote has another member lead.
     #[n(5)]
     Transfer(#[n(0)] Ballot, #[n(1)] u32, #[n(2)] Option<Place>),
-    /// The leader is to change the members: the body of a Reconfig.
+    /// The leader is to change the members: the body of a Reconfig, and the epoch that it must follow.
     #[n(6)]
-    Change(#[cbor(b(0), with = "minicbor::bytes")] &'a [u8]),
+    Change(#[cbor(b(0), with = "minicbor::bytes")] &'a [u8], #[n(1)] Option<Epoch>),
 }
 
 #[derive(Debug, Encode, Decode)]

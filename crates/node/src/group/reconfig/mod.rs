@@ -176,20 +176,14 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
         let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
         return Err(ReconfigError::Connected { needed, connected }.into());
     }
-    let stay: Vec<ReplicaId> =
-        group.members.current().members.iter().copied().filter(|of| next.members.contains(of)).collect();
-    if stay.len() < group.members.current().members.len() {
+    let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
+    if stay.len() < present.members.len() {
         let secured = if next.logic >= catalog::LOGIC_WITH_VAULTS {
             Box::pin(secure::before(group, &next.members, next.f)).await
         } else {
             have_bodies(group, &stay, needed(next.f, stay.len())).await
         };
         waive(force, secured)?;
-        // The copies were made for the members of that epoch, and its fences end with it.
-        let now = group.members.current().epoch;
-        if now != present.epoch {
-            return Err(ChangeError::Overtaken(now.0));
-        }
     }
     if present.entry.is_none() && present.members.len() == 1 && next.members.len() > 1 {
         Box::pin(start_autopilot(group)).await?;
@@ -207,11 +201,7 @@ async fn drain_and_enter(group: &Group, present: &Membership, next: Reconfig) ->
     if let Some(member) = draining {
         drain::wait(group, member).await;
     }
-    let entered = match group.members.current().epoch {
-        // The copies were made for the epoch before the drain.
-        now if draining.is_some() && now != present.epoch => Err(ChangeError::Overtaken(now.0)),
-        _ => enter(group, next).await,
-    };
+    let entered = enter(group, present.epoch, next).await;
     // A pending change may still remove the member.
     if let Some(member) = draining.filter(|_| !matches!(entered, Ok(_) | Err(ChangeError::Pending))) {
         drain::cancel(group, member).await;
@@ -219,10 +209,11 @@ async fn drain_and_enter(group: &Group, present: &Membership, next: Reconfig) ->
     entered
 }
 
-/// Proposes an epoch, and waits until it has begun here.
-async fn enter(group: &Group, next: Reconfig) -> Result<Arc<Membership>, ChangeError> {
+/// Proposes the epoch after `base`, and waits until it has begun here. The members, and the copies that were made for them,
+/// are only right if no other change came in between.
+async fn enter(group: &Group, base: Epoch, next: Reconfig) -> Result<Arc<Membership>, ChangeError> {
     let mut memberships = group.members.subscribe();
-    let (epoch, id) = propose(group, next).await?;
+    let (epoch, id) = propose(group, base, next).await?;
     let begun = memberships.wait_for(|membership| membership.epoch > epoch);
     // The proposal is in the journal now, and the members decide it whenever enough of them are connected.
     let begun = tokio::time::timeout(CHANGE_TIMEOUT, begun).await.map_err(|_| ChangeError::Pending)?;
@@ -326,11 +317,11 @@ async fn is_suspected(group: &Group, node: ReplicaId) {
 }
 
 /// Proposes an epoch, as soon as the one before the present one is over.
-async fn propose(group: &Group, next: Reconfig) -> Result<(Epoch, CommandId), ChangeError> {
+async fn propose(group: &Group, base: Epoch, next: Reconfig) -> Result<(Epoch, CommandId), ChangeError> {
     let began = tokio::time::Instant::now();
     loop {
         let (answer, answered) = oneshot::channel();
-        group.inbox.request(&group.host, Submitted::Change(Changing { next: next.clone(), answer }))?;
+        group.inbox.request(&group.host, Submitted::Change(Changing { base, next: next.clone(), answer }))?;
         match answered.await.map_err(|_| group.host.stop_error())? {
             Err(ChangeError::Unfinished(_)) if began.elapsed() < CHANGE_TIMEOUT => {}
             Err(ChangeError::Absent(_)) if began.elapsed() < ABSENT_AFTER => {}

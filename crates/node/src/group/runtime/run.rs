@@ -171,11 +171,14 @@ impl Loop {
                 }
                 self.followers.add(following);
             }
-            Submitted::Change(Changing { next, answer }) => {
-                let proposed = self.driver.handle_reconfig(clock::now(), &next).map_err(|refused| match refused {
-                    ReconfigRefused::Unreachable(node) => ChangeError::Absent(node),
-                    ReconfigRefused::Core(error) => error.into(),
-                });
+            Submitted::Change(Changing { base, next, answer }) => {
+                let proposed = match self.driver.consensus().newest() {
+                    Some(newest) if newest.epoch > base => Err(ChangeError::Overtaken(newest.epoch.0)),
+                    _ => self.driver.handle_reconfig(clock::now(), &next).map_err(|refused| match refused {
+                        ReconfigRefused::Unreachable(node) => ChangeError::Absent(node),
+                        ReconfigRefused::Core(error) => error.into(),
+                    }),
+                };
                 let _ = answer.send(proposed);
             }
         }
