@@ -262,8 +262,16 @@ async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_goes_by_the_first_logic_knows_no_zones_before_it_is_upgraded() {
+async fn a_single_member_accepts_a_zone_without_an_upgrade() {
     let group = Group::start(1, 0, Duration::ZERO).await;
+    say(group.node(1), leased_by(Holders::Everyone)).await;
+    assert_eq!(group.node(1).zones().unwrap()[0].zone, leased_by(Holders::Everyone));
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_goes_by_the_first_logic_knows_no_zones_before_it_is_upgraded() {
+    let group = Group::start(2, 0, Duration::ZERO).await;
     let node = group.node(1);
     let refused = node.put_zone("", leased_by(Holders::Everyone)).await.unwrap_err();
     assert!(matches!(refused, ChangeError::Unready { has: 1, needed: 2 }), "{refused}");

@@ -130,9 +130,8 @@ impl Node {
                 "key ranges (zones) require `--engine dace`: with `--engine raft` one member leads".to_owned(),
             ));
         }
-        let membership = self.membership();
-        if membership.logic < catalog::LOGIC_WITH_ZONES {
-            let (has, needed) = (membership.logic, catalog::LOGIC_WITH_ZONES);
+        let (has, needed) = (self.group().cluster.logic(), catalog::LOGIC_WITH_ZONES);
+        if has < needed {
             return Err(ChangeError::Unready { has, needed });
         }
         Ok(self.group().writes.execute(principal, Op::PutZone(zone)).await?)

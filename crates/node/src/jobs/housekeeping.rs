@@ -12,8 +12,10 @@ use crate::group::handle::Group;
 
 /// How often free space is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-/// How often the vault is swept. The first sweep begins at once, because erasures need its result.
-const SWEEP_EVERY: Duration = Duration::from_secs(600);
+/// The vault is swept once in two repair intervals, within these bounds. The first sweep begins at once, because erasures
+/// need its result.
+const SWEEP_EVERY_MIN: Duration = Duration::from_secs(10);
+const SWEEP_EVERY_MAX: Duration = Duration::from_secs(600);
 /// The shortest pause between the additional sweeps of a full node.
 const FULL_PAUSE_MIN: Duration = Duration::from_secs(5);
 /// That pause as a multiple of the last sweep's duration.
@@ -27,7 +29,8 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     }));
     tokio::spawn(sweep_while_full(Background::of(group)));
     let erasure = erasure.clone();
-    tokio::spawn(every(SWEEP_EVERY, Background::of(group), async move |group| {
+    let period = group.host.config.storage.repair_every.saturating_mul(2).clamp(SWEEP_EVERY_MIN, SWEEP_EVERY_MAX);
+    tokio::spawn(every(period, Background::of(group), async move |group| {
         collect::sweep(&group, &erasure, collect::Pace::Background).await;
     }));
 }
@@ -43,7 +46,7 @@ async fn sweep_while_full(background: Background) -> Option<()> {
             // The regular sweep reports errors.
             let _ = collect::sweep_disks(&group, collect::Pace::Background).await;
         }
-        pause = (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY);
+        pause = (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX);
     }
 }
 

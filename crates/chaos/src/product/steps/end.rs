@@ -66,7 +66,7 @@ fn health(run: &mut Run) -> Result<()> {
 fn erasures(run: &mut Run) -> Result<()> {
     for Erasure { bucket, key, ids } in std::mem::take(&mut run.memory.erasures) {
         for id in ids {
-            let is_final = await_collection(&mut run.live, COLLECTION_TIME, |live| {
+            let is_final = await_collection(&mut run.live, |live| {
                 let erasure = live.document(&format!("erasures/{id}"))?;
                 Ok(Check::Recovery.that(
                     erasure["final"] == true,
@@ -115,7 +115,7 @@ fn space(run: &mut Run) -> Result<()> {
     if !run.note("", pruned) {
         return Ok(());
     }
-    let collected = await_collection(&mut run.live, Duration::ZERO, |live| {
+    let collected = await_collection(&mut run.live, |live| {
         let mut files = directories(live).into_iter().flat_map(|path| testkit::disk::files(&path));
         let left = files.find(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file)));
         Ok(Check::Recovery.that(left.is_none(), "deleted data keeps its space", left))
@@ -124,24 +124,16 @@ fn space(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
-/// Waits for something that may need a garbage collection. Collections are ten minutes apart, but every erasure begins one, so
-/// after `first`, and then ever more rarely, a key that never existed is erased in each group.
-fn await_collection(
-    live: &mut Deployment,
-    first: Duration,
-    check: impl Fn(&mut Deployment) -> Result<Checked>,
-) -> Result<Checked> {
-    let (mut due, mut pause) = (Instant::now() + first, COLLECTION_TIME);
+/// Waits for something that may need a garbage collection. Release 0.3.0 collects only every ten minutes, and for each
+/// erasure, so there a key that never existed is erased now and then.
+fn await_collection(live: &mut Deployment, check: impl Fn(&mut Deployment) -> Result<Checked>) -> Result<Checked> {
+    let is_forced = live.document("status")?["version"] == "0.3.0";
+    let (mut due, mut pause) = (Instant::now(), COLLECTION_TIME);
     live.wait(|live| {
         let checked = check(live)?;
-        if checked.is_err() && Instant::now() >= due {
-            for group in live.groups() {
-                // Release 0.3.0 refuses the flag.
-                if !live.cli(0, &format!("erase s3://unused/nothing --no-wait --group {group}"))?.is_ok() {
-                    live.cli(0, "erase s3://main/nothing --no-wait")?;
-                    live.cli(0, "erase s3://side/nothing --no-wait")?;
-                }
-            }
+        if is_forced && checked.is_err() && Instant::now() >= due {
+            live.cli(0, "erase s3://main/nothing --no-wait")?;
+            live.cli(0, "erase s3://side/nothing --no-wait")?;
             (due, pause) = (Instant::now() + pause, pause * 2);
         }
         Ok(checked)

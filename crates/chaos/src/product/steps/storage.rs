@@ -55,7 +55,7 @@ pub(super) fn lease(run: &mut Run, step: &Step) -> Result<()> {
     let member = run.live.serving_in(&group)?;
     let (ran, _) = operate_at(run, step, member, &format!("cluster zone s3://{name} --leases everyone"))?;
     let is_listed = texts(&run.live.document_at(member, "zones")?["zones"], "zone").contains(&format!("{name}/"));
-    conclude(run, step, &ran, Verdict::surely_if(run.live.size(&group) > 1), is_listed);
+    conclude(run, step, &ran, Verdict::Accept, is_listed);
     Ok(())
 }
 
