@@ -129,7 +129,7 @@ fn a_rollback_restores_settings_through_the_root_and_can_be_undone() {
     cluster.done(ROOT, ops::configure(BucketChange::Acl(CannedAcl::PublicReadWrite)));
     assert_eq!(cluster.finish(ops::suspend(BUCKET)), Outcome::Done);
     cluster.at(EU).written(ops::put("key", "bad"));
-    let (damaged, access) = (settings(&cluster, EU), cluster.bucket(EU, BUCKET).unwrap().access());
+    let (mut damaged, access) = (settings(&cluster, EU), cluster.bucket(EU, BUCKET).unwrap().access());
 
     let recover = Change::Recover { at: Point::Snapshot("one".into()), restores_settings: true }.of(BUCKET);
     cluster.invalid(EU, recover.clone(), "only the root");
@@ -144,6 +144,8 @@ fn a_rollback_restores_settings_through_the_root_and_can_be_undone() {
     assert!(cluster.bucket(EU, BUCKET).unwrap().base().unwrap().rollback.as_ref().unwrap().restores_acls);
     finish_rollback(cluster.at(EU));
     roll_back(&mut cluster, &undo, true);
+    let order = settings(&cluster, EU).lifecycle.unwrap().order;
+    assert!(order > std::mem::replace(&mut damaged.lifecycle.as_mut().unwrap().order, order));
     assert_eq!(settings(&cluster, EU), damaged);
 }
 

@@ -161,7 +161,6 @@ impl Scenario {
 
     fn restore(&mut self, bucket: &str) {
         let Some((at, contents)) = self.point(bucket) else { return };
-        let is_undo = is_undo(&at);
         let keys = [self.key(), self.key(), self.key()];
         let outcome = self.run(Change::Restore { at, keys: keys.map(str::to_owned).into() }.of(bucket));
         if let Some(refusal) = self.base_refusal(bucket) {
@@ -169,7 +168,7 @@ impl Scenario {
         }
         let Outcome::Progress(progress) = outcome else { panic!("not restored: {outcome:?}") };
         let changed: u32 =
-            keys.into_iter().map(|key| u32::from(self.bucket(bucket).restore(key, &contents, is_undo))).sum();
+            keys.into_iter().map(|key| u32::from(self.bucket(bucket).restore(key, &contents, false))).sum();
         assert_eq!((progress.handled, progress.written + progress.deleted), (3, changed));
         self.count("restored");
     }

@@ -73,7 +73,7 @@ fn one_command_restores_objects_and_settings_and_another_undoes_that() {
     ] {
         world.run(op);
     }
-    let damaged = settings(&world);
+    let mut damaged = settings(&world);
     let documents = ["policy", "public access block", "website configuration"];
     let others = ["lifecycle rules", "ACL", "object ownership", "default encryption", "versioning"];
     assert_eq!(original.differences(&damaged), [&documents[..], &others[..]].concat());
@@ -88,6 +88,7 @@ fn one_command_restores_objects_and_settings_and_another_undoes_that() {
 
     taken(&mut world, recover(named(&undo.name), true));
     assert_eq!(world.read("key").as_deref(), Some("bad"));
+    damaged.lifecycle.as_mut().unwrap().order = settings(&world).lifecycle.unwrap().order;
     assert_eq!(settings(&world), damaged);
 }
 
@@ -170,4 +171,21 @@ fn an_undo_enables_the_rules_that_its_rollback_disabled_unless_rules_were_put_si
     world.run(configure(BucketChange::Lifecycle(settings(&world).lifecycle.map(|row| row.lifecycle))));
     taken(&mut world, recover(named(&name), false));
     assert_eq!(enabled_rules(&world), ["uploads"]);
+}
+
+#[test]
+fn rules_that_an_undo_brought_back_are_newer_than_the_snapshots_before_it() {
+    for restores_settings in [false, true] {
+        let mut world = World::new();
+        taken(&mut world, create("v1"));
+        world.run(expire_all());
+        let undo = taken(&mut world, recover(named("v1"), restores_settings));
+        finish(&mut world);
+        taken(&mut world, create("v2"));
+        taken(&mut world, recover(named(&undo.name), restores_settings));
+        finish(&mut world);
+        assert_eq!(enabled_rules(&world).len(), 3);
+        taken(&mut world, recover(named("v2"), false));
+        assert_eq!(enabled_rules(&world), ["uploads"]);
+    }
 }

@@ -62,6 +62,19 @@ fn an_acl_is_widened_only_with_the_settings_or_by_an_undo() {
 }
 
 #[test]
+fn a_restore_from_an_undo_snapshot_leaves_an_object_private() {
+    let (mut world, set) = (World::new(), |acl| change("key", None, ObjectChange::Acl(acl)));
+    for op in [put("key", "old"), create("v1"), set(CannedAcl::PublicRead)] {
+        world.run(op);
+    }
+    let undo = taken(&mut world, roll_back("v1"));
+    finish(&mut world);
+    world.written(put("key", "new"));
+    world.run(Change::Restore { at: named(&undo.name), keys: vec!["key".to_owned()] }.of(BUCKET));
+    assert_eq!((world.read("key").as_deref(), current(&world).attributes.acl), (Some("old"), CannedAcl::Private));
+}
+
+#[test]
 fn a_key_that_does_not_differ_keeps_its_version_and_lock_throughout() {
     let mut world = World::versioned();
     for op in [default_retention(Some(30)), put("key", "same"), create("v1"), put("key", "same")] {

@@ -19,7 +19,7 @@ const GAPS_MAX: usize = 16;
 /// Returns the snapshot that undoes the rollback.
 pub(super) fn roll_back(run: &mut Run<'_>, bucket: &str, to: &Point, restores_settings: bool) -> Result<Taken, Stop> {
     bucket_row(&run.draft, bucket)?.ensure_no_base(bucket)?;
-    let rollback = timeline::terms(run, bucket, to, restores_settings)?;
+    let rollback = timeline::terms(run, restores_settings || history::is_undo(&run.draft, bucket, to)?);
     let base = Base { is_settling: true, rollback, ..acquire(run, bucket, to)? };
     snapshot::ensure_below_limit(run, bucket, Origin::Undo)?;
     let undo = snapshot::take_unnamed(run, bucket, ("undo", Origin::Undo), base.id)?;

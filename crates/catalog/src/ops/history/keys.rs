@@ -53,7 +53,7 @@ pub(super) fn restore(
     let row = bucket_row(&run.draft, bucket)?;
     row.ensure_no_base(bucket)?;
     let position = timeline::position(run, bucket, at)?;
-    let rewrite = Rewrite::new(row.versioning, timeline::terms(run, bucket, at, false)?.as_ref());
+    let rewrite = Rewrite::new(row.versioning, timeline::terms(run, false).as_ref());
     let row = BucketRow { versioning: rewrite.versioning, ..row };
     Copier::new((bucket, &row), (bucket, position), rewrite, whole).run(run, keys)
 }

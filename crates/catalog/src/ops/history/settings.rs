@@ -9,7 +9,7 @@ use super::{base, snapshot, timeline};
 use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
 use crate::logic::LOGIC_WITH_REVERSIBLE_HISTORY;
-use crate::rows::{Row, SettingsRow, key};
+use crate::rows::{LifecycleRow, Row, SettingsRow, key};
 use crate::{groups, history, query};
 
 /// Returns the snapshot that undoes the rollback. It has the settings from before this command.
@@ -30,7 +30,7 @@ pub(super) fn recover(run: &mut Run<'_>, bucket: &str, at: &Point, restores_sett
         return Ok(undo);
     }
     match history::lifecycle_to_undo(&run.draft, bucket, at)? {
-        Some(rules) => run.draft.put_row(key::lifecycle(bucket), &rules),
+        Some(rules) => restore_lifecycle(run, bucket, rules)?,
         None => disable_lifecycle(run, bucket, position)?,
     }
     note_lifecycle(run, bucket, &undo.name, &before)?;
@@ -91,6 +91,16 @@ fn disable_lifecycle(run: &mut Run<'_>, bucket: &str, position: OrderKey) -> Res
     Ok(())
 }
 
+/// Rules that return count as put now, so that a later rollback to a point at which they did not apply disables them.
+fn restore_lifecycle(run: &mut Run<'_>, bucket: &str, mut saved: LifecycleRow) -> Result<(), Stop> {
+    if run.command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY {
+        let unchanged = query::lifecycle(&run.draft, bucket)?.filter(|present| present.lifecycle == saved.lifecycle);
+        saved.order = unchanged.map_or(run.order(0), |present| present.order);
+    }
+    run.draft.put_row(key::lifecycle(bucket), &saved);
+    Ok(())
+}
+
 /// Documents keep their order keys, so that an old policy gives nothing to a key that has taken a listed name since.
 fn restore(run: &mut Run<'_>, bucket: &str, saved: &SettingsRow) -> Result<(), Stop> {
     for kind in DocumentKind::ALL {
@@ -100,7 +110,7 @@ fn restore(run: &mut Run<'_>, bucket: &str, saved: &SettingsRow) -> Result<(), S
         }
     }
     match &saved.lifecycle {
-        Some(lifecycle) => run.draft.put_row(key::lifecycle(bucket), lifecycle),
+        Some(lifecycle) => restore_lifecycle(run, bucket, lifecycle.clone())?,
         None => run.draft.delete(Table::Catalog, key::lifecycle(bucket)),
     }
     let mut row = bucket_row(&run.draft, bucket)?;

@@ -39,15 +39,7 @@ pub(super) fn position(run: &Run<'_>, bucket: &str, point: &Point) -> Result<Ord
 }
 
 /// The terms on which this command goes back to a point; `None` before cluster version 7.
-pub(super) fn terms(
-    run: &Run<'_>,
-    bucket: &str,
-    point: &Point,
-    restores_settings: bool,
-) -> Result<Option<Rollback>, Stop> {
-    if run.command.logic < LOGIC_WITH_REVERSIBLE_HISTORY {
-        return Ok(None);
-    }
-    let restores_acls = restores_settings || history::is_undo(&run.draft, bucket, point)?;
-    Ok(Some(Rollback { principal: run.command.principal.clone(), restores_acls }))
+pub(super) fn terms(run: &Run<'_>, restores_acls: bool) -> Option<Rollback> {
+    (run.command.logic >= LOGIC_WITH_REVERSIBLE_HISTORY)
+        .then(|| Rollback { principal: run.command.principal.clone(), restores_acls })
 }

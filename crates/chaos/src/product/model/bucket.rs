@@ -138,10 +138,9 @@ impl Bucket {
     }
 
     /// Makes the keys below `prefix` what they were. No version of a versioned bucket is removed, and an existing object
-    /// becomes public only with the settings or by an undo.
-    pub(crate) fn restore(&mut self, point: &Point, prefix: &str, deletes: bool, with_settings: bool) {
+    /// becomes public only with `restores_acls`.
+    pub(crate) fn restore(&mut self, point: &Point, prefix: &str, deletes: bool, restores_acls: bool) {
         let keys: BTreeSet<String> = self.objects.keys().chain(point.objects.keys()).cloned().collect();
-        let restores_acls = with_settings || point.name.starts_with("undo-");
         for key in keys.iter().filter(|key| key.starts_with(prefix)) {
             let now = self.current(key);
             let Some(old) = point.objects.get(key) else {

@@ -201,7 +201,7 @@ fn roll_back_to(run: &mut Run, step: &Step, name: &str, point: &Point, exists: V
         Check::Durability.that(is_kept, "a rollback turns versioning off", name)?;
         (bucket.settings, bucket.versioning) = (settings, versioning);
     }
-    bucket.restore(point, "", true, settings.is_some());
+    bucket.restore(point, "", true, settings.is_some() || point.name.starts_with("undo-"));
     // In the middle of the list, so that `newest` keeps naming what an operator took.
     bucket.points.insert(bucket.points.len() / 2, undo.clone());
     bucket.is_rolling_back = true;

@@ -26,13 +26,14 @@ pub(super) async fn rollback(
         ))
         .into());
     }
+    let is_undo = args.point.starts_with("undo-");
     let change = HistoryChange::Rollback { at, keep_lifecycle: args.keep_lifecycle, settings: args.settings };
     let changed = bucket.change(&change).await?;
     let undo = escaped(changed.snapshot.as_deref().unwrap_or_default());
     let mut text = format!(
         "Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}{flag}\n"
     );
-    text.push_str(if args.settings {
+    text.push_str(if args.settings || is_undo {
         "Objects have the ACLs that they had then, including public ones.\n"
     } else {
         "Any deleted objects are back with their ACLs, including public ones.\n"
