@@ -40,7 +40,11 @@ pub(super) fn place(run: &mut Run, step: &Step) -> Result<()> {
         anyhow::Ok(run.live.document_at(run.live.serving_in(&group)?, "storage")?["buckets"][&name].take())
     };
     let before = placement(run)?;
-    let ran = operate(run, step, &format!("bucket placement s3://{name} {}", placement_flags(run, &group, kind)))?;
+    let mut ran = operate(run, step, &format!("bucket placement s3://{name} {}", placement_flags(run, &group, kind)))?;
+    // Each group of a sharded bucket reports its own outcome, and another one may be too small for the code.
+    if kind == "code" && items(&ran.json["groups"]).iter().any(|part| part["name"] == group && part["ok"] == true) {
+        ran.code = 0;
+    }
     let after = placement(run)?;
     let is_as_asked = (after["data"].as_u64() > Some(1), !items(&after["vaults"]).is_empty())
         == (kind.ends_with("code"), kind.starts_with("vault"));
