@@ -30,7 +30,8 @@ impl Model {
         let is_tagged_now = route == Route::Alias && is_tagged(bucket.current(key));
         let source_denies = bucket.base.as_ref().is_some_and(|base| {
             let source = &self.buckets[&base.source];
-            let versions = [Some(version), base.point.objects.get(key), source.current(key)];
+            let inherited = base.point.objects.get(key);
+            let versions = [Some(version), inherited, inherited.and(source.current(key))];
             denies(source.settings.policy, key, versions.into_iter().any(is_tagged))
         });
         let is_denied = source_denies || denies(bucket.settings.policy, key, version.is_tagged || is_tagged_now);
