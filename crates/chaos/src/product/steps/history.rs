@@ -21,6 +21,8 @@ use crate::product::run::Run;
 pub(super) const FORKS_MAX: usize = 9;
 /// A read by time may misplace writes that are very close to that time.
 const TIME_MARGIN: Duration = Duration::from_millis(100);
+/// Just after a restart, writes get times that are ahead of the clock.
+const AHEAD_MAX: Duration = Duration::from_secs(1);
 
 /// The names of a bucket's snapshots, oldest first.
 pub(super) fn snapshots(run: &mut Run, name: &str) -> Result<Vec<String>> {
@@ -87,7 +89,7 @@ pub(super) fn window(run: &mut Run, step: &Step) -> Result<()> {
     bucket.has_window = is_on;
     bucket.points.retain(|point| is_on || !point.is_time());
     if is_on && run.live.faults.is_empty() && bucket.is_independent() == Verdict::Accept {
-        std::thread::sleep(TIME_MARGIN);
+        std::thread::sleep(AHEAD_MAX);
         let now = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
         bucket.points.push(Point { settings: None, ..bucket.point(&now) });
         std::thread::sleep(TIME_MARGIN);
