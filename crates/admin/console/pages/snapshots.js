@@ -55,7 +55,7 @@ function baseNotice(session, { bucket, base }) {
   return notice(
     "info",
     `A fork of ${base.source} at ${base.snapshot}`,
-    h("p", "", base.settling ? "It is being detached." : "It can have snapshots once it is detached from its source."),
+    h("p", "", base.settling ? "It is being detached." : "It can have snapshots once it is detached from its source. A window or schedule also begins only then."),
     session.admin && !base.settling && button("Detach", detach),
   );
 }
@@ -205,7 +205,9 @@ function report({ snapshot, disabled_rules, restored_settings, newer_settings },
  * @param {Session} session
  * @param {BucketHistory} history
  */
-function settingsCard(session, { bucket, window, schedule, forks, retained_bytes }) {
+function settingsCard(session, { bucket, base, window, schedule, forks, retained_bytes }) {
+  const isFork = !!base && base.source !== bucket;
+  const readable = () => (isFork ? "nothing is readable yet" : `readable from ${moment(window.oldest_ms + 999)}`);
   const editWindow = () =>
     ask(
       { title: "History window", action: "Save" },
@@ -231,7 +233,7 @@ function settingsCard(session, { bucket, window, schedule, forks, retained_bytes
       async (value) => go(href(`buckets/${bucket}/snapshots`, { time: String(Date.parse(value("time"))) })),
     );
   const actions = [
-    window && button("Browse a time", browse),
+    window && !isFork && button("Browse a time", browse),
     button("Set the window", editWindow),
     session.admin && button("Set the schedule", editSchedule),
   ];
@@ -239,7 +241,7 @@ function settingsCard(session, { bucket, window, schedule, forks, retained_bytes
     { title: "History", actions },
     facts([
       ["Retained", `${bytes(retained_bytes)} that only the history holds`],
-      ["Window", window ? `${period(window.keep_s)}, readable from ${moment(window.oldest_ms + 999)}` : "Off"],
+      ["Window", window ? `${period(window.keep_s)}, ${readable()}` : "Off"],
       ["Schedule", schedule ? `Every ${period(schedule.every_s)}, keeping ${schedule.keep}` : "Off"],
       !!forks?.length && ["Forks", forks.map((fork) => `${fork.bucket} (${fork.snapshot})`).join(", ")],
     ]),

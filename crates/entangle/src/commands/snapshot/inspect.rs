@@ -3,7 +3,7 @@
 use api::snapshots::{DiffRequest, Difference, History, Snapshot};
 use serde_json::json;
 
-use super::{parse_point, period, split_objects};
+use super::{parse_point, period, resumption, split_objects};
 use crate::cli::snapshot::{BucketArgs, DiffArgs};
 use crate::console::{Align, Console, Report, bytes, columns, count, counted, escaped, table};
 use crate::remote::Remote;
@@ -56,18 +56,19 @@ pub(super) async fn diff(args: &DiffArgs, console: Console, environment: &Enviro
 
 fn settings(history: &History) -> Vec<(&'static str, String)> {
     let mut rows = vec![("retained", history.retained_bytes.map_or_else(|| "(counting)".to_owned(), bytes))];
+    let paused = resumption(history).map(|from| format!("; records {}", from.to_lowercase())).unwrap_or_default();
     if let Some(window) = history.window {
-        rows.push((
-            "window",
-            format!("{}, readable from {}", period(window.keep_s), when::format_exact(window.oldest_ms)),
-        ));
+        let (keep, oldest) = (period(window.keep_s), when::format_exact(window.oldest_ms));
+        let is_fork = history.base.as_ref().is_some_and(|base| base.source != history.bucket);
+        let readable = if is_fork { "nothing is readable yet".to_owned() } else { format!("readable from {oldest}") };
+        rows.push(("window", format!("{keep}, {readable}{paused}")));
     }
     if let Some(former) = history.former_window {
         let until = when::format(former.until_ms);
         rows.push(("former window", format!("{}, can be set again without loss until {until}", period(former.keep_s))));
     }
     if let Some(schedule) = history.schedule {
-        rows.push(("schedule", format!("every {}, keeping {}", period(schedule.every_s), schedule.keep)));
+        rows.push(("schedule", format!("every {}, keeping {}{paused}", period(schedule.every_s), schedule.keep)));
     }
     if let Some(base) = &history.base {
         let (source, snapshot) = (escaped(&base.source), escaped(&base.snapshot));

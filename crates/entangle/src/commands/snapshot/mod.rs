@@ -52,11 +52,7 @@ pub(super) async fn run(
             (target, HistoryChange::Retain { name: name.clone(), until_ms }, text)
         }
         SnapshotCommand::Schedule(args) => match args.every.zip(args.keep) {
-            Some((every, keep)) => {
-                let every_s = every.as_secs();
-                let text = format!("A snapshot is taken every {}, and the newest {keep} are kept.", period(every_s));
-                (&args.target, HistoryChange::Schedule { every_s, keep }, text)
-            }
+            Some((every, keep)) => return schedule(&args.target, every.as_secs(), keep, environment).await,
             None => (&args.target, HistoryChange::Unschedule {}, "The bucket has no schedule.".to_owned()),
         },
         SnapshotCommand::Window(args) => return window(args, environment).await,
@@ -80,17 +76,33 @@ impl<'a> Bucket<'a> {
         self.remote.request(|api| api.change_history(self.name, change)).await
     }
 
+    async fn history(&self) -> Result<History, Failure> {
+        Ok(self.remote.request(|api| api.history(self.name)).await?.into_inner())
+    }
+
+    /// Says from when a new window or schedule applies. A key may set a window without the right to read the history.
+    async fn start_of_history(&self) -> &'static str {
+        let history = self.history().await;
+        history.map_or("Unless it is a fork", |history| resumption(&history).unwrap_or("From now on"))
+    }
+
     /// Reads the history until `is_done` returns something.
     async fn wait_for<T>(&self, mut is_done: impl FnMut(History) -> Result<Option<T>, Failure>) -> Result<T, Failure> {
         let mut pause = Duration::from_millis(20);
         loop {
-            if let Some(done) = is_done(self.remote.request(|api| api.history(self.name)).await?.into_inner())? {
+            if let Some(done) = is_done(self.history().await?)? {
                 return Ok(done);
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(POLL_INTERVAL_MAX);
         }
     }
+}
+
+/// A bucket records no history while it reads from a snapshot. Says when that ends.
+fn resumption(history: &History) -> Option<&'static str> {
+    let is_rollback = history.base.as_ref()?.source == history.bucket;
+    Some(if is_rollback { "Once its rollback has finished" } else { "Once it is detached from its source" })
 }
 
 async fn create(args: &CreateArgs, environment: &Environment) -> anyhow::Result<Report> {
@@ -110,12 +122,20 @@ async fn create(args: &CreateArgs, environment: &Environment) -> anyhow::Result<
     Ok(Report::done(changed.into_json(), text))
 }
 
+async fn schedule(target: &BucketArgs, every_s: u64, keep: u32, environment: &Environment) -> anyhow::Result<Report> {
+    let bucket = Bucket::open(target, environment)?;
+    let changed = bucket.change(&HistoryChange::Schedule { every_s, keep }).await?;
+    let (start, every) = (bucket.start_of_history().await, period(every_s));
+    let text = format!("{start}, the bucket gets a snapshot every {every}, and keeps the newest {keep}.");
+    Ok(Report::done(changed.into_json(), text))
+}
+
 async fn window(args: &WindowArgs, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, keep_s) = (Bucket::open(&args.target, environment)?, args.keep.map_or(0, |keep| keep.as_secs()));
     let mut changed = bucket.change(&HistoryChange::Window { keep_s }).await?;
     let mut text = match keep_s {
         0 => "The bucket has no history window.".to_owned(),
-        _ => format!("From now on, the bucket keeps {} of history.", period(keep_s)),
+        _ => format!("{}, the bucket keeps {} of history.", bucket.start_of_history().await, period(keep_s)),
     };
     match changed.former_window {
         Some(_) if args.now => {

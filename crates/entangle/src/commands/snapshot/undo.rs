@@ -1,6 +1,6 @@
 //! `entangle snapshot rollback`, `restore`, `fork` and `detach`
 
-use api::snapshots::{HistoryChange, RestoreRequest, Scope};
+use api::snapshots::{HistoryChange, Origin, Point, RestoreRequest, Scope};
 use serde_json::json;
 
 use super::{Bucket, describe_point, parse_point, split_objects};
@@ -26,15 +26,16 @@ pub(super) async fn rollback(
         ))
         .into());
     }
-    let is_undo = args.point.starts_with("undo-");
+    let restores_acls = args.settings || is_undo(&bucket, &at).await?;
     let change = HistoryChange::Rollback { at, keep_lifecycle: args.keep_lifecycle, settings: args.settings };
     let changed = bucket.change(&change).await?;
     let undo = escaped(changed.snapshot.as_deref().unwrap_or_default());
     let mut text = format!(
         "Rolled s3://{name} back to {point}.\nTo undo this: entangle snapshot rollback s3://{name} {undo}{flag}\n"
     );
-    text.push_str(if args.settings || is_undo {
-        "Objects have the ACLs that they had then, including public ones.\n"
+    text.push_str(if restores_acls {
+        "Current objects have the ACLs that they had then, including public ones.\n\
+         Older versions keep their present ACLs; IgnorePublicAcls closes public ones.\n"
     } else {
         "Any deleted objects are back with their ACLs, including public ones.\n"
     });
@@ -102,6 +103,13 @@ pub(super) async fn detach(args: &DetachArgs, environment: &Environment) -> anyh
         format!("s3://{} no longer depends on its source.", bucket.name)
     };
     Ok(Report::done(changed.into_json(), text))
+}
+
+/// The origin of a snapshot decides, because anyone can choose a name that begins with `undo-`.
+async fn is_undo(bucket: &Bucket<'_>, point: &Point) -> Result<bool, Failure> {
+    let Point::Snapshot(name) = point else { return Ok(false) };
+    let snapshots = bucket.history().await?.snapshots;
+    Ok(snapshots.iter().any(|snapshot| snapshot.name == *name && snapshot.origin == Origin::Undo))
 }
 
 async fn wait_until_independent(bucket: &Bucket<'_>) -> Result<(), Failure> {

@@ -116,6 +116,20 @@ async fn one_command_undoes_all_that_a_stolen_key_can_destroy() {
 }
 
 #[tokio::test]
+async fn a_rollback_says_which_acls_it_has_restored() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    let admin = User::at(&place, &node, &node);
+    fill(&admin, "photos").await;
+    admin.json(0, "snapshot create s3://photos undo-mine");
+    let rollback = |point: &str| format!("snapshot rollback s3://photos {point} --yes --wait");
+    admin.says(0, &rollback("undo-mine"), "Any deleted objects are back with their ACLs");
+    admin.says(0, &rollback("undo-mine --settings"), "Older versions keep their present ACLs");
+    let undone = admin.json(0, &rollback("undo-mine"));
+    admin.says(0, &rollback(undone["snapshot"].as_str().unwrap()), "Current objects have the ACLs that they had then");
+}
+
+#[tokio::test]
 async fn snapshots_rollbacks_restores_and_forks_survive_a_crash() {
     let place = Place::new();
     let node = place.serve(&[]);
@@ -159,7 +173,11 @@ async fn snapshots_rollbacks_restores_and_forks_survive_a_crash() {
     assert_eq!(admin.contents("photos").await, ORIGINAL);
 
     admin.says(1, "snapshot create s3://trial v1", "detach it");
+    admin.says(0, "snapshot window s3://trial --keep 1h", "Once it is detached from its source, the bucket keeps 1h");
+    admin.says(0, "snapshot schedule s3://trial --every 1d --keep 2", "Once it is detached from its source");
+    admin.says(0, "snapshot list s3://trial", "1h, nothing is readable yet");
     admin.json(0, "snapshot detach s3://trial");
+    admin.says(0, "snapshot window s3://trial --keep 2h", "From now on, the bucket keeps 2h");
     assert_eq!(admin.contents("trial").await, ["a=forked", "docs/b=2", "docs/c=3"]);
     admin.json(0, "snapshot fork s3://photos v1 s3://scratch");
     admin.json(0, "snapshot detach s3://scratch --drop");
