@@ -25,8 +25,8 @@ use types::transaction::Operation;
 /// | 3 | `ConfigureBucket`, `ChangeObject`, `Transact`; attributes of objects, object lock, encrypted bodies, conditions on the version, what a command was judged by; the lifecycle of buckets; what a change did to the versions of its key, in its fact; in the retry window, refusals make room first |
 /// | 4 | `Erase`; a copy that is refused does not tell its source |
 /// | 5 | `Batch`, `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
-/// | 6 | the rules and messages of release 0.3.0 (docs/cluster.md lists them) |
-/// | 7 | the rules and messages of release 0.4.0 (docs/cluster.md lists them) |
+/// | 6 | the rules and messages of release 0.3.0 (docs/upgrading.md lists them) |
+/// | 7 | the rules and messages of release 0.4.0 (docs/upgrading.md lists them) |
 pub const LOGIC_VERSION: u32 = 7;
 /// The cluster version that knows [`Op::Autopilot`] commands and the autopilot's requests between nodes.
 pub const LOGIC_WITH_AUTOPILOT: u32 = 5;
