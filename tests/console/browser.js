@@ -1,5 +1,7 @@
 // What the browser tests share: signing in, and the checks that every page must pass.
 
+import { join } from "node:path";
+
 import { expect } from "@playwright/test";
 import axe from "axe-core";
 
@@ -42,6 +44,12 @@ export function collectErrors(page, origin) {
   page.on("dialog", (dialog) => errors.push(`dialog: ${dialog.message()}`) && dialog.dismiss());
   page.on("request", (request) => new URL(request.url()).origin !== origin && errors.push(`request: ${request.url()}`));
   return errors;
+}
+
+/** Checks the page with axe-core, and photographs it if SCREENSHOTS names a directory. */
+export async function inspect(page, name) {
+  await expectAccessible(page);
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
 }
 
 /** No serious or critical finding from axe-core, and nothing wider than the window. */

@@ -230,7 +230,6 @@ test("changes the settings of a bucket", async () => {
   await expect(page.locator(".setting", { hasText: "New objects up to this size" })).toContainText("4.0 KiB");
   for (const [title, result] of [
     ["Bucket policy", "Public"],
-    ["Lifecycle rules", "1 rule"],
     ["CORS rules", "1 rule"],
   ]) {
     await button(`Edit ${title}`).click();
@@ -326,6 +325,8 @@ for (const [colorScheme, width] of [
       "/photos?versions=1",
       "/names/changes",
       "/names/settings",
+      "/names/settings/lifecycle",
+      "/names/settings/notification",
       `/names/object?key=${NAMES[4]}`,
     ];
     for (const address of [

@@ -2,17 +2,12 @@
 
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { join } from "node:path";
 import { text } from "node:stream/consumers";
 
 import { expect, test } from "@playwright/test";
 
-import { expectAccessible, signIn, visit } from "./browser.js";
+import { inspect, signIn, visit } from "./browser.js";
 import { ADMIN, Cluster } from "./cluster.js";
-
-const RULES = `<NotificationConfiguration><QueueConfiguration>
-  <Queue>arn:aws:sqs:::hook</Queue><Event>s3:ObjectCreated:*</Event>
-</QueueConfiguration></NotificationConfiguration>`;
 
 const cluster = new Cluster();
 const received = [];
@@ -30,16 +25,6 @@ test.afterAll(async () => {
 test("adds a target and a rule, and shows a failing target until it recovers", async ({ page }) => {
   const button = (name, within = page) => within.getByRole("button", { name, exact: true });
   const [dialog, row] = [page.getByRole("dialog"), page.getByRole("row").filter({ hasText: "hook" })];
-  const inspect = async (name) => {
-    await expectAccessible(page);
-    if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
-  };
-  const editRules = async (rules) => {
-    await visit(page, "buckets/photos/settings");
-    await button("Edit Notification rules").click();
-    await page.getByLabel("XML").fill(rules);
-    await button("Save").click();
-  };
   await once(webhook.listen(0, "127.0.0.1"), "listening");
   const node = await cluster.serve("node");
   await cluster.request("PUT", "/photos");
@@ -50,12 +35,16 @@ test("adds a target and a rule, and shows a failing target until it recovers", a
   await dialog.getByLabel("URL").fill(`http://127.0.0.1:${webhook.address().port}/`);
   await dialog.getByText("Authentication").click();
   await dialog.getByLabel("Token").fill("hush");
-  await inspect("add-target");
+  await inspect(page, "add-target");
   await button("Add", dialog).click();
   await button("Test hook").click();
   await expect.poll(() => received).toEqual([expect.stringMatching(/^Bearer hush .*s3:TestEvent/)]);
-  await editRules(RULES);
-  await expect(page.getByText("1 rule")).toBeVisible();
+  await visit(page, "buckets/photos/settings/notification");
+  await button("Add a rule").click();
+  await dialog.getByLabel("Target").selectOption("hook");
+  await dialog.getByLabel("Any new object").check();
+  await button("Save").click();
+  await expect(row).toContainText("Any new object");
 
   status = 503;
   await cluster.put("photos", "cat.jpg", "x");
@@ -63,13 +52,14 @@ test("adds a target and a rule, and shows a failing target until it recovers", a
   await expect(page.getByText("The notification target hook is failing")).toBeVisible();
   await visit(page, "events");
   await expect(row).toContainText("status 503");
-  await inspect("failing-target");
+  await inspect(page, "failing-target");
   status = 200;
   await expect(row).toContainText("OK");
   expect(received[1]).toContain("cat.jpg");
 
-  await editRules("");
+  await visit(page, "buckets/photos/settings/notification");
+  await button("Remove rule-1").click();
   await button("Remove", dialog).click();
-  await expect(page.getByText("1 rule")).toHaveCount(0);
+  await expect(page.getByText("No rules")).toBeVisible();
   expect((await cluster.run("target", "remove", "hook")).targets).toEqual([]);
 });

@@ -6,6 +6,14 @@ import { button, explain, notice } from "./ui.js";
 /** @typedef {import("./dom.js").Attributes} Attributes */
 /** @typedef {(name: string) => string} Values The text of a field, without spaces around it. */
 
+/**
+ * @typedef {object} DialogOptions
+ * @property {string} title
+ * @property {string} action The label of the submit button.
+ * @property {boolean} [wide]
+ * @property {Promise<unknown>} [ready] The form cannot be submitted until this settles.
+ */
+
 let lastId = 0;
 
 /**
@@ -62,6 +70,12 @@ export const checkbox = (label, attributes) =>
   h("label", "checkbox", h("input", { type: "checkbox", ...attributes }), label);
 
 /**
+ * @param {string} legend
+ * @param {Child[]} fields
+ */
+export const fieldset = (legend, ...fields) => h("fieldset", "section", h("legend", "", legend), fields);
+
+/**
  * A form that shows a failure of `submit` above its buttons.
  * @param {Child} fields
  * @param {Child} buttons
@@ -76,9 +90,11 @@ export function form(fields, buttons, submit) {
     submitter.ariaBusy = "true";
     fill(alert);
     const data = new FormData(element);
-    await submit((name) => String(data.get(name) ?? "").trim(), data).catch((error) =>
-      fill(alert, notice("bad", "", explain(error))),
-    );
+    await submit((name) => String(data.get(name) ?? "").trim(), data).catch((error) => {
+      fill(alert, notice("bad", "", explain(error)));
+      // In a long dialog, Enter submits from a field that is far above the message.
+      alert.scrollIntoView({ block: "nearest" });
+    });
     submitter.ariaBusy = null;
   };
   const element = h("form", { onsubmit }, fields, alert, h("div", "actions", buttons));
@@ -106,6 +122,7 @@ function open(title, content) {
   );
   document.body.append(dialog);
   dialog.showModal();
+  return dialog;
 }
 
 /**
@@ -119,30 +136,34 @@ export function show(title, ...content) {
 
 /**
  * A dialog with a form. It stays open if `submit` fails.
- * @param {{ title: string, action: string, style?: string }} texts
+ * @param {DialogOptions & { style?: string }} options
  * @param {Child} fields
  * @param {(values: Values, data: FormData) => Promise<unknown>} submit
  */
-export function ask({ title, action, style }, fields, submit) {
-  open(title, (close) =>
-    form(fields, [button("Cancel", close), submitButton(action, style)], (values, data) =>
-      submit(values, data).then(close),
-    ),
+export function ask({ title, action, style, wide, ready }, fields, submit) {
+  const submitter = submitButton(action, style);
+  submitter.disabled = !!ready;
+  void ready?.finally(() => (submitter.disabled = false));
+  const dialog = open(title, (close) =>
+    form(fields, [button("Cancel", close), submitter], (values, data) => submit(values, data).then(close)),
   );
+  dialog.classList.toggle("wide", !!wide);
+  return dialog;
 }
 
 /**
- * Asks before a destructive action. With `typed`, the user must type that name first.
- * @param {{ title: string, action: string, typed?: string }} texts
+ * Asks before a destructive action. With `typed`, the user must type that name first. `details` follow the consequence.
+ * @param {DialogOptions & { typed?: string, details?: Child }} options
  * @param {Child} consequence
  * @param {() => Promise<unknown>} act
  */
-export function confirm({ title, action, typed }, consequence, act) {
+export function confirm({ typed, details, ...options }, consequence, act) {
   const fields = [
     h("p", "", consequence),
+    details,
     typed && field(`Type ${typed} to confirm`, { name: "typed", required: true }),
   ];
-  ask({ title, action, style: "danger" }, fields, async (values) => {
+  return ask({ ...options, style: "danger" }, fields, async (values) => {
     if (typed && values("typed") !== typed) throw new Error(`Type ${typed} exactly, or cancel.`);
     await act();
   });

@@ -33,10 +33,12 @@ export async function call(method, target, options) {
  * @param {string} method
  * @param {string} target
  * @param {string} body
+ * @param {Record<string, string>} [headers]
  */
-export async function sendDocument(method, target, body) {
+export async function sendDocument(method, target, body, headers) {
   const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(body)));
-  return call(method, target, { body, headers: { "x-amz-checksum-sha256": btoa(String.fromCharCode(...digest)) } });
+  const checksum = btoa(String.fromCharCode(...digest));
+  return call(method, target, { body, headers: { ...headers, "x-amz-checksum-sha256": checksum } });
 }
 
 /**

@@ -6,8 +6,12 @@ import { h } from "../dom.js";
 import { publicActions, publicBadge } from "../exposure.js";
 import { bytes, counted, placement } from "../format.js";
 import { go, href, reload } from "../router.js";
+import { readRules } from "../rule-store.js";
 import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
 import { badge, button, loaded, name, toast } from "../ui.js";
+import { LIFECYCLE_RULES } from "./lifecycle.js";
+import { NOTIFICATION_RULES } from "./notifications.js";
+import { rulesPage } from "./rules.js";
 import { editPlacement } from "./storage.js";
 
 const GIB = 1024 ** 3;
@@ -31,20 +35,10 @@ const DOCUMENTS = {
         2,
       ),
   },
-  lifecycle: {
-    title: "Lifecycle rules",
-    example: () =>
-      "<LifecycleConfiguration>\n  <Rule>\n    <Filter><Prefix>logs/</Prefix></Filter>\n    <Status>Enabled</Status>\n    <Expiration><Days>30</Days></Expiration>\n  </Rule>\n</LifecycleConfiguration>",
-  },
   cors: {
     title: "CORS rules",
     example: () =>
       "<CORSConfiguration>\n  <CORSRule>\n    <AllowedOrigin>https://example.org</AllowedOrigin>\n    <AllowedMethod>GET</AllowedMethod>\n  </CORSRule>\n</CORSConfiguration>",
-  },
-  notification: {
-    title: "Notification rules",
-    example: () =>
-      "<NotificationConfiguration>\n  <QueueConfiguration>\n    <Queue>arn:aws:sqs:::TARGET</Queue>\n    <Event>s3:ObjectCreated:*</Event>\n  </QueueConfiguration>\n</NotificationConfiguration>",
   },
   website: {
     title: "Website configuration",
@@ -58,7 +52,10 @@ const DOCUMENTS = {
  * @param {string} bucket
  * @param {Promise<Usage | undefined>} usage
  */
-export function settingsTab({ session, signal }, bucket, usage) {
+export function settingsTab(view, bucket, usage) {
+  const { session, signal, path } = view;
+  const ruleKind = [LIFECYCLE_RULES, NOTIFICATION_RULES].find(({ format }) => format.setting === path[2]);
+  if (ruleKind) return rulesPage(view, bucket, ruleKind);
   const at = (/** @type {string} */ setting) => address(bucket, "", { [setting]: "" });
   const read = (/** @type {string} */ setting) => call("GET", at(setting), { signal });
   /** A key may be allowed to read one setting and not another. */
@@ -79,13 +76,19 @@ export function settingsTab({ session, signal }, bucket, usage) {
   const toggle = (/** @type {boolean} */ isOn) => badge(isOn ? "good" : "plain", isOn ? "On" : "Off");
   const edit = (/** @type {keyof typeof DOCUMENTS} */ kind) =>
     button("Edit", () => editDocument(bucket, kind), { about: DOCUMENTS[kind].title });
-  const rules = (/** @type {"lifecycle" | "cors"} */ kind, /** @type {string} */ tag) => async () => {
-    const root = await unless(read(kind), 404);
-    return /** @type {[Child, Child]} */ ([
-      root ? counted(childrenOf(root, tag).length, "rule") : h("span", "muted", "None"),
-      edit(kind),
-    ]);
-  };
+  const rulesRow = (/** @type {import("./rules.js").RuleKind} */ { title, format }, /** @type {string} */ meaning) =>
+    row(title, meaning, async () => {
+      const page = href(`buckets/${bucket}/settings/${format.setting}`);
+      const link = h("a", { class: "button", href: page, "aria-label": `Edit ${title}` }, "Edit");
+      try {
+        const { elements } = await readRules(bucket, format, signal);
+        const { length } = elements.filter((element) => format.ruleTags.includes(element.tagName));
+        return [length ? counted(length, "rule") : h("span", "muted", "None"), link];
+      } catch (error) {
+        if (error instanceof ApiError && error.status === 403) throw error;
+        return [badge("warn", "Could not be read"), link];
+      }
+    });
   const load = async () => {
     const rows = await Promise.all([
       row("Versioning", "Keeps the old version when an object is overwritten or deleted.", async () => {
@@ -200,16 +203,12 @@ export function settingsTab({ session, signal }, bucket, usage) {
           edit("policy"),
         ];
       }),
-      row(
-        DOCUMENTS.lifecycle.title,
-        "Expire old objects, versions and unfinished uploads.",
-        rules("lifecycle", "Rule"),
-      ),
-      row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", rules("cors", "CORSRule")),
-      row(DOCUMENTS.notification.title, "Send events to the targets that an administrator has defined.", async () => {
-        const { length } = (await read("notification")).children;
-        return [length ? counted(length, "rule") : h("span", "muted", "None"), edit("notification")];
+      rulesRow(LIFECYCLE_RULES, "Expire old objects, versions and unfinished uploads."),
+      row(DOCUMENTS.cors.title, "Let web pages of other origins use the bucket.", async () => {
+        const root = await unless(read("cors"), 404);
+        return [root ? counted(childrenOf(root, "CORSRule").length, "rule") : h("span", "muted", "None"), edit("cors")];
       }),
+      rulesRow(NOTIFICATION_RULES, "Send events to the targets that an administrator has defined."),
       row("Website", "Serves the public objects to browsers, on the website port of the members.", async () => {
         const root = await unless(read("website"), 404);
         const index = root && textOf(root, "Suffix");
@@ -246,12 +245,7 @@ async function saved(change) {
  */
 async function editDocument(bucket, kind) {
   const [{ title, example }, target] = [DOCUMENTS[kind], address(bucket, "", { [kind]: "" })];
-  const found = (await (await unless(request("GET", target), 404))?.text()) ?? "";
-  // S3 represents a bucket without notification rules by an empty document.
-  const isNotification = kind === "notification";
-  const stored = isNotification && !found.includes("<Event>") ? "" : found;
-  const remove = () =>
-    isNotification ? sendDocument("PUT", target, "<NotificationConfiguration/>") : request("DELETE", target);
+  const stored = (await (await unless(request("GET", target), 404))?.text()) ?? "";
   const text =
     kind === "policy"
       ? stored
@@ -267,9 +261,9 @@ async function editDocument(bucket, kind) {
     if (value("text")) await saved(sendDocument("PUT", target, value("text")));
     else if (stored)
       confirm(
-        { title: `Remove the ${title.replace(/^[BLNW]/, (first) => first.toLowerCase())}?`, action: "Remove" },
+        { title: `Remove the ${title.replace(/^[BW]/, (first) => first.toLowerCase())}?`, action: "Remove" },
         "The change applies at once.",
-        () => saved(remove()),
+        () => saved(request("DELETE", target)),
       );
   });
 }
