@@ -1,11 +1,12 @@
 // The snapshots of a bucket, its window and its schedule, with rollbacks and forks.
 
 import { get, native } from "../api.js";
-import { ask, checkbox, confirm, field, labelled, select, show } from "../dialogs.js";
+import { ask, confirm, field, labelled, select } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, date, moment, words } from "../format.js";
 import { go, href, reload } from "../router.js";
-import { badge, button, card, empty, facts, live, name, notice, table, toast } from "../ui.js";
+import { badge, button, card, empty, facts, live, name, notice, table } from "../ui.js";
+import { confirmRollback } from "./rollback.js";
 import { snapshotBrowser } from "./snapshot.js";
 
 /** @type {[seconds: number, noun: string][]} */
@@ -55,7 +56,13 @@ function baseNotice(session, { bucket, base }) {
   return notice(
     "info",
     `A fork of ${base.source} at ${base.snapshot}`,
-    h("p", "", base.settling ? "It is being detached." : "It can have snapshots once it is detached from its source. A window or schedule also begins only then."),
+    h(
+      "p",
+      "",
+      base.settling
+        ? "It is being detached."
+        : "It can have snapshots once it is detached from its source. A window or schedule also begins only then.",
+    ),
     session.admin && !base.settling && button("Detach", detach),
   );
 }
@@ -153,18 +160,7 @@ function row(session, bucket, { name: about, alias, time_ms, origin, retain_unti
  */
 function pointActions(session, bucket, at, style = "") {
   const about = "snapshot" in at ? at.snapshot : moment(at.time_ms);
-  const rollBack = () => {
-    let settings = false;
-    const onchange = () => (settings = !settings);
-    confirm(
-      { title: `Roll back to ${about}?`, action: "Roll back", typed: bucket },
-      [
-        `Every object of ${bucket} becomes what it was then. Newer objects are deleted, and deleted ones return with their ACLs. A snapshot of the present is taken first, so this can be undone.`,
-        "snapshot" in at && checkbox("Also restore the policy, other settings and all ACLs", { onchange }),
-      ],
-      async () => report(await change(bucket, { rollback: { at, settings } }), settings),
-    );
-  };
+  const rollBack = () => confirmRollback(bucket, at, about);
   const fork = () =>
     ask(
       { title: `Fork ${bucket} at ${about}`, action: "Fork" },
@@ -185,29 +181,13 @@ function pointActions(session, bucket, at, style = "") {
 }
 
 /**
- * @param {HistoryChanged} changed
- * @param {boolean} withSettings
- */
-function report({ snapshot, disabled_rules, restored_settings, newer_settings }, withSettings) {
-  const restored = restored_settings.length ? ` Restored: ${restored_settings.join(", ")}.` : "";
-  const text = `Rolled back.${restored} To undo this, roll back to ${snapshot}${withSettings ? " with settings" : ""}.`;
-  reload();
-  if (!disabled_rules.length && !newer_settings.length) return toast("good", text);
-  show(
-    "Review the bucket's settings",
-    h("p", "", text),
-    disabled_rules.length > 0 && notice("warn", "Newer lifecycle rules were disabled", name(disabled_rules.join(", "))),
-    newer_settings.length > 0 && notice("warn", "Changed since, and not rolled back", newer_settings.join(", ")),
-  );
-}
-
-/**
  * @param {Session} session
  * @param {BucketHistory} history
  */
 function settingsCard(session, { bucket, base, window, schedule, forks, retained_bytes }) {
   const isFork = !!base && base.source !== bucket;
-  const readable = () => (isFork ? "nothing is readable yet" : `readable from ${moment(window.oldest_ms + 999)}`);
+  const readable = (/** @type {number} */ oldestMs) =>
+    isFork ? "nothing is readable yet" : `readable from ${moment(oldestMs + 999)}`;
   const editWindow = () =>
     ask(
       { title: "History window", action: "Save" },
@@ -241,7 +221,7 @@ function settingsCard(session, { bucket, base, window, schedule, forks, retained
     { title: "History", actions },
     facts([
       ["Retained", `${bytes(retained_bytes)} that only the history holds`],
-      ["Window", window ? `${period(window.keep_s)}, ${readable()}` : "Off"],
+      ["Window", window ? `${period(window.keep_s)}, ${readable(window.oldest_ms)}` : "Off"],
       ["Schedule", schedule ? `Every ${period(schedule.every_s)}, keeping ${schedule.keep}` : "Off"],
       !!forks?.length && ["Forks", forks.map((fork) => `${fork.bucket} (${fork.snapshot})`).join(", ")],
     ]),

@@ -59,6 +59,8 @@ const FILES: &[(&str, &str)] = embed![
     "pages/objects.js",
     "pages/overview.js",
     "pages/proofs.js",
+    "pages/rollback-preview.js",
+    "pages/rollback.js",
     "pages/rules.js",
     "pages/settings.js",
     "pages/sign-in.js",
