@@ -63,6 +63,8 @@ check_files() {
     zcat "$prefix/share/man/man1/entangle-cluster-init.1.gz" | grep 'mesh' >/dev/null || fail "no man page"
     bash -n "$prefix/share/bash-completion/completions/entangle"
     [[ -s $prefix/share/doc/entangle-store/docs/cluster.md ]] || fail "no manual"
+    cmp "$repository/deploy/nginx.conf" "$prefix/share/entangle/nginx.conf" || fail "no nginx configuration"
+    cmp "$repository/deploy/prometheus/alerts.yml" "$prefix/share/entangle/alerts.yml" || fail "no alert rules"
     grep -q '^tokio [0-9.]*: LICENSE$' "$prefix/share/doc/entangle-store/THIRD-PARTY-LICENSES" ||
         fail "no third-party licences"
     grep -q '^entangle:' "$root/etc/passwd" || fail "the user entangle was not created"

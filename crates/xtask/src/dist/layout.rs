@@ -7,10 +7,12 @@ use super::system::{copy, files, output, write};
 use super::{Error, Release};
 
 /// Files of the repository, and where they go.
-const COPIED: [(&str, &str); 3] = [
+const COPIED: [(&str, &str); 5] = [
     ("deploy/systemd/entangle.service", "lib/systemd/system/entangle.service"),
     ("deploy/systemd/entangle.sysusers", "lib/sysusers.d/entangle.conf"),
     ("deploy/entangle.toml", "share/entangle/entangle.toml"),
+    ("deploy/nginx.conf", "share/entangle/nginx.conf"),
+    ("deploy/prometheus/alerts.yml", "share/entangle/alerts.yml"),
 ];
 
 /// Shells, and where each looks for completions.
@@ -26,7 +28,7 @@ const DOCUMENTS: [&str; 5] = ["README.md", "CHANGELOG.md", "SECURITY.md", "LICEN
 /// The directory of the manual.
 pub(super) const MANUAL: &str = "share/doc/entangle-store";
 
-/// Puts the binary, service files, completions, man pages, manual and licences below `prefix`.
+/// Puts the binary, service and configuration files, completions, man pages, manual and licences below `prefix`.
 pub(super) fn install(release: &Release, prefix: &Path) -> Result<(), Error> {
     copy(&release.binary, &prefix.join("bin/entangle"))?;
     for (from, to) in COPIED {
