@@ -79,7 +79,7 @@ impl Timers {
     pub const DEFAULT: Self = Self {
         heartbeat_busy_ns: 5 * MS,
         heartbeat_idle_ns: 50 * MS,
-        // Two heartbeats may be late. A loaded machine was measured to need this much (docs/testing.md).
+        // Two heartbeats may be late. A loaded machine was measured to need this much.
         suspect_min_ns: 150 * MS,
         suspect_max_ns: 500 * MS,
         suspect_unread_ns: 1_000 * MS,

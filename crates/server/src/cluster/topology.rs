@@ -1,4 +1,4 @@
-//! The link matrix, routes and QKD state as the status document shows them. `docs/mesh.md` lists the fields.
+//! The link matrix, routes and QKD state as the status document shows them. `api::mesh` has the fields.
 
 use std::time::Duration;
 

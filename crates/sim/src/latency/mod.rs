@@ -2,7 +2,7 @@
 //! that flush in a millisecond, clocks that agree. Nothing is executed but the core; the world of faults is
 //! [`crate::group`].
 //!
-//! `cargo run --release -p sim -- --latency` prints the tables of `docs/consensus.md`.
+//! `cargo run --release -p sim -- --latency` prints its results as tables.
 
 mod changes;
 mod leases;

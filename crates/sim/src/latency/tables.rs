@@ -1,4 +1,4 @@
-//! The tables of `docs/consensus.md`, as Markdown.
+//! The simulated latencies, as Markdown tables.
 
 use std::fmt::Write as _;
 use std::path::Path;
