@@ -24,7 +24,11 @@ pub const SESSION_TOKEN_LEN_MAX: usize = 8 * 1024;
 pub const REVOCATION_BOUND: Duration = Duration::from_secs(30);
 /// By how many seconds the clock of an OIDC issuer may differ from that of the node.
 pub const WEB_TOKEN_LEEWAY_SECONDS: u64 = 60;
-/// Time for fetching the discovery document and the keys of an issuer.
+/// Time that a person has to sign in at the identity provider.
+pub const SIGN_ON_TIMEOUT: Duration = Duration::from_secs(600);
+/// Roles between which a person can switch in the console.
+pub const SIGN_ON_ROLES_MAX: usize = 50;
+/// Time for fetching the discovery document and the keys of an issuer, and for each other request to it.
 pub const ISSUER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest time between two fetches from an issuer.
 pub const ISSUER_FETCH_INTERVAL_MIN: Duration = Duration::from_secs(2);
@@ -32,7 +36,7 @@ pub const ISSUER_FETCH_INTERVAL_MIN: Duration = Duration::from_secs(2);
 pub const ISSUER_KEYS_FRESH: Duration = Duration::from_secs(300);
 /// Time for which the keys of an issuer are used while it is unreachable.
 pub const ISSUER_KEYS_USABLE: Duration = Duration::from_secs(3600);
-/// Bytes of the discovery document, and of the key set, of an issuer.
+/// Bytes of a response of an issuer.
 pub const ISSUER_DOCUMENT_LEN_MAX: usize = 256 * 1024;
 /// Keys of an issuer (AWS).
 pub const ISSUER_KEYS_MAX: usize = 100;

@@ -1,6 +1,6 @@
 // Requests to the node: the session, and the S3 and native APIs as the signed-in key.
 
-const TOKEN = "entangle-csrf-token";
+export const TOKEN = "entangle-csrf-token";
 /** A read that takes longer counts as failed. Changes have no limit: adding a member can take minutes. */
 const READ_TIMEOUT_MS = 20_000;
 /** The native routes that describe or change one group. The others span the cluster, or follow their bucket. */
@@ -146,18 +146,31 @@ export const get = (route, signal, group) => native("GET", route, undefined, sig
 export const getText = async (route, signal, group) =>
   (await request("GET", `/_entangle/v1/${route}`, { headers: groupHeader(route, group), signal })).text();
 
-/** @returns {Promise<Session | { principal: null, may_sign_in: boolean }>} */
+/** @returns {Promise<Session | { principal: null, may_sign_in: boolean, single_sign_on: boolean }>} */
 export const readSession = async () => (await send("GET", "session")).json();
 
 /**
- * @param {{ access_key: string, secret_key: string, session_token?: string }} login
+ * @param {string} route
+ * @param {object} credentials
  * @returns {Promise<Session>}
  */
-export async function signIn(login) {
-  const { csrf_token, ...session } = await (await send("POST", "session", { body: JSON.stringify(login) })).json();
+async function openSession(route, credentials) {
+  const { csrf_token, ...session } = await (await send("POST", route, { body: JSON.stringify(credentials) })).json();
   localStorage.setItem(TOKEN, csrf_token);
   return session;
 }
+
+/** @param {{ access_key: string, secret_key: string, session_token?: string }} login */
+export const signIn = (login) => openSession("session", login);
+
+/** @returns {Promise<{ url: string, ticket: string }>} */
+export const beginSignOn = async () => (await send("POST", "sign-on/begin")).json();
+
+/** @param {{ ticket: string, state: string, code: string, iss: string | null }} callback */
+export const finishSignOn = (callback) => openSession("sign-on/finish", callback);
+
+/** @param {string} role */
+export const switchRole = (role) => openSession("session/role", { role });
 
 /** Without its token the session is unusable, even if the node could not be told. */
 export async function signOut() {

@@ -1,8 +1,8 @@
 // The entry point: signs in, draws the frame around the pages, and shows the page that the address names.
 
-import { chosen, readSession, signOut } from "./api.js";
+import { chosen, readSession, signOut, switchRole, TOKEN } from "./api.js";
 import { chooseGroup, status, verdictOf, watchStatus } from "./cluster.js";
-import { select } from "./dialogs.js";
+import { ask, labelled, select } from "./dialogs.js";
 import { fill, h, patch } from "./dom.js";
 import { icon } from "./icons.js";
 import { accessPage } from "./pages/access.js";
@@ -16,7 +16,8 @@ import { brand, signInPage } from "./pages/sign-in.js";
 import { storagePage } from "./pages/storage.js";
 import { targetsPage } from "./pages/targets.js";
 import { current, href } from "./router.js";
-import { badge, button, empty, failure, heading, name } from "./ui.js";
+import { returnFromProvider } from "./sign-on.js";
+import { badge, button, empty, explain, failure, heading, name, notice } from "./ui.js";
 import { clearUploads, uploadPanel } from "./uploads.js";
 
 const THEME = "entangle-theme";
@@ -41,13 +42,16 @@ const app = document.getElementById("app") ?? document.body;
 const root = document.documentElement;
 
 root.dataset.theme = localStorage.getItem(THEME) ?? "";
-void start();
+void returnFromProvider().then(
+  () => start(),
+  (error) => start(h("div", { role: "alert" }, notice("bad", "", explain(error)))),
+);
 
-/** @param {string} [message] Why the user has to sign in again. */
+/** @param {Child} [message] Why the user has to sign in again. */
 async function start(message) {
   try {
     const session = await readSession();
-    if (session.principal === null) fill(app, signInPage(session.may_sign_in, message, enter));
+    if (session.principal === null) fill(app, signInPage(session, message, enter));
     else enter(session);
     app.querySelector(".sign-in")?.querySelector("input")?.focus();
   } catch (error) {
@@ -75,7 +79,7 @@ function enter(session) {
     clearUploads();
     closeDialogs();
     await farewell?.();
-    await start(message);
+    await start(message && notice("info", "", message));
   };
   const draw = () => {
     visit.abort();
@@ -101,15 +105,25 @@ function enter(session) {
   };
 
   if (session.monitor) watchStatus(signal, () => void Promise.all([drawHealth(health), drawChooser(chooser)]));
+  const { person, principal } = session;
+  const [, role = ""] = principal.split("/");
+  const kind = session.admin ? "Administrator" : session.monitor ? "Monitor" : "Limited key";
+  const switched = () => {
+    history.replaceState(null, "", location.pathname);
+    return leave(undefined);
+  };
   const account = h(
     "div",
     "account",
     h(
       "div",
-      "who",
-      name(session.principal),
-      h("span", "muted small", session.admin ? "Administrator" : session.monitor ? "Monitor" : "Limited key"),
+      { class: "who", title: person ? `${person.name} as ${principal}` : principal },
+      name(person?.name ?? principal),
+      h("span", "muted small", person ? `Role ${role}` : kind),
     ),
+    person &&
+      person.roles.length > 1 &&
+      button("Switch role", () => chooseRole(person.roles, role, switched), { icon: "key", style: "quiet" }),
     button("Switch between light and dark", switchTheme, { icon: "theme", style: "quiet" }),
     button("Sign out", () => leave(undefined, signOut), { icon: "leave", style: "quiet" }),
   );
@@ -118,8 +132,21 @@ function enter(session) {
   addEventListener("hashchange", navigate, { signal });
   addEventListener("reload", draw, { signal });
   addEventListener("groupchosen", draw, { signal });
+  // Tabs share the session, so this one must show the role that another has switched to.
+  if (person) addEventListener("storage", ({ key }) => key === TOKEN && switched(), { signal });
   addEventListener("signedout", () => leave("Your session has ended. Sign in again."), { signal });
   draw();
+}
+
+/**
+ * @param {string[]} roles
+ * @param {string} current
+ * @param {() => Promise<void>} switched
+ */
+function chooseRole(roles, current, switched) {
+  const options = roles.map((role) => /** @type {[string, string]} */ ([role, role]));
+  const menu = labelled("Role", select({ name: "role" }, options, current), "Uploads in this tab will stop.");
+  ask({ title: "Switch role", action: "Switch" }, menu, (value) => switchRole(value("role")).then(switched));
 }
 
 /** @param {Element} element */

@@ -10,6 +10,7 @@ interface Rights {
 
 interface Session {
   principal: string;
+  person: { name: string; roles: string[] } | null;
   admin: boolean;
   monitor: boolean;
   rights: Rights;
@@ -298,7 +299,13 @@ interface Role {
   max_session_s: number;
   rights?: Rights;
   trusted_keys?: string[];
-  web_identity?: { issuer: string; audience: string; subjects: string[]; ca: string | null } | null;
+  web_identity?: {
+    issuer: string;
+    audience: string;
+    subjects: string[];
+    claims?: Record<string, string[]>;
+    ca: string | null;
+  } | null;
 }
 
 interface Choice {

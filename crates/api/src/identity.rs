@@ -1,5 +1,7 @@
 //! The routes `keys` and `roles`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;
@@ -234,7 +236,7 @@ pub struct Role {
     pub replaced: Option<bool>,
 }
 
-/// The body of `PUT roles/NAME`.
+/// The body of `PUT roles/NAME`, without the fields that only [`RoleDefinition`] has.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewRole {
@@ -263,9 +265,48 @@ pub struct WebIdentity {
     pub subjects: Vec<String>,
     /// The certificates to trust for the issuer, in PEM.
     pub ca: Option<String>,
+    /// Instead of subjects, the accepted values of each required claim. Since 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<BTreeMap<String, Vec<String>>>,
 }
 
-/// [`WebIdentity`] in a request, where unknown fields are refused.
+/// The body of `PUT roles/NAME`. Unlike [`NewRole`], it has a default and may gain fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RoleDefinition {
+    /// The rights of its sessions.
+    pub rights: NewRights,
+    /// A note for people.
+    #[serde(default)]
+    pub description: String,
+    /// The longest session.
+    pub max_session_s: Option<u32>,
+    /// The access keys that may assume it.
+    #[serde(default)]
+    pub trusted_keys: Vec<String>,
+    /// The OIDC tokens that may assume it.
+    pub web_identity: Option<WebIdentityDefinition>,
+}
+
+/// [`WebIdentity`] in a [`RoleDefinition`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WebIdentityDefinition {
+    /// The issuer's URL.
+    pub issuer: String,
+    /// The required audience.
+    pub audience: String,
+    /// The accepted subjects.
+    #[serde(default)]
+    pub subjects: Vec<String>,
+    /// The certificates to trust for the issuer, in PEM.
+    pub ca: Option<String>,
+    /// Instead of subjects, the accepted values of each required claim. Since 0.4.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub claims: BTreeMap<String, Vec<String>>,
+}
+
+/// [`WebIdentity`] in a [`NewRole`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewWebIdentity {

@@ -76,6 +76,8 @@ pub const LOGIC_WITH_SOURCE_READS: u32 = 7;
 const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 /// The version in which a bucket can ignore the leading slash of a key.
 const LOGIC_WITH_LEADING_SLASHES: u32 = 7;
+/// The version in which a role can trust the claims of an OIDC token.
+const LOGIC_WITH_CLAIMS: u32 = 7;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -164,6 +166,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.disabled) => {
             return LOGIC_WITH_KEY_STATE;
         }
+        Op::ChangeIdentity(change) if trusts_claims(change) => return LOGIC_WITH_CLAIMS,
         Op::ChangeIdentity(_) | Op::ConfigureBucket(ConfigureBucket { change: BucketChange::Quota(_), .. }) => {
             return LOGIC_WITH_IDENTITIES;
         }
@@ -203,6 +206,10 @@ pub fn logic_needed(op: &Op) -> u32 {
         | Op::BeginEpoch(_) => true,
     };
     if is_old { 1 } else { LOGIC_WITH_ATTRIBUTES }
+}
+
+fn trusts_claims(change: &IdentityChange) -> bool {
+    matches!(change, IdentityChange::PutRole(role) if role.web_identity.as_ref().is_some_and(|web| web.claims.is_some()))
 }
 
 /// Whether a command names a checksum algorithm that builds before [`LOGIC_WITH_MORE_CHECKSUMS`] cannot decode.

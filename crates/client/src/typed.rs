@@ -11,7 +11,8 @@ use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, 
 use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
 use api::identity::{
-    Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, Roles, SecretCheck, SecretChecked,
+    Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, RoleDefinition, Roles, SecretCheck,
+    SecretChecked,
 };
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
@@ -312,6 +313,11 @@ impl Api<'_> {
 
     /// Adds or replaces a role.
     pub async fn put_role(self, name: &str, request: &NewRole) -> Result<Parsed<Role>, Error> {
+        self.send(Method::PUT, &format!("roles/{name}"), request).await
+    }
+
+    /// Like [`Self::put_role`], and the role may trust claims.
+    pub async fn define_role(self, name: &str, request: &RoleDefinition) -> Result<Parsed<Role>, Error> {
         self.send(Method::PUT, &format!("roles/{name}"), request).await
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::limits::REVOCATION_BOUND;
+use access::sts::SignOnConfig;
 use admin::{LinksReport, TokenIssuer};
 use s3::limits::SENDING_LEN_MAX;
 use serving::limits::{BODY_IDLE_TIMEOUT, CONNECTIONS_MAX, DRAIN_TIMEOUT, IDLE_TIMEOUT};
@@ -24,6 +25,8 @@ pub struct PortsConfig {
     pub admin_tls: Option<TlsConfig>,
     /// Whether the admin port serves the web console.
     pub console: bool,
+    /// The OpenID provider through which people can sign in to the console.
+    pub sign_on: Option<SignOnConfig>,
     /// Serve the S3 port over HTTPS.
     pub tls: Option<TlsConfig>,
     /// Domains whose subdomains name buckets (`bucket.s3.example.com`), without port.
@@ -89,6 +92,7 @@ impl PortsConfig {
             admin: None,
             admin_tls: None,
             console: true,
+            sign_on: None,
             tls: None,
             domains: Vec::new(),
             website: None,

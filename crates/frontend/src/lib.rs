@@ -32,6 +32,7 @@ mod routing;
 mod website;
 mod witness_port;
 
+pub use access::sts::SignOnConfig;
 pub use admin::{LinksReport, TokenIssuer};
 pub use config::{OtherGroups, PortsConfig};
 pub use forwarded::ForwardedRequests;

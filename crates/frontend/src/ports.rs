@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use access::Authorizer;
 use access::auth::Authenticator;
-use access::sts::Sts;
+use access::sts::{SignOn, Sts};
 use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, OptionFuture};
@@ -278,6 +278,7 @@ impl Ports {
             port: self.s3_address.port(),
             has_tls: self.config.tls.is_some(),
         };
-        Console::new(self.node.clone(), s3, self.admin_tls.is_some())
+        let sign_on = self.config.sign_on.clone().map(|config| SignOn::new(self.node.clone(), config));
+        Console::new(self.node.clone(), s3, self.admin_tls.is_some(), sign_on)
     }
 }

@@ -179,12 +179,27 @@ pub struct WebIdentity {
     /// A value that the claim `aud` must have.
     #[n(1)]
     pub audience: String,
-    /// Patterns with `*` and `?`, of which the claim `sub` must match one.
+    /// Patterns with `*` and `?`, of which the claim `sub` must match one. Empty if the role trusts `claims`, so that a build or a
+    /// client that drops that field trusts nobody.
     #[n(2)]
     pub subjects: Vec<String>,
     /// PEM certificates that the issuer's HTTPS server is verified with, instead of those of the system.
     #[n(3)]
     pub ca: Option<String>,
+    /// Instead of subjects, the claims that a token must all have. From cluster version 7.
+    #[n(4)]
+    pub claims: Option<Vec<TrustedClaim>>,
+}
+
+/// A claim that a role requires of an OIDC token.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct TrustedClaim {
+    /// The name of the claim, or its path with dots.
+    #[n(0)]
+    pub name: String,
+    /// Patterns with `*` and `?`. The claim, or one of its elements, must match one.
+    #[n(1)]
+    pub values: Vec<String>,
 }
 
 /// A rotation of the cluster key and the CA key, at one of its stages.

@@ -53,8 +53,10 @@ pub const ROLES_MAX: usize = 1000;
 pub const ROLE_NAME_LEN_MAX: usize = 64;
 /// Grants of an access key or a role.
 pub const IDENTITY_GRANTS_MAX: usize = 100;
-/// Access keys, and subjects, that a role trusts.
+/// Access keys, subjects, and values of one claim, that a role trusts.
 pub const TRUSTED_MAX: usize = 100;
+/// Claims that a role requires. A session token holds a value of each.
+pub const TRUSTED_CLAIMS_MAX: usize = 4;
 /// Bytes of the URL of an OIDC issuer.
 pub const ISSUER_LEN_MAX: usize = 1024;
 /// Bytes of the policy of an access key or a role, and of the certificates of an issuer.

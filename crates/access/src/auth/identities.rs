@@ -18,9 +18,9 @@ use types::command::AccessVersion;
 use types::identity::{ROLE_PREFIX, Rights};
 use types::state::StateRead;
 
-use super::session::{Lifetime, Session, SourceKey, Token, provider_fingerprint};
+use super::session::{Lifetime, Session, SourceKey, Token};
+use super::trust::Trust;
 use crate::limits::{IDENTITY_CACHE_LEN_MAX, SESSION_POLICY_CACHE_MAX};
-use crate::pattern::Pattern;
 use crate::policy::Policy;
 use crate::principal::{Identity, Principal, SessionFacts};
 
@@ -80,8 +80,7 @@ struct Role {
     /// Without the rights and the web identity, which the other fields hold in parsed form.
     row: RoleRow,
     identity: Arc<Identity>,
-    /// The fingerprint of the trusted OIDC provider, and the patterns of its subjects.
-    web_identity: Option<(Vec<u8>, Vec<Pattern>)>,
+    web_identity: Option<Trust>,
     len: usize,
 }
 
@@ -126,14 +125,12 @@ impl Key {
 impl Role {
     fn new(mut row: RoleRow) -> Self {
         let (rights, trust) = (std::mem::take(&mut row.role.rights), row.role.web_identity.take());
-        let names = row.role.trusted_keys.iter().chain(trust.iter().flat_map(|trust| &trust.subjects));
+        let claims = trust.iter().flat_map(|trust| trust.claims.iter().flatten()).flat_map(|claim| &claim.values);
+        let names = row.role.trusted_keys.iter().chain(trust.iter().flat_map(|trust| &trust.subjects)).chain(claims);
         let len = held_len(&rights) + names.map(|name| 64 + name.len()).sum::<usize>();
         let identity =
             Arc::new(Identity::new(format!("{ROLE_PREFIX}{}", row.role.name), rights).created_by(row.created));
-        let web_identity = trust.map(|trust| {
-            (provider_fingerprint(&trust), trust.subjects.iter().map(|subject| Pattern::new(subject)).collect())
-        });
-        Self { row, identity, web_identity, len }
+        Self { row, identity, web_identity: trust.as_ref().map(Trust::new), len }
     }
 
     /// Checked for every request of a session. Otherwise a demoted administrator could restore its rights through one.
@@ -144,10 +141,7 @@ impl Role {
     }
 
     fn trusts_web_identity(&self, session: &Session) -> bool {
-        self.web_identity.as_ref().is_some_and(|(provider, subjects)| {
-            session.provider.as_ref().is_none_or(|named| named == provider)
-                && subjects.iter().any(|pattern| pattern.matches(&session.subject))
-        })
+        self.web_identity.as_ref().is_some_and(|trust| trust.covers(session))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Credentials that a person types into the console. They are checked against the same keys and sessions as signatures are.
 
 use aws_lc_rs::digest;
+use node::Node;
 use percent_encoding::utf8_percent_encode;
 use s3s::auth::Credentials;
 use s3s::{S3Result, s3_error};
@@ -8,7 +9,7 @@ use s3wire::request::{QUERY_ESCAPES, dates};
 use serde::Deserialize;
 use zeroize::ZeroizeOnDrop;
 
-use super::{Authenticator, Caller, Location, Signer, Version, signatures_match, v4};
+use super::{Authenticator, Caller, Location, Session, Signer, Version, signatures_match, v4};
 
 /// An access key with its secret, or temporary credentials.
 #[derive(Clone, Deserialize, ZeroizeOnDrop)]
@@ -17,6 +18,15 @@ pub struct Login {
     access_key: String,
     secret_key: String,
     session_token: Option<String>,
+}
+
+impl Login {
+    /// Issues the credentials of a session.
+    pub(crate) fn of_session(session: &Session, node: &Node) -> Self {
+        let (token, secret) = session.issue(node);
+        let (access_key, secret_key) = (session.access_key.clone(), secret.expose().to_owned());
+        Self { access_key, secret_key, session_token: Some(token) }
+    }
 }
 
 /// A verified [`Login`]. Among the extensions of a request, it takes the place of a signature.

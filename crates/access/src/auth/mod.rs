@@ -9,6 +9,7 @@ mod mismatch;
 mod relayed;
 mod session;
 mod signing_keys;
+mod trust;
 mod v2;
 mod v4;
 
@@ -25,7 +26,8 @@ use crate::limits::CLOCK_SKEW_SECONDS_MAX;
 pub use identities::{Caller, Identities, Unsigned};
 pub use login::{Login, SignedIn, presign_get};
 pub use relayed::{Relayed, relay};
-pub(crate) use session::{Session, SourceKey, provider_fingerprint};
+pub(crate) use session::{Session, SourceKey};
+pub(crate) use trust::{Claims, Trust};
 
 /// Verifies signatures against the access keys of the cluster.
 #[derive(Clone)]

@@ -44,10 +44,13 @@ pub(crate) struct Session {
     /// The [`provider_fingerprint`] of an OIDC session. Tokens of release 0.2 lack it.
     #[cbor(n(8), with = "minicbor::bytes")]
     pub(crate) provider: Option<Vec<u8>>,
+    /// For each claim that the role required, its name and the value that was accepted.
+    #[n(9)]
+    pub(crate) claims: Option<Vec<(String, String)>>,
 }
 
 /// Identifies the issuer and the audience that a role trusts. The CA is left out, so that renewing it ends no session.
-pub(crate) fn provider_fingerprint(trust: &WebIdentity) -> Vec<u8> {
+pub(super) fn provider_fingerprint(trust: &WebIdentity) -> Vec<u8> {
     let text = format!("entangle/session-provider/v1\n{}\n{}{}", trust.issuer.len(), trust.issuer, trust.audience);
     digest::digest(&digest::SHA256, text.as_bytes()).as_ref()[..16].to_vec()
 }

@@ -1,6 +1,6 @@
-//! The signing keys of OIDC issuers: discovery, and a cache that follows their rotation.
+//! The endpoints and signing keys of OIDC issuers: discovery, and a cache that follows the rotation of keys.
 //!
-//! Only issuers that a role names are contacted. Each has its own lock, so an unreachable one delays nobody else.
+//! Only issuers that a role or the node's settings name are contacted. Each has its own lock, so an unreachable one delays nobody else.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use std::time::Instant;
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use parking_lot::Mutex;
-use reqwest::{Certificate, Client, Url, redirect};
+use reqwest::{Certificate, Client, RequestBuilder, Url, redirect};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use types::identity::WebIdentity;
@@ -25,7 +25,7 @@ use crate::limits::{
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The URL is not acceptable.
-    #[error("the issuer and its key set need an https URL, or an http URL of a loopback address")]
+    #[error("the issuer and its endpoints need an https URL, or an http URL of a loopback address")]
     Url,
     /// The CA certificates cannot be used.
     #[error("the issuer's CA file contains no valid PEM certificate")]
@@ -39,6 +39,9 @@ pub enum FetchError {
     /// The issuer responded with this status.
     #[error("the issuer responded with status {0}")]
     Status(u16),
+    /// The issuer responded with this OAuth error code.
+    #[error("the issuer responded with the error {0}")]
+    Refused(String),
     /// A document exceeds its limit.
     #[error("the issuer's response is longer than {ISSUER_DOCUMENT_LEN_MAX} bytes")]
     TooLong,
@@ -66,6 +69,32 @@ struct Issuer {
 struct Keys {
     fetched: Instant,
     by_id: Vec<(Option<String>, DecodingKey)>,
+    provider: Arc<Provider>,
+}
+
+/// The discovery document of an issuer, and a client that trusts its certificate.
+pub(super) struct Provider {
+    pub(super) client: Client,
+    pub(super) discovery: Discovery,
+    is_plain: bool,
+}
+
+/// An issuer of tokens for workloads, such as Kubernetes, has only the first two fields.
+#[derive(Deserialize)]
+pub(super) struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+    pub(super) authorization_endpoint: Option<String>,
+    pub(super) token_endpoint: Option<String>,
+    pub(super) userinfo_endpoint: Option<String>,
+    pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+impl Provider {
+    /// Parses an endpoint of the discovery document. It needs HTTPS if the issuer has it.
+    pub(super) fn endpoint(&self, text: Option<&str>) -> Result<Url, FetchError> {
+        safe_url(text.unwrap_or_default(), self.is_plain)
+    }
 }
 
 struct Fetch {
@@ -110,6 +139,13 @@ impl Issuers {
         last.as_ref().and_then(|last| last.error.clone()).filter(|_| keys.is_empty()).map_or(Ok(keys), Err)
     }
 
+    /// What the issuer's discovery document said when its keys were last fetched.
+    pub(super) async fn provider(&self, trust: &WebIdentity) -> Result<Arc<Provider>, Arc<FetchError>> {
+        self.keys(trust, None).await?;
+        let provider = self.issuer(trust).keys.lock().as_ref().map(|keys| keys.provider.clone());
+        provider.ok_or_else(|| Arc::new(FetchError::TimedOut))
+    }
+
     fn issuer(&self, trust: &WebIdentity) -> Arc<Issuer> {
         let mut all = self.0.lock();
         // There are more issuers than roles only if some are no longer in use.
@@ -140,11 +176,6 @@ pub fn check_issuer(trust: &WebIdentity) -> Result<(), FetchError> {
 
 async fn fetch(trust: &WebIdentity) -> Result<Keys, FetchError> {
     #[derive(Deserialize)]
-    struct Discovery {
-        issuer: String,
-        jwks_uri: String,
-    }
-    #[derive(Deserialize)]
     struct KeySet {
         keys: Vec<serde_json::Value>,
     }
@@ -158,25 +189,32 @@ async fn fetch(trust: &WebIdentity) -> Result<Keys, FetchError> {
         builder = builder.tls_certs_only(trust.ca.as_deref().map(certificates).transpose()?.unwrap_or_default());
     }
     let client = builder.build()?;
-    let discovery: Discovery = get(&client, url).await?;
+    let discovery: Discovery = send(client.get(url)).await?;
     if discovery.issuer != trust.issuer {
         return Err(FetchError::OtherIssuer);
     }
-    let set: KeySet = get(&client, safe_url(&discovery.jwks_uri, is_plain)?).await?;
+    let set: KeySet = send(client.get(safe_url(&discovery.jwks_uri, is_plain)?)).await?;
     // One key of an unknown type must not make the others unusable.
     let usable = set.keys.into_iter().filter_map(|key| {
         let key: Jwk = serde_json::from_value(key).ok()?;
         let signs = key.common.public_key_use.as_ref().is_none_or(|usage| *usage == PublicKeyUse::Signature);
         DecodingKey::from_jwk(&key).ok().filter(|_| signs).map(|decoding| (key.common.key_id, decoding))
     });
-    Ok(Keys { fetched: Instant::now(), by_id: usable.take(ISSUER_KEYS_MAX).collect() })
+    let provider = Arc::new(Provider { client, discovery, is_plain });
+    Ok(Keys { fetched: Instant::now(), by_id: usable.take(ISSUER_KEYS_MAX).collect(), provider })
 }
 
-async fn get<T: DeserializeOwned>(client: &Client, url: Url) -> Result<T, FetchError> {
-    let mut response = client.get(url).send().await?;
-    if !response.status().is_success() {
-        return Err(FetchError::Status(response.status().as_u16()));
+/// Sends a request to an issuer, and parses its JSON response.
+pub(super) async fn send<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {
+    Ok(serde_json::from_slice(&read(request).await?)?)
+}
+
+async fn read(request: RequestBuilder) -> Result<Vec<u8>, FetchError> {
+    #[derive(Deserialize)]
+    struct Refusal {
+        error: String,
     }
+    let mut response = request.timeout(ISSUER_TIMEOUT).send().await?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > ISSUER_DOCUMENT_LEN_MAX {
@@ -184,7 +222,14 @@ async fn get<T: DeserializeOwned>(client: &Client, url: Url) -> Result<T, FetchE
         }
         body.extend_from_slice(&chunk);
     }
-    Ok(serde_json::from_slice(&body)?)
+    if response.status().is_success() {
+        return Ok(body);
+    }
+    // Only a bare code is passed on: a longer text could quote a secret.
+    let is_code =
+        |code: &String| code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    let code = serde_json::from_slice::<Refusal>(&body).ok().map(|refusal| refusal.error).filter(is_code);
+    Err(code.map_or(FetchError::Status(response.status().as_u16()), FetchError::Refused))
 }
 
 fn safe_url(text: &str, allows_plain: bool) -> Result<Url, FetchError> {

@@ -1,8 +1,10 @@
 //! The Security Token Service on the S3 port: `AssumeRole`, `AssumeRoleWithWebIdentity` and `GetCallerIdentity`, in AWS's query protocol.
+//! [`SignOn`] starts the same sessions for people who sign in to the console.
 
 mod error;
 mod issuers;
 mod request;
+mod sign_on;
 mod web_identity;
 
 use async_recursion::async_recursion as boxed;
@@ -15,14 +17,15 @@ use s3s::Body;
 use s3wire::request::{Address, Query, Resource, dates};
 use types::identity::ROLE_PREFIX;
 
-use crate::auth::{Authenticator, Caller, Identities, Session, SourceKey, provider_fingerprint};
+use crate::auth::{Authenticator, Caller, Identities, Session, SourceKey, Trust};
 use crate::context::RequestContext;
 use crate::principal::{self, Principal};
 use error::StsError;
 use issuers::Issuers;
-pub use issuers::check_issuer;
+pub use issuers::{FetchError, check_issuer};
 pub use request::SESSION_S_DEFAULT;
 use request::{Parameters, SessionRequest, missing, required};
+pub use sign_on::{Callback, Person, Redirect, SignOn, SignOnConfig};
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 
@@ -149,11 +152,14 @@ impl Sts {
         let role = self.role(name)?.ok_or_else(denied)?;
         let trust = role.role.web_identity.as_ref().ok_or_else(denied)?;
         // Token files often end with a line break.
-        let subject = web_identity::verify(&self.issuers, trust, token.trim()).await?.ok_or_else(denied)?;
-        let token_fields =
-            [("SubjectFromWebIdentityToken", &*subject), ("Audience", &trust.audience), ("Provider", &trust.issuer)];
-        let mut session = request.session(Some(&role), subject.clone())?;
-        session.provider = Some(provider_fingerprint(trust));
+        let claims = web_identity::verify(&self.issuers, trust, token.trim()).await?;
+        let session = request.session(Some(&role), claims.subject.clone())?;
+        let session = Trust::new(trust).admit(&claims, session).ok_or_else(denied)?;
+        let token_fields = [
+            ("SubjectFromWebIdentityToken", &*session.subject),
+            ("Audience", &trust.audience),
+            ("Provider", &trust.issuer),
+        ];
         Ok(elements(&token_fields) + &self.issue(&session))
     }
 

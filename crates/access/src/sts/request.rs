@@ -64,6 +64,11 @@ impl<'a> SessionRequest<'a> {
         Ok(Self { role, name, duration_s, policy })
     }
 
+    /// A session of the console, which lasts as long as the role allows.
+    pub(super) fn of_console(role: &'a RoleRow) -> Self {
+        Self { role: Some(&role.role.name), name: "console", duration_s: Some(role.role.session_s_max), policy: None }
+    }
+
     /// The session, without the key or the provider that it depends on.
     pub(super) fn session(&self, role: Option<&RoleRow>, subject: String) -> Result<Session, StsError> {
         let longest_s = role.map_or(KEY_SESSION_S_MAX, |row| row.role.session_s_max);
@@ -83,6 +88,7 @@ impl<'a> SessionRequest<'a> {
             policy: self.policy.map(str::to_owned),
             source: None,
             provider: None,
+            claims: None,
         })
     }
 }

@@ -1,24 +1,25 @@
-//! Verifies an OIDC token against what a role trusts.
+//! Verifies the signature, the issuer, the audience and the validity period of an OIDC token.
 
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{AlgorithmFamily, Validation};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use types::identity::WebIdentity;
 use types::limits::TEXT_LEN_MAX;
 
 use super::error::StsError;
 use super::issuers::Issuers;
+use crate::auth::Claims;
 use crate::limits::WEB_TOKEN_LEEWAY_SECONDS;
-use crate::pattern::Pattern;
 
 #[derive(Deserialize)]
-struct Claims {
+struct Unverified {
     iss: String,
     sub: String,
 }
 
-/// The subject of a valid token; `None` if the role does not trust that subject.
-pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) -> Result<Option<String>, StsError> {
+/// The claims of a valid token. Whether a role trusts them is for [`crate::auth::Trust`] to say.
+pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) -> Result<Claims, StsError> {
     let malformed =
         |_| StsError::InvalidToken("The web identity token is not a signed JWT with an issuer and a subject.");
     let header = jsonwebtoken::decode_header(token).map_err(malformed)?;
@@ -26,7 +27,7 @@ pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) 
     if header.alg.family() == AlgorithmFamily::Hmac {
         return Err(StsError::InvalidToken("The web identity token must be signed with a public-key algorithm."));
     }
-    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(malformed)?;
+    let claims: Unverified = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(malformed)?;
     if claims.iss != trust.issuer {
         return Err(StsError::InvalidToken("The role does not trust the issuer of the web identity token."));
     }
@@ -37,8 +38,11 @@ pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) 
     (validation.validate_nbf, validation.leeway) = (true, WEB_TOKEN_LEEWAY_SECONDS);
     let mut refusal = StsError::InvalidToken("The signature of the web identity token matches no key of its issuer.");
     for key in issuers.keys(trust, header.kid.as_deref()).await.map_err(StsError::Issuer)? {
-        refusal = match jsonwebtoken::decode::<Claims>(token, &key, &validation).map_err(|error| error.into_kind()) {
-            Ok(verified) => return trusted_subject(trust, verified.claims.sub),
+        let decoded = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
+        refusal = match decoded.map_err(|error| error.into_kind()) {
+            Ok(verified) => {
+                return Ok(Claims { subject: printable(claims.sub)?, token: verified.claims, user_info: Map::new() });
+            }
             Err(ErrorKind::ExpiredSignature) => StsError::ExpiredToken,
             Err(ErrorKind::InvalidAudience) => StsError::InvalidToken("Incorrect token audience."),
             Err(ErrorKind::ImmatureSignature) => StsError::InvalidToken("The web identity token is not valid yet."),
@@ -51,11 +55,11 @@ pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) 
     Err(refusal)
 }
 
-fn trusted_subject(trust: &WebIdentity, subject: String) -> Result<Option<String>, StsError> {
+fn printable(subject: String) -> Result<String, StsError> {
     if !(1..=TEXT_LEN_MAX).contains(&subject.len()) || subject.contains(char::is_control) {
         return Err(StsError::InvalidToken(
             "The subject of the web identity token must have 1 to 255 printable bytes.",
         ));
     }
-    Ok(trust.subjects.iter().any(|pattern| Pattern::new(pattern).matches(&subject)).then_some(subject))
+    Ok(subject)
 }

@@ -399,6 +399,21 @@ function showSecret({ access_key, secret_key = "", rights }) {
   );
 }
 
+/**
+ * Returns `undefined` for no claims, because older nodes refuse the field.
+ * @param {string[]} lines
+ */
+function claimsOf(lines) {
+  /** @type {Map<string, string[]>} */
+  const claims = new Map();
+  for (const line of lines) {
+    const [name = "", ...value] = line.split("=");
+    if (!value.length) throw new Error(`Write the claim “${line}” as NAME=VALUE.`);
+    claims.set(name, [...(claims.get(name) ?? []), value.join("=")]);
+  }
+  return claims.size ? Object.fromEntries(claims) : undefined;
+}
+
 /** @param {Role} [role] */
 function editRole(role) {
   const trust = role?.web_identity;
@@ -426,6 +441,14 @@ function editRole(role) {
       field("Issuer", { name: "issuer", type: "url", value: trust?.issuer }),
       field("Audience", { name: "audience", value: trust?.audience }),
       textArea("Subjects", { name: "subjects", rows: 2 }, trust?.subjects.join("\n") ?? "", "One on each line."),
+      textArea(
+        "Claims",
+        { name: "claims", rows: 2 },
+        Object.entries(trust?.claims ?? {})
+          .flatMap(([name, values]) => values.map((value) => `${name}=${value}`))
+          .join("\n"),
+        "Instead of subjects, one on each line, such as groups=storage. A token needs one value of every name.",
+      ),
       textArea("The issuer’s CA certificate (optional)", { name: "ca", rows: 2 }, trust?.ca ?? ""),
     ),
   ];
@@ -449,6 +472,7 @@ function editRole(role) {
               issuer: value("issuer"),
               audience: value("audience"),
               subjects: split("subjects", "\n"),
+              claims: claimsOf(split("claims", "\n")),
               ca: value("ca") || null,
             }
           : null,

@@ -3,17 +3,19 @@
 import { signIn } from "../api.js";
 import { field, form, submitButton } from "../dialogs.js";
 import { h } from "../dom.js";
+import { goToProvider } from "../sign-on.js";
 import { notice } from "../ui.js";
 
 export const brand = () =>
   h("div", "brand", h("img", { src: "/console/assets/icon.svg", alt: true, width: 28, height: 28 }), "Entangle");
 
 /**
- * @param {boolean} isAllowed Whether the node accepts a secret over this connection.
- * @param {string | undefined} message
+ * @param {{ may_sign_in: boolean, single_sign_on: boolean }} node Whether the node accepts a secret over this
+ *   connection, and whether it has an identity provider.
+ * @param {Child} message
  * @param {(session: Session) => void} enter
  */
-export function signInPage(isAllowed, message, enter) {
+export function signInPage({ may_sign_in, single_sign_on }, message, enter) {
   document.title = "Sign in · Entangle";
   const fields = [
     field("Access key", { name: "access_key", required: true, autocomplete: "username" }),
@@ -25,10 +27,14 @@ export function signInPage(isAllowed, message, enter) {
       field("Session token", { name: "session_token", type: "password" }),
     ),
   ];
-  const login = form(fields, submitButton("Sign in"), async (value) => {
+  const login = form(fields, submitButton("Sign in", single_sign_on ? "" : "primary"), async (value) => {
     const session_token = value("session_token") || undefined;
     enter(await signIn({ access_key: value("access_key"), secret_key: value("secret_key"), session_token }));
   });
+  const signOn = single_sign_on && [
+    form([], submitButton("Continue with single sign-on"), goToProvider),
+    h("p", "muted small", "Or use an access key:"),
+  ];
   const insecure = notice(
     "warn",
     "Signing in here needs HTTPS",
@@ -43,8 +49,8 @@ export function signInPage(isAllowed, message, enter) {
       "div",
       "card stack",
       h("h1", "", "Sign in"),
-      message && notice("info", "", message),
-      isAllowed && isSecureContext ? login : insecure,
+      message,
+      may_sign_in && isSecureContext ? [signOn, login] : insecure,
     ),
     h(
       "p",

@@ -41,6 +41,7 @@ const FILES: &[(&str, &str)] = embed![
     "router.js",
     "rule-store.js",
     "s3.js",
+    "sign-on.js",
     "ui.js",
     "uploads.js",
     "pages/access.js",

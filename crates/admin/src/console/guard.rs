@@ -56,6 +56,11 @@ pub(super) fn check_origin(head: &Parts, has_tls: bool) -> S3Result<()> {
     Err(error::custom("WrongOrigin", StatusCode::FORBIDDEN, message))
 }
 
+/// The console's URL as the browser knows it, for a request that changes something and has passed [`check_origin`].
+pub(super) fn console_url(head: &Parts) -> String {
+    format!("{}{ROOT}", text(head, "origin").unwrap_or_default())
+}
+
 /// The values of all session cookies.
 pub(super) fn cookies(head: &Parts) -> impl Iterator<Item = &str> {
     let name = cookie_name(head);

@@ -1,12 +1,14 @@
 //! The web console at `/console` on the admin port. Its pages are in `crates/admin/console`.
 //!
-//! The console has no rights of its own. It keeps the credentials of a signed-in key, and passes each request to the pipeline of the S3
-//! port as that key.
+//! The console has no rights of its own. It keeps the credentials of a signed-in key or role, and passes each request to the pipeline of
+//! the S3 port with those credentials.
 //!
 //! | route under `/console` | purpose | file |
 //! | --- | --- | --- |
 //! | `GET /`, `/assets/…` | the embedded pages | `assets.rs` |
 //! | `GET`, `POST`, `DELETE /session` | who is signed in; sign in; sign out | `sessions.rs`, `throttle.rs` |
+//! | `POST /sign-on/begin`, `/sign-on/finish` | sign in through an OpenID provider | [`SignOn`] |
+//! | `POST /session/role` | switch to another role of the person | `sessions.rs` |
 //! | `/api?TARGET` | an S3 or native request; the query is its path and query | `relay.rs` |
 //! | `GET /download/TICKET?TARGET` | the same for a download, which cannot send a header | `relay.rs` |
 //! | `POST /share`, `/verify` | presigns a URL; verifies a receipt | `tools.rs` |
@@ -26,6 +28,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use access::auth::{Authenticator, Caller, Identities, Login, SignedIn};
+use access::sts::{Callback, Person, SignOn};
+use futures::future::BoxFuture;
 use http::header::{RETRY_AFTER, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -35,6 +39,7 @@ use node::Node;
 use parking_lot::Mutex;
 use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::{error, response};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use serving::Peer;
@@ -72,14 +77,31 @@ pub struct Console {
     s3: S3Port,
     /// Whether the admin port has TLS.
     has_tls: bool,
+    sign_on: Option<SignOn>,
     sessions: Mutex<Sessions>,
     throttle: Mutex<Throttle>,
+    /// Separate, so that an outage of the provider does not lock out access keys.
+    sign_on_throttle: Mutex<Throttle>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RoleChoice {
+    role: String,
 }
 
 impl Console {
     /// `has_tls` tells whether the admin port has TLS.
-    pub fn new(node: Node, s3: S3Port, has_tls: bool) -> Self {
-        Self { node, s3, has_tls, sessions: Mutex::default(), throttle: Mutex::default() }
+    pub fn new(node: Node, s3: S3Port, has_tls: bool, sign_on: Option<SignOn>) -> Self {
+        Self {
+            node,
+            s3,
+            has_tls,
+            sign_on,
+            sessions: Mutex::default(),
+            throttle: Mutex::default(),
+            sign_on_throttle: Mutex::default(),
+        }
     }
 
     pub(crate) fn serves(path: &str) -> bool {
@@ -105,13 +127,27 @@ impl Console {
         }
         match (&head.method, path.as_str()) {
             (&Method::GET, "/session") => match self.signed_in(&head, Proof::of(&head)).await {
-                Ok(signed_in) => Ok(json_response(&self.describe(&signed_in.caller)?)),
-                Err(error) if error.status_code() == Some(StatusCode::UNAUTHORIZED) => {
-                    Ok(json_response(&json!({ "principal": null, "may_sign_in": is_private(&head, self.has_tls) })))
+                Ok(signed_in) => {
+                    let (id, _) = self.session(&head, Proof::of(&head))?;
+                    Ok(json_response(&self.describe(&signed_in.caller, self.person(id).as_ref())?))
                 }
+                Err(error) if error.status_code() == Some(StatusCode::UNAUTHORIZED) => Ok(json_response(&json!({
+                    "principal": null,
+                    "may_sign_in": is_private(&head, self.has_tls),
+                    "single_sign_on": self.sign_on.is_some(),
+                }))),
                 Err(error) => Err(error),
             },
-            (&Method::POST, "/session") => self.sign_in(&head, body).await,
+            (&Method::POST, "/session") => {
+                let login = read_json(body, SIGN_IN_LEN_MAX).await?;
+                self.throttled(&self.throttle, &head, Box::pin(self.sign_in(&head, login))).await
+            }
+            (&Method::POST, "/sign-on/begin") => self.begin_sign_on(&head).await,
+            (&Method::POST, "/sign-on/finish") => {
+                let callback = read_json(body, SIGN_IN_LEN_MAX).await?;
+                self.throttled(&self.sign_on_throttle, &head, Box::pin(self.finish_sign_on(&head, &callback))).await
+            }
+            (&Method::POST, "/session/role") => self.switch_role(&head, body).await,
             (&Method::DELETE, "/session") => {
                 let (id, _) = self.session(&head, Proof::of(&head))?;
                 self.sessions.lock().remove(id);
@@ -137,14 +173,19 @@ impl Console {
         }
     }
 
-    async fn sign_in(&self, head: &Parts, body: Incoming) -> S3Result<Response<Body>> {
+    /// Runs an attempt to sign in, if the connection is private and its source has not failed too often.
+    async fn throttled(
+        &self,
+        throttle: &Mutex<Throttle>,
+        head: &Parts,
+        step: BoxFuture<'_, S3Result<Response<Body>>>,
+    ) -> S3Result<Response<Body>> {
         if !is_private(head, self.has_tls) {
             let message = "Signing in from another machine needs HTTPS. Start the node with --admin-tls-cert and --admin-tls-key.";
             return Err(error::custom("TlsRequired", StatusCode::FORBIDDEN, message));
         }
-        let (login, source): (Login, _) = (read_json(body, SIGN_IN_LEN_MAX).await?, source(head));
         // Counted in advance, so that parallel attempts cannot exceed the limit.
-        let admitted = self.throttle.lock().admit(source, Instant::now());
+        let admitted = throttle.lock().admit(source(head), Instant::now());
         if let Err(wait) = admitted {
             let seconds = wait.as_secs() + 1;
             let message = format!("Too many failed sign-ins. Try again in {seconds} seconds.");
@@ -152,22 +193,71 @@ impl Console {
             refusal.headers_mut().insert(RETRY_AFTER, seconds.into());
             return Ok(refusal);
         }
-        let caller = match self.s3.authenticator.verify_login(&login).await {
-            Ok(signed_in) => signed_in.caller,
-            Err(error) if is_server_error(&error) => return Err(error),
+        step.await.inspect(|_| throttle.lock().refund(source(head)))
+    }
+
+    async fn sign_in(&self, head: &Parts, login: Login) -> S3Result<Response<Body>> {
+        match self.s3.authenticator.verify_login(&login).await {
+            Ok(signed_in) => self.open_session(head, &signed_in.caller, login, None),
+            Err(error) if is_server_error(&error) => Err(error),
             Err(_) => {
                 // The ID is not logged: people paste secrets into the wrong field.
-                tracing::warn!(%source, "a sign-in to the console failed");
+                tracing::warn!(source = %source(head), "a sign-in to the console failed");
                 let message = "The access key or the secret is wrong, or the key has expired.";
-                return Err(error::custom("SignInFailed", StatusCode::FORBIDDEN, message));
+                Err(error::custom("SignInFailed", StatusCode::FORBIDDEN, message))
             }
-        };
-        self.throttle.lock().refund(source);
-        let mut description = self.describe(&caller)?;
-        let (id, token) = self.sessions.lock().open(caller.name(), login, Instant::now())?;
-        tracing::info!(%source, principal = caller.name(), "signed in to the console");
+        }
+    }
+
+    async fn begin_sign_on(&self, head: &Parts) -> S3Result<Response<Body>> {
+        let redirect = self.sign_on()?.begin(&guard::console_url(head)).await?;
+        Ok(json_response(&json!({ "url": redirect.url, "ticket": redirect.ticket })))
+    }
+
+    async fn finish_sign_on(&self, head: &Parts, callback: &Callback) -> S3Result<Response<Body>> {
+        let person = self.sign_on()?.finish(callback, &guard::console_url(head)).await.inspect_err(|error| {
+            tracing::warn!(source = %source(head), reason = error.message(), "a sign-in to the console failed");
+        })?;
+        let (_, login) = person.roles.first().cloned().ok_or_else(signed_out)?;
+        let signed_in = self.s3.authenticator.verify_login(&login).await?;
+        self.open_session(head, &signed_in.caller, login, Some(person))
+    }
+
+    fn sign_on(&self) -> S3Result<&SignOn> {
+        let message = "Single sign-on is off. Start the node with --admin-oidc-issuer and --admin-oidc-client-id.";
+        self.sign_on.as_ref().ok_or_else(|| error::custom("NoSuchRoute", StatusCode::NOT_FOUND, message))
+    }
+
+    fn open_session(
+        &self,
+        head: &Parts,
+        caller: &Caller,
+        login: Login,
+        person: Option<Person>,
+    ) -> S3Result<Response<Body>> {
+        let mut description = self.describe(caller, person.as_ref())?;
+        let name = person.as_ref().map(|person| person.name.clone());
+        let (id, token) = self.sessions.lock().open(caller.name(), login, person, Instant::now())?;
+        tracing::info!(source = %source(head), principal = caller.name(), person = name, "signed in to the console");
         description["csrf_token"] = token.into();
         with_cookie(json_response(&description), &guard::cookie(head, Some(&id)))
+    }
+
+    async fn switch_role(&self, head: &Parts, body: Incoming) -> S3Result<Response<Body>> {
+        self.signed_in(head, Proof::of(head)).await?;
+        let (id, _) = self.session(head, Proof::of(head))?;
+        let (RoleChoice { role }, person) = (read_json(body, SIGN_IN_LEN_MAX).await?, self.person(id));
+        let denied = || s3_error!(AccessDenied, "The role does not trust you, or its session has expired.");
+        let roles = person.as_ref().map_or(&[][..], |person| &person.roles);
+        let login = roles.iter().find(|(name, _)| *name == role).ok_or_else(denied)?.1.clone();
+        let verified = self.s3.authenticator.verify_login(&login).await;
+        let signed_in = verified.map_err(|error| if is_server_error(&error) { error } else { denied() })?;
+        self.sessions.lock().remove(id);
+        self.open_session(head, &signed_in.caller, login, person)
+    }
+
+    fn person(&self, id: &str) -> Option<Person> {
+        self.sessions.lock().get(id, Instant::now())?.person.clone()
     }
 
     /// The ID and the credentials of the session that the cookie names and the proof confirms.
@@ -191,10 +281,15 @@ impl Console {
         })
     }
 
-    fn describe(&self, caller: &Caller) -> S3Result<Value> {
+    fn describe(&self, caller: &Caller, person: Option<&Person>) -> S3Result<Value> {
         let principal = self.s3.identities.principal(caller)?;
+        let person = person.map(|person| {
+            let roles: Vec<_> = person.roles.iter().map(|(name, _)| name).collect();
+            json!({ "name": person.name, "roles": roles })
+        });
         Ok(json!({
             "principal": caller.name(),
+            "person": person,
             "monitor": principal.cluster_right() >= ClusterRight::Monitor,
             "admin": principal.is_administrator(),
             "rights": principal.identity.map(|identity| crate::native::describe_rights(identity.rights_without_policy())),

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use access::auth::Login;
+use access::sts::Person;
 use aws_lc_rs::digest;
 use s3s::{S3Result, s3_error};
 
@@ -11,6 +12,8 @@ use crate::limits::{CONSOLE_SESSION_LIFETIME, CONSOLE_SESSIONS_MAX};
 
 pub(super) struct Session {
     pub(super) login: Login,
+    /// Who signed in through the identity provider. `login` then belongs to one of the person's roles.
+    pub(super) person: Option<Person>,
     /// The CSRF token.
     pub(super) token: String,
     principal: String,
@@ -23,13 +26,22 @@ pub(super) struct Sessions(HashMap<Vec<u8>, Session>);
 
 impl Sessions {
     /// Returns the ID and the CSRF token of a new session.
-    pub(super) fn open(&mut self, principal: &str, login: Login, now: Instant) -> S3Result<(String, String)> {
+    pub(super) fn open(
+        &mut self,
+        principal: &str,
+        login: Login,
+        person: Option<Person>,
+        now: Instant,
+    ) -> S3Result<(String, String)> {
         self.0.retain(|_, session| session.is_live(now));
         if self.0.len() >= CONSOLE_SESSIONS_MAX {
             self.evict();
         }
         let (id, token) = (random()?, random()?);
-        self.0.insert(hash(&id), Session { login, token: token.clone(), principal: principal.to_owned(), opened: now });
+        self.0.insert(
+            hash(&id),
+            Session { login, person, token: token.clone(), principal: principal.to_owned(), opened: now },
+        );
         Ok((id, token))
     }
 
@@ -79,7 +91,8 @@ mod tests {
     fn sessions_expire_and_a_busy_key_evicts_only_its_own() {
         let login: Login = serde_json::from_str(r#"{"access_key":"a","secret_key":"b"}"#).unwrap();
         let (mut sessions, start) = (Sessions::default(), Instant::now());
-        let mut open = |name, ms| sessions.open(name, login.clone(), start + Duration::from_millis(ms)).unwrap().0;
+        let mut open =
+            |name, ms| sessions.open(name, login.clone(), None, start + Duration::from_millis(ms)).unwrap().0;
         let (quiet, first) = (open("quiet", 0), open("busy", 1));
         (0..CONSOLE_SESSIONS_MAX).for_each(|_| drop(open("busy", 2)));
         assert_eq!(sessions.0.len(), CONSOLE_SESSIONS_MAX);

@@ -1,13 +1,13 @@
 //! Roles: list, show, put, remove.
 
 use access::{RequestContext, reads, sts};
-use api::identity::{NewRole, NewWebIdentity, RoleSummary, Roles};
+use api::identity::{RoleDefinition, RoleSummary, Roles, WebIdentityDefinition};
 use catalog::rows::RoleRow;
 use http::StatusCode;
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
 use types::Refusal;
-use types::identity::{IdentityChange, Role, WebIdentity};
+use types::identity::{IdentityChange, Role, TrustedClaim, WebIdentity};
 
 use super::keys::accept;
 use super::rights::{describe_rights, describe_with_warnings, parse_rights};
@@ -26,15 +26,14 @@ impl NativeRoutes {
     }
 
     pub(super) async fn put_role(&self, context: &RequestContext, name: &str) -> S3Result<S3Response<Body>> {
-        let request: NewRole = document(context, ("role", IDENTITY_REQUEST_LEN_MAX))?;
-        let trust = |NewWebIdentity { issuer, audience, subjects, ca }| WebIdentity { issuer, audience, subjects, ca };
+        let request: RoleDefinition = document(context, ("role", IDENTITY_REQUEST_LEN_MAX))?;
         let role = Role {
             name: name.to_owned(),
             description: request.description,
             rights: parse_rights(request.rights, &self.node)?,
             session_s_max: request.max_session_s.unwrap_or(sts::SESSION_S_DEFAULT),
             trusted_keys: request.trusted_keys,
-            web_identity: request.web_identity.map(trust),
+            web_identity: request.web_identity.map(parse_trust),
         };
         if let Some(trust) = &role.web_identity {
             sts::check_issuer(trust)
@@ -69,14 +68,9 @@ impl NativeRoutes {
             let key = self.node.access_key(id).map_err(|error| error::read(&error))?;
             trusted_keys.extend(key.filter(|key| row.trusts(id, key.created())).map(|_| id.clone()));
         }
-        let trust = |WebIdentity { issuer, audience, subjects, ca }| api::identity::WebIdentity {
-            issuer,
-            audience,
-            subjects,
-            ca,
-        };
         let summary = self.summarize_role(&row);
-        let (rights, web_identity) = (describe_with_warnings(row.role.rights), row.role.web_identity.map(trust));
+        let (rights, web_identity) =
+            (describe_with_warnings(row.role.rights), row.role.web_identity.map(describe_trust));
         Ok(api::identity::Role { summary, rights, trusted_keys, web_identity, replaced: None })
     }
 
@@ -90,4 +84,14 @@ impl NativeRoutes {
             max_session_s: role.session_s_max,
         }
     }
+}
+
+fn parse_trust(WebIdentityDefinition { issuer, audience, subjects, ca, claims }: WebIdentityDefinition) -> WebIdentity {
+    let claims: Vec<_> = claims.into_iter().map(|(name, values)| TrustedClaim { name, values }).collect();
+    WebIdentity { issuer, audience, subjects, ca, claims: Some(claims).filter(|claims| !claims.is_empty()) }
+}
+
+fn describe_trust(WebIdentity { issuer, audience, subjects, ca, claims }: WebIdentity) -> api::identity::WebIdentity {
+    let claims = claims.map(|claims| claims.into_iter().map(|claim| (claim.name, claim.values)).collect());
+    api::identity::WebIdentity { issuer, audience, subjects, ca, claims }
 }

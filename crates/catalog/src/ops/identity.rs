@@ -7,7 +7,7 @@
 use types::identity::{ClusterRight, IdentityChange, PutKey, Rights, Role, Rotation, RotationStage};
 use types::limits::{
     ACCESS_KEYS_MAX, IDENTITY_DOCUMENT_LEN_MAX, IDENTITY_GRANTS_MAX, ISSUER_LEN_MAX, KEY_LEN_MAX, ROLE_NAME_LEN_MAX,
-    ROLES_MAX, SEALED_LEN_MAX, SESSION_S_MAX, SESSION_S_MIN, TEXT_LEN_MAX, TRUSTED_MAX,
+    ROLES_MAX, SEALED_LEN_MAX, SESSION_S_MAX, SESSION_S_MIN, TEXT_LEN_MAX, TRUSTED_CLAIMS_MAX, TRUSTED_MAX,
 };
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
@@ -151,10 +151,19 @@ fn check_role(role: &Role) -> Result<(), Refusal> {
     let is_text = |text: &String| (1..=TEXT_LEN_MAX).contains(&text.len());
     ensure((1..=ISSUER_LEN_MAX).contains(&web.issuer.len()), "an issuer has 1 to 1,024 bytes")?;
     ensure(is_text(&web.audience), "an audience has 1 to 255 bytes")?;
-    ensure(
-        (1..=TRUSTED_MAX).contains(&web.subjects.len()) && web.subjects.iter().all(is_text),
-        "a role trusts 1 to 100 subjects of 1 to 255 bytes",
-    )?;
+    let are_patterns =
+        |patterns: &[String]| (1..=TRUSTED_MAX).contains(&patterns.len()) && patterns.iter().all(is_text);
+    match &web.claims {
+        None => ensure(are_patterns(&web.subjects), "a role trusts 1 to 100 subjects of 1 to 255 bytes")?,
+        Some(claims) => {
+            ensure(web.subjects.is_empty(), "a role trusts either subjects or claims; `sub` can be one of the claims")?;
+            ensure((1..=TRUSTED_CLAIMS_MAX).contains(&claims.len()), "a role requires 1 to 4 claims")?;
+            ensure(
+                claims.iter().all(|claim| is_text(&claim.name) && are_patterns(&claim.values)),
+                "a claim has a name and 1 to 100 values, each of 1 to 255 bytes",
+            )?;
+        }
+    }
     let ca_len = web.ca.as_ref().map_or(0, String::len);
     ensure(ca_len <= IDENTITY_DOCUMENT_LEN_MAX, "the certificates of an issuer have at most 20 KiB")
 }

@@ -3,6 +3,7 @@
 use catalog::query;
 use types::command::{AdmitNode, BeginEpoch, Genesis, Member, PutNode};
 use types::fact::{FactKind, FactOutcome};
+use types::identity::{IdentityChange, Role, TrustedClaim, WebIdentity};
 use types::{ClusterId, Command, Op, Outcome, Refusal, ReplicaId};
 
 use crate::common::World;
@@ -140,4 +141,18 @@ fn a_token_that_expired_is_refused_and_forgotten() {
     assert_eq!(world.refused(Op::AdmitNode(short)), Refusal::TokenExpired);
     assert_eq!(world.run(Op::AdmitNode(admit(2, 2, "b"))), Outcome::Admitted(ReplicaId(3)));
     assert_eq!(tokens(&world), 1, "the mark of the expired one is gone");
+}
+
+#[test]
+fn only_a_role_with_claims_needs_cluster_version_7() {
+    let trust =
+        |claims| WebIdentity { issuer: "i".into(), audience: "a".into(), subjects: Vec::new(), ca: None, claims };
+    let needed = |trust| {
+        let role = Role { web_identity: Some(trust), ..Role::default() };
+        catalog::logic_needed(&Op::ChangeIdentity(Box::new(IdentityChange::PutRole(role))))
+    };
+    let claims = vec![TrustedClaim { name: "groups".into(), values: vec!["ops".into()] }];
+    assert_eq!((needed(trust(None)), needed(trust(Some(claims)))), (5, 7));
+    // Members of every build must store the same bytes for a role without claims.
+    assert_eq!(minicbor::to_vec(trust(None)).unwrap(), b"\x83\x61i\x61a\x80");
 }

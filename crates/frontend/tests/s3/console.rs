@@ -13,18 +13,18 @@ use crate::server::{ACCESS_KEY, SECRET_KEY, Server};
 
 /// Sends the headers that a browser would, each of which a test can replace. An empty value omits the header.
 #[derive(Clone)]
-struct Browser {
+pub(crate) struct Browser {
     address: SocketAddr,
     headers: Vec<(&'static str, String)>,
 }
 
 impl Browser {
-    fn new(server: &Server) -> Self {
+    pub(crate) fn new(server: &Server) -> Self {
         let address = server.admin;
         Self { address, headers: vec![("host", address.to_string()), ("origin", format!("http://{address}"))] }
     }
 
-    fn with(&self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn with(&self, name: &'static str, value: &str) -> Self {
         let mut headers: Vec<_> = self.headers.iter().filter(|(other, _)| *other != name).cloned().collect();
         headers.extend((!value.is_empty()).then(|| (name, value.to_owned())));
         Self { headers, ..*self }
@@ -34,7 +34,7 @@ impl Browser {
         &self.headers.iter().find(|(found, _)| *found == name).unwrap().1
     }
 
-    async fn send(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub(crate) async fn send(&self, method: &str, path: &str, body: &str) -> Answer {
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let len = body.len();
         let wire = format!(
@@ -43,13 +43,18 @@ impl Browser {
         send_raw(self.address, wire.as_bytes(), method).await
     }
 
-    async fn post(&self, path: &str, document: Value) -> Answer {
+    pub(crate) async fn post(&self, path: &str, document: Value) -> Answer {
         self.send("POST", path, &document.to_string()).await
     }
 
     async fn sign_in(&self, (access_key, secret, token): (&str, &str, Option<&str>)) -> Self {
         let login = json!({ "access_key": access_key, "secret_key": secret, "session_token": token });
-        let response = self.post("/session", login).await.expect_status(200);
+        self.in_session(self.post("/session", login).await)
+    }
+
+    /// The browser after this response to a sign-in.
+    pub(crate) fn in_session(&self, response: Answer) -> Self {
+        let response = response.expect_status(200);
         let (cookie, attributes) = response.header("set-cookie").split_once("; ").unwrap();
         assert_eq!(attributes, "Path=/console; HttpOnly; SameSite=Strict");
         self.with("cookie", cookie).with("x-csrf-token", parse(&response)["csrf_token"].as_str().unwrap())
@@ -59,7 +64,7 @@ impl Browser {
 impl Answer {
     /// The console's own errors have a code, but no resource and no request ID.
     #[track_caller]
-    fn expect_code(self, status: u16, code: &str) -> Self {
+    pub(crate) fn expect_code(self, status: u16, code: &str) -> Self {
         assert_eq!(self.element("Code"), code, "{}", self.text());
         self.expect_status(status)
     }

@@ -1,77 +1,21 @@
 //! Roles and temporary credentials. `tests/clients/web-identity.sh` does the same with boto3 and a Kubernetes API server.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testkit::wait::within;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
 
 use crate::client::{Answer, Client, unix_now};
-use crate::principals::{add_key, allow, assume, iam, native, put_role, session, sts};
+use crate::issuer::Issuer;
+use crate::principals::{add_key, allow, assume, iam, native, parse, put_role, session, sts};
 use crate::server::{ACCESS_KEY, Server};
 
 #[track_caller]
 pub(crate) fn expect_error(answer: Answer, status: u16, code: &str) {
     let answer = answer.expect_status(status);
     assert!(answer.text().starts_with("<ErrorResponse") && answer.element("Code") == code, "{}", answer.text());
-}
-
-/// An issuer on a loopback port. Without keys it responds with 503.
-struct Issuer {
-    url: String,
-    keys: Arc<Mutex<Vec<u8>>>,
-}
-
-fn signing_key(id: u8) -> Ed25519KeyPair {
-    Ed25519KeyPair::from_seed_unchecked(&[id; 32]).unwrap()
-}
-
-impl Issuer {
-    async fn start(keys: &[u8]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let issuer = Self {
-            url: format!("http://{}", listener.local_addr().unwrap()),
-            keys: Arc::new(Mutex::new(keys.to_vec())),
-        };
-        let (url, keys) = (issuer.url.clone(), issuer.keys.clone());
-        tokio::spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let _ = stream.read(&mut [0; 4096]).await;
-                let public = |id: &u8| BASE64.encode(signing_key(*id).public_key());
-                let jwk = |id: &u8| json!({ "kty": "OKP", "crv": "Ed25519", "kid": id.to_string(), "x": public(id) });
-                let keys: Vec<Value> = keys.lock().iter().map(jwk).collect();
-                let status = if keys.is_empty() { 503 } else { 200 };
-                // One document serves as both the discovery document and the key set.
-                let body = json!({ "issuer": url, "jwks_uri": format!("{url}/keys"), "keys": keys }).to_string();
-                let head =
-                    format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
-                let _ = stream.write_all((head + &body).as_bytes()).await;
-            }
-        });
-        issuer
-    }
-
-    fn role(&self) -> Value {
-        let trust = json!({ "issuer": self.url, "audience": "entangle", "subjects": ["repo:shop/*"] });
-        json!({ "rights": allow("write:s3://bkt"), "web_identity": trust })
-    }
-
-    /// A token that names the key `id` and is signed with `signer`. `changed` replaces claims of a valid one.
-    fn token(&self, (algorithm, id, signer): (&str, u8, u8), changed: &Value) -> String {
-        let mut claims =
-            json!({ "iss": self.url, "aud": ["entangle"], "sub": "repo:shop/web", "exp": unix_now() + 600 });
-        claims.as_object_mut().unwrap().extend(changed.as_object().unwrap().clone());
-        let header = json!({ "alg": algorithm, "kid": id.to_string() });
-        let signed = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
-        let signature = BASE64.encode(signing_key(signer).sign(signed.as_bytes()));
-        format!("{signed}.{}", if algorithm == "none" { "" } else { &signature })
-    }
 }
 
 async fn exchange(client: &Client, role: &str, token: &str) -> Answer {
@@ -143,6 +87,50 @@ async fn an_oidc_session_ends_with_the_trust_in_its_subject_issuer_or_audience()
     }
     put_role(&admin, "ci", json!({ "rights": allow("write:s3://bkt") })).await;
     job.get("/bkt/k").send().await.expect_error(400, "InvalidToken");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_can_trust_claims_and_its_sessions_follow_that_trust() {
+    let (server, admin) = Server::with_bucket().await;
+    let issuer = Issuer::start(&[1]).await;
+    let required = json!({ "groups": ["ops", "dev-*"], "realm.verified": ["true"] });
+    put_role(&admin, "ci", issuer.role_of_claims("write:s3://bkt", &required)).await;
+    let token = |claims: Value| issuer.token(("EdDSA", 1, 1), &claims);
+    for claims in [
+        json!({}),
+        json!({ "groups": ["ops"] }),
+        json!({ "groups": ["ops"], "realm": { "verified": true }, "azp": "another-application" }),
+        json!({ "groups": ["ops"], "realm": { "verified": false } }),
+        json!({ "groups": ["sales", "devops", { "ops": 1 }], "realm": { "verified": true } }),
+    ] {
+        expect_error(exchange(&admin, "ci", &token(claims)).await, 403, "AccessDenied");
+    }
+    exchange(&admin, "ci", &token(json!({ "groups": "ops", "realm.verified": "true" }))).await.expect_status(200);
+    let member = token(json!({ "groups": ["sales", "dev-web"], "realm": { "verified": true } }));
+    let job = session(&admin, exchange(&admin, "ci", &member).await);
+    for (claims, status) in [
+        (required.clone(), 200),
+        (json!({ "groups": ["dev-web"] }), 200),
+        (json!({ "groups": ["ops"] }), 400),
+        (json!({ "team": ["dev-web"] }), 400),
+        (json!({ "groups": ["dev-web"], "team": ["*"] }), 400),
+    ] {
+        put_role(&admin, "ci", issuer.role_of_claims("write:s3://bkt", &claims)).await;
+        job.put("/bkt/k").send().await.expect_status(status);
+    }
+
+    // A client that does not know claims must not open the role by writing it back without them.
+    let shown = parse(&native(&admin, "GET", "roles/ci", &Value::Null).send().await)["web_identity"].take();
+    assert_eq!((&shown["claims"]["team"], &shown["subjects"]), (&json!(["*"]), &json!([])));
+    let mut both = issuer.role();
+    both["web_identity"]["claims"] = required;
+    let many = json!({ "a": ["1"], "b": ["1"], "c": ["1"], "d": ["1"], "e": ["1"] });
+    let wrong =
+        [json!({}), json!({ "groups": [] }), many].map(|claims| issuer.role_of_claims("read:s3://bkt", &claims));
+    for role in wrong.iter().chain([&both]) {
+        native(&admin, "PUT", "roles/ci", role).send().await.expect_error(400, "InvalidArgument");
+    }
     server.stop().await;
 }
 
