@@ -10,6 +10,7 @@ mod erase;
 mod evidence;
 mod gateway;
 mod groups;
+mod help;
 mod identity;
 mod import;
 mod mesh;
@@ -23,7 +24,7 @@ mod witness;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
 pub(crate) use self::import::{CompareMode, ImportArgs};
@@ -54,16 +55,22 @@ pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
 /// S3-compatible object storage that spans regions, with a signed receipt for every write.
 #[derive(Parser, Debug)]
-#[command(name = "entangle", version = crate::VERSION, disable_help_subcommand = true, max_term_width = 110)]
-#[command(
-    after_help = "Exit codes: 0 success, 1 failure, 2 invalid usage, 3 verification failed, 4 not found, 5 unavailable."
-)]
+#[command(name = "entangle", version = crate::VERSION, max_term_width = 110)]
+#[command(after_help = "A bucket can be written as NAME or s3://NAME.\n\
+    Exit codes: 0 success, 1 failure, 2 invalid usage, 3 verification failed, 4 not found, 5 unavailable.")]
 pub(crate) struct Cli {
     /// Print one JSON document instead of text, also for errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Cli {
+    /// Parses the arguments of the process. A request for help is returned as an error, as in clap.
+    pub(crate) fn from_arguments() -> Result<Self, clap::Error> {
+        Self::from_arg_matches(&help::command().try_get_matches()?)
+    }
 }
 
 /// What to do.
@@ -181,7 +188,7 @@ pub(crate) struct RemoteArgs {
     /// URL of the node's S3 port [env: ENTANGLE_ENDPOINT, AWS_ENDPOINT_URL] [default: http://127.0.0.1:9000]
     #[arg(long, value_name = "URL")]
     pub(crate) endpoint: Option<String>,
-    /// Access key id [env: ENTANGLE_ACCESS_KEY, AWS_ACCESS_KEY_ID] [default: from the keys directory]
+    /// Access key id [env: ENTANGLE_ACCESS_KEY, AWS_ACCESS_KEY_ID] [default: from the keys directory or an AWS profile]
     #[arg(long, value_name = "ID", requires = "secret_key")]
     pub(crate) access_key: Option<String>,
     /// Secret key. Other users can see flags, so prefer the environment [env: ENTANGLE_SECRET_KEY,
@@ -191,6 +198,9 @@ pub(crate) struct RemoteArgs {
     /// Keys directory whose credentials file is used if no access key is given [default: entangle-data-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
+    /// Profile in ~/.aws/credentials or ~/.aws/config to take the access key from [env: AWS_PROFILE]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["access_key", "keys"])]
+    pub(crate) profile: Option<String>,
     /// CA certificate (PEM) to trust for HTTPS instead of the system's [env: ENTANGLE_CA, AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
@@ -202,6 +212,9 @@ pub(crate) struct RemoteArgs {
 /// `entangle status`
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
+    /// Also show the ledger's root, the journal, and the links between nodes even if they are healthy
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }
@@ -253,7 +266,7 @@ pub(crate) struct ReceiptVerifyArgs {
     /// A receipt, a saved x-entangle-receipt header value, or the output of `ledger prove` or `ledger evidence`; `-`
     /// reads standard input
     pub(crate) file: PathBuf,
-    /// Also require cosignatures from enough of the policy's witnesses
+    /// Also require cosignatures from enough of the trust file's witnesses
     #[arg(long)]
     pub(crate) witnessed: bool,
     #[command(flatten)]
@@ -263,7 +276,7 @@ pub(crate) struct ReceiptVerifyArgs {
 /// Whom to trust.
 #[derive(Args, Debug, Default)]
 pub(crate) struct PolicyArgs {
-    /// Policy file with the cluster's public keys and quorum, or a directory with one for each group [env:
+    /// Trust file with the cluster's public keys and quorum, or a directory with one for each group [env:
     /// ENTANGLE_POLICY] [default: entangle-data-keys/policy]
     #[arg(long, value_name = "PATH")]
     pub(crate) policy: Option<PathBuf>,
@@ -278,7 +291,7 @@ pub(crate) enum LedgerCommand {
     Log(LedgerLogArgs),
     /// Print the newest signed checkpoint of a running node
     Checkpoint(LedgerCheckpointArgs),
-    /// Print the cluster's verification policy; compare it with another source before you trust it
+    /// Print the cluster's trust file; compare it with another source before you trust it
     Policy(LedgerPolicyArgs),
     /// Fetch proofs of an object's history, or of the entry at an order key
     Prove(LedgerProveArgs),
@@ -290,7 +303,7 @@ pub(crate) enum LedgerCommand {
 #[derive(Args, Debug)]
 pub(crate) struct LedgerVerifyArgs {
     /// Check the ledger, journal, state and bodies in this data directory of a stopped node
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "access_key", "ca"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "access_key", "profile", "ca"])]
     pub(crate) data: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) policy: PolicyArgs,
@@ -308,17 +321,17 @@ pub(crate) struct LedgerCheckpointArgs {
 /// `entangle ledger policy`
 #[derive(Args, Debug)]
 pub(crate) struct LedgerPolicyArgs {
-    /// Write the policy to this file instead of standard output
+    /// Write the trust file here instead of standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
-    /// Write the policy of every group to a file in this directory
+    /// Write the trust file of every group into this directory
     #[arg(long, value_name = "DIR", conflicts_with = "out")]
     pub(crate) out_dir: Option<PathBuf>,
-    /// Derive the policy from this trusted earlier one, the root's, or a directory of them, verifying every membership
+    /// Derive the trust file from this earlier one, the root's, or a directory of them, verifying every membership
     /// change since
     #[arg(long, value_name = "PATH")]
     pub(crate) from: Option<PathBuf>,
-    /// Make the policy require this many witness cosignatures
+    /// Make the trust file require this many witness cosignatures
     #[arg(long, value_name = "COUNT")]
     pub(crate) witnesses: Option<usize>,
     #[command(flatten)]
@@ -363,6 +376,16 @@ mod tests {
             let Command::Serve(serve) = cli.command else { panic!("not serve") };
             assert_eq!(serve.layer().get(row.key).map(String::as_str), Some("given"), "--{}", row.flag);
         }
+    }
+
+    #[test]
+    fn bucket_flags_take_the_scheme() {
+        let cli = Cli::parse_from(["entangle", "import", "http://127.0.0.1:1", "--bucket=s3://a/", "--bucket=b"]);
+        let Command::Import(import) = cli.command else { panic!("not import") };
+        assert_eq!(import.bucket, ["a", "b"]);
+        let cli = Cli::parse_from(["entangle", "bench", "--bucket=s3://a"]);
+        let Command::Bench(bench) = cli.command else { panic!("not bench") };
+        assert_eq!(bench.bucket, "a");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Each command is a file of `commands/`; it gives a [`console::Report`] or an error that becomes one sentence
 //! and an exit code ([`exit`]). Settings and their precedence: [`settings`]. `docs/cli.md` is the manual.
 
+mod bucket_path;
 mod cli;
 mod commands;
 mod console;
@@ -18,7 +19,6 @@ mod when;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use clap::error::ErrorKind;
 
 use crate::cli::Cli;
@@ -38,7 +38,7 @@ const VERSION: &str = if cfg!(feature = "faults") {
 };
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::from_arguments() {
         Ok(cli) => cli,
         Err(error) => return refuse_usage(&error),
     };

@@ -1,70 +1,88 @@
-//! How client commands reach a node: endpoint, credentials, trust; and what its refusals mean to a user.
+//! A client of a node for the commands, and what the node's errors mean to a user.
 
-use std::path::{Path, PathBuf};
+mod aws_file;
+mod connection;
+mod profile;
+
 use std::time::Duration;
 
 pub(crate) use api::groups::GroupName;
-use client::{Api, Client, Credentials, Endpoint, Error, Options};
-use server::credentials;
+use client::{Api, Client, Error, Options};
 use types::GroupId;
 use types::groups::ROOT_NAME;
 
+pub(crate) use self::connection::DEFAULT_KEYS;
+use self::connection::{Connection, KEY_ADVICE};
 use crate::cli::RemoteArgs;
 use crate::exit::{Exit, Failure};
 use crate::settings::Environment;
 
-/// The keys folder of a node that runs with the defaults in this folder.
-pub(crate) const DEFAULT_KEYS: &str = "entangle-data-keys";
-/// How long most answers are waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
-const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:9000";
+/// How long most commands wait for a response.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The error codes with which a node rejects the credentials themselves.
+const REJECTED_KEY_CODES: [&str; 4] = ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"];
 
-/// A client, and where its credentials came from.
+/// A client, and the settings that it was made from.
 pub(crate) struct Remote {
     pub(crate) client: Client,
-    origin: Option<String>,
-    ca_given: bool,
+    connection: Box<Connection>,
 }
 
 impl Remote {
-    /// Flags, then `ENTANGLE_*`, then `AWS_*`, then the keys folder on this machine. Without any credentials the
-    /// requests go unsigned: a public ledger can be read so.
+    /// Takes the settings of [`Connection::resolve`]. Without an access key the requests are unsigned.
     pub(crate) fn open(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
-        Self::open_for(args, environment, PATIENCE)
+        Self::open_for(args, environment, DEFAULT_TIMEOUT)
     }
 
-    /// The same, for what may take so long.
-    pub(crate) fn open_for(args: &RemoteArgs, environment: &Environment, patience: Duration) -> Result<Self, Failure> {
-        let (origin, text) = match &args.endpoint {
-            Some(text) => ("--endpoint", text.as_str()),
-            None => environment
-                .first(&["ENTANGLE_ENDPOINT", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
-                .unwrap_or(("the default", DEFAULT_ENDPOINT)),
-        };
-        let endpoint: Endpoint = text.parse().map_err(|error| Failure::usage(format!("{origin}: {error}")))?;
-        let found = find_credentials(args, environment)?;
-        let mut options = Options::new(endpoint);
-        options.timeout = patience;
-        options.ca = find_ca(args, environment);
-        if let Some(region) = find_region(environment) {
-            region.clone_into(&mut options.region);
+    /// Like [`Remote::open`], with another timeout.
+    pub(crate) fn open_for(args: &RemoteArgs, environment: &Environment, timeout: Duration) -> Result<Self, Failure> {
+        Self::new(Connection::resolve(args, environment)?, args, timeout)
+    }
+
+    /// For commands that can read a public ledger. The environment's AWS profile may be meant for other tools, so the
+    /// requests are unsigned if that profile is unusable or the node rejects its key.
+    pub(crate) async fn open_public(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
+        let own = Connection::without_profile(args, environment)?;
+        if own.origin.is_some() {
+            return Self::new(own, args, DEFAULT_TIMEOUT);
         }
-        let ca_given = options.ca.is_some();
-        let (credentials, origin) = found.unzip();
-        options.credentials = credentials;
-        let client = Client::new(options).map_err(|error| {
+        if args.profile.is_some() {
+            return Self::open(args, environment);
+        }
+        let connection =
+            Connection::resolve(args, environment).unwrap_or_else(|failure| own.unsigned(failure.sentence));
+        let remote = Self::new(connection, args, DEFAULT_TIMEOUT)?;
+        let Some(origin) = &remote.connection.origin else { return Ok(remote) };
+        // The command's own requests report any other error.
+        let probed = remote.client.api().group_names().await;
+        if let Err(Error::Refused(refused)) = probed
+            && REJECTED_KEY_CODES.contains(&refused.code.as_str())
+        {
+            let reason = format!("the node rejects the access key of {origin} ({})", refused.code);
+            return Self::new(remote.connection.as_ref().clone().unsigned(reason), args, DEFAULT_TIMEOUT);
+        }
+        Ok(remote)
+    }
+
+    fn new(connection: Connection, args: &RemoteArgs, timeout: Duration) -> Result<Self, Failure> {
+        let client = Client::new(Options { timeout, ..connection.options.clone() }).map_err(|error| {
             Failure::failed(format!("{error}; name a PEM file with the certificate of the node in --ca"))
         })?;
         let chosen = args.group.as_deref().map(|group| client.for_group(group)).transpose();
         let chosen =
             chosen.map_err(|_| Failure::usage("--group takes a name or a number from `entangle group list`"))?;
-        Ok(Self { client: chosen.unwrap_or(client), origin, ca_given })
+        Ok(Self { client: chosen.unwrap_or(client), connection: Box::new(connection) })
+    }
+
+    /// The settings that the client was made from.
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.connection
     }
 
     /// The same connection, with native requests going to one group.
     pub(crate) fn for_group(&self, id: u32) -> Result<Self, Failure> {
         let client = self.client.for_group(&id.to_string()).map_err(|error| self.failure(&error))?;
-        Ok(Self { client, origin: self.origin.clone(), ca_given: self.ca_given })
+        Ok(Self { client, connection: self.connection.clone() })
     }
 
     /// The same connection, for requests that depend on each other. A node may pass each to another member of the chosen group.
@@ -77,7 +95,7 @@ impl Remote {
         {
             client = client.for_member(status.group, status.replica);
         }
-        Self { client, origin: self.origin.clone(), ca_given: self.ca_given }
+        Self { client, connection: self.connection.clone() }
     }
 
     /// The groups that a command for the whole cluster visits: the chosen one, or else all that have a node, by number.
@@ -132,7 +150,7 @@ impl Remote {
 
     /// Whether the requests go unsigned.
     pub(crate) fn is_anonymous(&self) -> bool {
-        self.origin.is_none()
+        self.connection.origin.is_none()
     }
 
     /// Calls a typed route, as in `remote.request(|api| api.status())`, and explains an error to the user.
@@ -156,7 +174,7 @@ impl Remote {
                 ),
             ),
             Error::Tls { source, .. } => {
-                let advice = if self.ca_given {
+                let advice = if self.connection.options.ca.is_some() {
                     "check that --ca names the certificate that signed the node's, and that the host name is in it"
                 } else {
                     "name the certificate to trust with --ca, or use http:// if the node does not use TLS"
@@ -176,28 +194,36 @@ impl Remote {
     }
 
     fn refusal(&self, refused: &client::Refused) -> Failure {
-        let asked_by = match (&self.origin, self.client.endpoint()) {
-            (Some(origin), _) => format!("the access key of {origin}"),
-            (None, _) => "a request without an access key".to_owned(),
+        let asked_by = match &self.connection.origin {
+            Some(origin) => format!("the access key of {origin}"),
+            None => "a request without an access key".to_owned(),
         };
-        let advice = "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the keys directory with --keys";
         let message = crate::console::escaped(refused.message.trim_end_matches('.'));
         match (refused.status, refused.code.as_str()) {
             (_, "InvalidAccessKeyId") => Failure::failed(format!(
-                "the node does not know {asked_by}, or it has expired or is disabled; {advice}"
+                "the node does not know {asked_by}, or it has expired or is disabled; {KEY_ADVICE}"
             )),
             (_, "SignatureDoesNotMatch") => {
-                Failure::failed(format!("the node refuses {asked_by}: the secret key is wrong; {advice}"))
+                Failure::failed(format!("the node refuses {asked_by}: the secret key is wrong; {KEY_ADVICE}"))
             }
             (_, "RequestTimeTooSkewed") => {
                 Failure::failed(format!("{message}; correct the clock of this machine or of the node"))
             }
-            (401 | 403, _) if self.origin.is_none() => {
-                Failure::failed(format!("the node requires an access key; {advice}"))
+            (401 | 403, _) if self.is_anonymous() => {
+                Failure::failed(format!("the node requires an access key; {}", self.connection.missing_key_advice()))
             }
+            // The admin port responds in plain text, while the S3 port gives every response a request ID.
+            (404, "NotFound") | (405, "MethodNotAllowed") if refused.request_id.is_empty() => Failure::new(
+                if refused.status == 404 { Exit::NotFound } else { Exit::Failed },
+                format!(
+                    "{} is not the S3 port of an Entangle node ({message}); name the S3 port (9000 by default) with \
+                     --endpoint, not the console's (9600)",
+                    self.client.endpoint()
+                ),
+            ),
             (403, _) => Failure::failed(format!(
                 "the node refuses {asked_by} ({message}); the key may lack the right for this request; to use another \
-                 key, {advice}"
+                 key, {KEY_ADVICE}"
             )),
             (404, code @ ("NoSuchNode" | "NoSuchGroup" | "NoSuchLocation")) => {
                 Failure::new(Exit::NotFound, format!("{message} ({code})"))
@@ -224,103 +250,4 @@ fn root() -> GroupName {
 /// Whether the node's release lacks the route. Such a node belongs to a cluster of one group.
 pub(crate) fn is_unknown_route(error: &Error) -> bool {
     matches!(error, Error::Refused(refused) if refused.code == "NoSuchRoute")
-}
-
-/// Where the certificates are that are trusted, if not those of the system.
-pub(crate) fn find_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
-    let variable = || environment.first(&["ENTANGLE_CA", "AWS_CA_BUNDLE"]).map(|(_, path)| PathBuf::from(path));
-    args.ca.clone().or_else(variable)
-}
-
-/// The region that signatures name, if not the usual one.
-pub(crate) fn find_region(environment: &Environment) -> Option<&str> {
-    environment.first(&["ENTANGLE_REGION", "AWS_REGION", "AWS_DEFAULT_REGION"]).map(|(_, region)| region)
-}
-
-/// The access key to sign with, and where it came from.
-pub(crate) fn find_credentials(
-    args: &RemoteArgs,
-    environment: &Environment,
-) -> Result<Option<(Credentials, String)>, Failure> {
-    if let (Some(access_key), Some(secret_key)) = (&args.access_key, &args.secret_key) {
-        return Ok(Some((Credentials::new(access_key, secret_key.as_str()), "--access-key".to_owned())));
-    }
-    if let Some(keys) = &args.keys {
-        let path = credentials::path_in(keys);
-        let read = credentials::read(&path)?.ok_or_else(|| {
-            Failure::usage(format!(
-                "{} does not exist; name the keys directory of the node with --keys (a joined node has this file \
-                 once it is a member), or leave --keys out and set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY",
-                path.display()
-            ))
-        })?;
-        return Ok(Some((read, path.display().to_string())));
-    }
-    for (access, secret) in
-        [("ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"), ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")]
-    {
-        match (environment.get(access), environment.get(secret)) {
-            (Some(access_key), Some(secret_key)) => {
-                let mut credentials = Credentials::new(access_key, secret_key);
-                if let Some(token) = environment.get("AWS_SESSION_TOKEN").filter(|_| access_key.starts_with("ASIA")) {
-                    credentials = credentials.with_session_token(token);
-                }
-                return Ok(Some((credentials, access.to_owned())));
-            }
-            (None, None) => {}
-            (Some(_), None) => return Err(Failure::usage(format!("{access} is set, but {secret} is not; set both"))),
-            (None, Some(_)) => return Err(Failure::usage(format!("{secret} is set, but {access} is not; set both"))),
-        }
-    }
-    let path = credentials::path_in(Path::new(environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS)));
-    Ok(credentials::read(&path)?.map(|read| (read, path.display().to_string())))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    fn environment(variables: &[(&str, &str)]) -> Environment {
-        Environment::new(variables.iter().map(|(name, value)| (name.into(), value.into()))).unwrap()
-    }
-
-    #[test]
-    fn flags_over_entangle_over_aws_over_the_keys_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let keys = folder.path().display().to_string();
-        credentials::write(&credentials::path_in(folder.path()), &Credentials::new("of-the-folder", "secret-folder"))
-            .unwrap();
-        let aws = [("AWS_ACCESS_KEY_ID", "of-aws"), ("AWS_SECRET_ACCESS_KEY", "s"), ("ENTANGLE_KEYS", &keys)];
-        let ours = [("ENTANGLE_ACCESS_KEY", "of-entangle"), ("ENTANGLE_SECRET_KEY", "s")];
-        let both: Vec<_> = aws.into_iter().chain(ours).collect();
-        let flags =
-            RemoteArgs { access_key: Some("of-flags".into()), secret_key: Some("s".into()), ..RemoteArgs::default() };
-        let named = RemoteArgs { keys: Some(folder.path().to_owned()), ..RemoteArgs::default() };
-        for (args, variables, expected) in [
-            (&flags, &both[..], "of-flags"),
-            (&named, &both[..], "of-the-folder"),
-            (&RemoteArgs::default(), &both[..], "of-entangle"),
-            (&RemoteArgs::default(), &aws[..], "of-aws"),
-            (&RemoteArgs::default(), &aws[2..], "of-the-folder"),
-        ] {
-            let (found, _) = find_credentials(args, &environment(variables)).unwrap().unwrap();
-            assert_eq!(found.access_key(), expected);
-        }
-    }
-
-    #[test]
-    fn half_a_pair_is_refused() {
-        let half = environment(&[("AWS_ACCESS_KEY_ID", "x")]);
-        let refused = find_credentials(&RemoteArgs::default(), &half).unwrap_err();
-        assert!(refused.sentence.contains("AWS_SECRET_ACCESS_KEY is not; set both"), "{refused}");
-    }
-
-    #[test]
-    fn a_bad_endpoint_names_its_origin() {
-        let found = environment(&[("AWS_ENDPOINT_URL", "localhost:9000")]);
-        let refused = Remote::open(&RemoteArgs::default(), &found).err().unwrap();
-        assert_eq!(refused.exit, Exit::Usage);
-        assert!(refused.sentence.starts_with("AWS_ENDPOINT_URL: \"localhost:9000\" is not an endpoint"), "{refused}");
-    }
 }

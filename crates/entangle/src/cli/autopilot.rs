@@ -21,7 +21,7 @@ pub(crate) enum AutopilotCommand {
     Mode(ModeArgs),
     /// Record the observed load, without key names
     Record(RecordArgs),
-    /// Predict the latency of a recorded load under each policy
+    /// Predict the latency of a recorded load under each strategy
     Replay(ReplayArgs),
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct ExplainArgs {
 /// `entangle autopilot mode`
 #[derive(Args, Debug)]
 pub(crate) struct ModeArgs {
-    /// The policy that decides
+    /// The strategy that decides
     #[arg(value_parser = PossibleValuesParser::new(AutopilotMode::ALL.map(AutopilotMode::name)))]
     pub(crate) mode: String,
     #[command(flatten)]
@@ -61,7 +61,7 @@ pub(crate) struct RecordArgs {
 pub(crate) struct ReplayArgs {
     /// Trace file
     pub(crate) file: PathBuf,
-    /// Ignored: the learned policy learns from the trace and needs no model file
+    /// Ignored: the learned strategy learns from the trace and needs no model file
     #[arg(long, value_name = "FILE")]
     pub(crate) model: Vec<PathBuf>,
 }

@@ -98,7 +98,7 @@ pub(crate) struct BackupArgs {
     #[arg(long, conflicts_with = "data")]
     pub(crate) without_bodies: bool,
     /// Back up this data directory of a stopped single node instead. Copy its keys directory (--keys, or DATA-keys) separately
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "keep", "verify", "endpoint", "access_key", "ca"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["key_file", "keep", "verify", "endpoint", "access_key", "profile", "ca"])]
     pub(crate) data: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
@@ -133,7 +133,7 @@ pub(crate) struct RestoreArgs {
     /// Join token of the running root, or @FILE; to restore the root beside running groups, a token of one of them
     #[arg(long, value_name = "TOKEN", requires = "key_file", conflicts_with = "list")]
     pub(crate) join: Option<String>,
-    /// Policy, or directory of policies, that the backup's checkpoint must satisfy [default: the one in the backup]
+    /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
     #[arg(long, value_name = "PATH", requires = "key_file")]
     pub(crate) policy: Option<PathBuf>,
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]

@@ -7,6 +7,7 @@ use bench::load::{Mix, Pick};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::RemoteArgs;
+use crate::bucket_path;
 use crate::settings::size_of;
 
 /// `entangle bench`
@@ -64,7 +65,7 @@ pub(crate) struct BenchArgs {
     #[arg(long)]
     pub(crate) signed: bool,
     /// Bucket; created if missing. The objects are left in it
-    #[arg(long, value_name = "NAME", default_value = "entangle-bench")]
+    #[arg(long, value_name = "NAME", default_value = "entangle-bench", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: String,
     /// Run number in the object keys; repeat it to reuse an earlier run's objects [default: from the clock]
     #[arg(long, value_name = "N")]
@@ -158,7 +159,7 @@ pub(crate) struct RaceArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]
     pub(crate) lose: u8,
     /// Bucket; created if missing. The objects are left in it
-    #[arg(long, value_name = "NAME", default_value = "entangle-race")]
+    #[arg(long, value_name = "NAME", default_value = "entangle-race", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: String,
     /// Random seed [default: from the clock]
     #[arg(long, value_name = "N")]

@@ -175,14 +175,17 @@ pub(crate) struct RolesAddArgs {
     #[command(flatten)]
     pub(crate) rights: RightsArgs,
     /// URL of the OIDC issuer to trust
-    #[arg(long, value_name = "URL", requires_all = ["audience", "subject"])]
+    #[arg(long, value_name = "URL", requires_all = ["audience", "trusted"])]
     pub(crate) issuer: Option<String>,
     /// Audience that tokens must have
     #[arg(long, requires = "issuer")]
     pub(crate) audience: Option<String>,
     /// Subject to trust, with `*` and `?`; may be repeated
-    #[arg(long, requires = "issuer")]
+    #[arg(long, requires = "issuer", group = "trusted")]
     pub(crate) subject: Vec<String>,
+    /// Instead of subjects, a claim that tokens must have, such as `groups=storage`; repeat a name to accept more values
+    #[arg(long, value_name = "NAME=VALUE", requires = "issuer", group = "trusted")]
+    pub(crate) claim: Vec<String>,
     /// Certificates (PEM) that verify the issuer [default: the system's]
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub(crate) issuer_ca: Option<PathBuf>,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 
 use super::RemoteArgs;
+use crate::bucket_path;
 use crate::settings::size_of;
 
 /// Below this rate, parallel transfers would wait so long for their turn that connections time out.
@@ -20,7 +21,7 @@ pub(crate) struct ImportArgs {
     /// S3 endpoint of the store to read, such as `https://minio.example.com:9000`
     pub(crate) source: String,
     /// Bucket to import; may be repeated [default: all]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: Vec<String>,
     /// Location of the buckets that the import creates. An existing bucket in another location is not imported
     #[arg(long, value_name = "NAME")]

@@ -13,14 +13,14 @@ pub(crate) enum MeshCommand {
     Status(MeshStatusArgs),
     /// Explain which path one node uses to another, and why
     Explain(MeshExplainArgs),
-    /// Show or set the cluster's policy for quantum key distribution (QKD), on all links or on one
+    /// Show or set the cluster's mode of quantum key distribution (QKD), on all links or on one
     Qkd(MeshQkdArgs),
 }
 
 /// `entangle mesh qkd`
 #[derive(Args, Debug)]
 pub(crate) struct MeshQkdArgs {
-    /// The new policy; `default` removes it
+    /// The new mode; `default` removes it
     #[arg(value_parser = ["off", "prefer", "require", "default"])]
     pub(crate) policy: Option<String>,
     /// The two ends of one link, by name or number

@@ -77,10 +77,10 @@ pub(crate) struct PlacementArgs {
     /// Full copies of each chunk [default: one in each vault]
     #[arg(long, value_name = "N", requires = "vaults", conflicts_with = "code", value_parser = clap::value_parser!(u8).range(1..=16))]
     pub(crate) copies: Option<u8>,
-    /// Reed-Solomon code with K data and M parity shards, over the vaults or the members
+    /// Reed-Solomon code with K data and M parity fragments, over the vaults or the members
     #[arg(long, value_name = "K+M", requires = "target", conflicts_with = "reset")]
     pub(crate) code: Option<String>,
-    /// Use the disks of the members: full copies, or shards with --code
+    /// Use the disks of the members: full copies, or fragments with --code
     #[arg(long, group = "target")]
     pub(crate) members: bool,
     /// Follow the cluster default

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::{ClusterNodesArgs, RemoteArgs};
+use crate::bucket_path;
 
 /// `entangle target …`
 #[derive(Subcommand, Debug)]
@@ -44,7 +45,7 @@ pub(crate) struct TargetAddArgs {
     #[arg(long, value_name = "FORMAT", value_parser = ["s3", "minio"], default_value = "s3")]
     pub(crate) format: String,
     /// Bucket that may use the target; may be repeated [default: all]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: Vec<String>,
     /// File with a key in base64 that signs webhook requests
     #[arg(long, value_name = "FILE")]

@@ -14,7 +14,7 @@ use crate::cli::{BenchApi, BenchArgs, BenchCommand, RemoteArgs};
 use crate::console::{Align, Console, Report, Style, bytes, columns, count, counted, table, wrap};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
-use crate::remote::{Remote, find_ca, find_credentials, find_region};
+use crate::remote::Remote;
 use crate::settings::Environment;
 
 /// What the one region is called where none is named.
@@ -129,22 +129,19 @@ async fn place(
     let mut identity = Identity::new("", "");
     let mut tls = None;
     if matches!(args.api, BenchApi::S3 | BenchApi::Native) {
-        let (credentials, origin) = find_credentials(remote, environment)?.ok_or_else(|| {
-            Failure::usage(
-                "there is no access key to sign with; set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name the \
-                 keys directory with --keys",
-            )
-        })?;
+        let connection = reached.connection();
+        let (credentials, origin) =
+            connection.options.credentials.as_ref().zip(connection.origin.as_deref()).ok_or_else(|| {
+                Failure::usage(format!("there is no access key to sign with; {}", connection.missing_key_advice()))
+            })?;
         identity = Identity::new(credentials.access_key(), credentials.secret_key());
-        if let Some(region) = find_region(environment) {
-            region.clone_into(&mut identity.region);
-        }
-        // It belongs to the keys that stand beside it.
-        identity.session =
-            environment.get("AWS_SESSION_TOKEN").filter(|_| origin.starts_with("AWS_")).map(str::to_owned);
+        identity.region.clone_from(&connection.options.region);
+        // The session keys of other stores need not begin with `ASIA`, so the variable counts for any key from `AWS_*`.
+        let variable = environment.get("AWS_SESSION_TOKEN").filter(|_| origin.starts_with("AWS_"));
+        identity.session = credentials.session_token().or(variable).map(str::to_owned);
         if endpoint.is_https() {
-            let ca = find_ca(remote, environment);
-            tls = Some(client::client_config(ca.as_deref()).map_err(|error| reached.failure(&error))?);
+            let ca = connection.options.ca.as_deref();
+            tls = Some(client::client_config(ca).map_err(|error| reached.failure(&error))?);
         }
         // Whether the server is there and takes the key, in the words of the other commands; which know no sessions.
         if identity.session.is_none() {

@@ -4,6 +4,7 @@ use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetLeadingSlas
 use api::groups::GroupName;
 use serde_json::json;
 
+use crate::bucket_path;
 use crate::cli::{BucketCommand, BucketCreateArgs, BucketInlineLimitArgs, BucketQuotaArgs};
 use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
@@ -31,7 +32,7 @@ pub(super) async fn run(
         BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,
         BucketCommand::LeadingSlash(args) => {
             let request = SetLeadingSlash { ignore: args.mode == "ignore" };
-            let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+            let name = bucket_path::name(&args.bucket);
             let remote = Remote::open(&args.remote, environment)?;
             let bucket = remote.request(|api| api.set_leading_slash(name, &request)).await?;
             let text = describe(std::slice::from_ref(&*bucket), console);
@@ -41,7 +42,7 @@ pub(super) async fn run(
 }
 
 async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+    let name = bucket_path::name(&args.bucket);
     if name.is_empty() || name.contains('/') {
         return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
     }
@@ -71,7 +72,7 @@ async fn set_inline_limit(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let request = SetInlineLimit { bytes: inline_limit(&args.size)? };
-    let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+    let name = bucket_path::name(&args.bucket);
     let bucket = Remote::open(&args.remote, environment)?.request(|api| api.set_inline_limit(name, &request)).await?;
     let text = describe(std::slice::from_ref(&*bucket), console);
     Ok(Report::done(bucket.into_json(), text))
@@ -95,7 +96,7 @@ async fn set_quota(args: &BucketQuotaArgs, console: Console, environment: &Envir
     let size =
         limit("size", args.size.as_deref(), |text| text.parse::<bytesize::ByteSize>().ok().map(|size| size.as_u64()))?;
     let objects = limit("objects", args.objects.as_deref(), |text| text.parse().ok())?;
-    let name = args.bucket.trim_start_matches("s3://").trim_end_matches('/');
+    let name = bucket_path::name(&args.bucket);
     let remote = Remote::open(&args.remote, environment)?;
     let usage = remote.request(|api| api.usage()).await?.into_inner();
     let retained = usage.retained_quotas.into_iter().flatten().map(|retained| (retained.name, retained.quota));

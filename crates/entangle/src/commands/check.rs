@@ -2,6 +2,7 @@
 
 use api::check::{AccessCheck, AccessResult};
 
+use crate::bucket_path;
 use crate::cli::KeysCheckArgs;
 use crate::console::{Console, Report, escaped};
 use crate::exit::{Exit, Failure};
@@ -19,10 +20,7 @@ pub(super) async fn run(args: &KeysCheckArgs, console: Console, environment: &En
 fn request(args: &KeysCheckArgs) -> Result<AccessCheck, Failure> {
     let path = match args.url.as_deref() {
         None => "",
-        Some(url) => url
-            .strip_prefix("s3://")
-            .or_else(|| url.strip_prefix("arn:aws:s3:::"))
-            .ok_or_else(|| Failure::usage(format!("{url:?} is not of the form s3://BUCKET/KEY")))?,
+        Some(url) => url.strip_prefix("arn:aws:s3:::").map_or_else(|| bucket_path::path(url), Ok)?,
     };
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     let pair = |text: &String| match text.split_once('=') {

@@ -7,7 +7,7 @@ use client::{Error, List, Parsed, Request};
 use http::Method;
 use types::{GroupId, OrderKey};
 
-use super::receipt::split_object;
+use crate::bucket_path::bucket_and_key;
 use crate::cli::{EraseArgs, RemoteArgs};
 use crate::console::{Console, Report, counted, escaped};
 use crate::exit::{Exit, Failure};
@@ -18,7 +18,7 @@ use crate::settings::Environment;
 const EVERY: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let (bucket, key) = split_object(&args.object)?;
+    let (bucket, key) = bucket_and_key(&args.object)?;
     // `--group` adds a group. An erasure in that group alone would leave the object in the others.
     let remote = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
     let request = Erase { bucket: bucket.to_owned(), key: key.to_owned() };

@@ -10,8 +10,9 @@ use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, si
 use serde_json::{Value, json};
 use types::OrderKey;
 
-use super::receipt::{read_bounded, split_object, write_file};
+use super::receipt::{read_bounded, write_file};
 use super::trust::Trust;
+use crate::bucket_path::bucket_and_key;
 use crate::cli::{LedgerEvidenceArgs, LedgerProveArgs};
 use crate::console::{Console, Report, escaped};
 use crate::exit::{Exit, Failure};
@@ -22,7 +23,7 @@ pub(super) async fn run_prove(args: &LedgerProveArgs, environment: &Environment)
     if let Some(order) = args.from.as_ref().filter(|order| OrderKey::from_hex(order).is_none()) {
         return Err(Failure::usage(format!("{order:?} is not an order key, which has 56 hex digits")).into());
     }
-    let remote = Remote::open(&args.remote, environment)?;
+    let remote = Remote::open_public(&args.remote, environment).await?;
     let text = if OrderKey::from_hex(&args.what).is_some() {
         let place = remote.client.place(&args.what).await.map_err(|error| remote.failure(&error))?;
         let place = PlaceFile::from_bytes(&place).map_err(|error| {
@@ -30,7 +31,7 @@ pub(super) async fn run_prove(args: &LedgerProveArgs, environment: &Environment)
         })?;
         place.to_text()
     } else {
-        history(&remote, split_object(&args.what)?, args.from.clone()).await?.to_text()?
+        history(&remote, bucket_and_key(&args.what)?, args.from.clone()).await?.to_text()?
     };
     let Some(path) = &args.out else {
         return Ok(Report::done(json!({ "what": args.what, "proof": text }), text));

@@ -7,6 +7,7 @@ use api::groups::{Group, GroupState, GroupStatus, Losses, NewGroup, Purge, Remov
 use client::Parsed;
 use serde_json::json;
 
+use crate::bucket_path;
 use crate::cli::{GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, TokenArgs};
 use crate::console::{Align, Console, Report, Style, count, counted, escaped, table};
 use crate::exit::Failure;
@@ -109,7 +110,7 @@ async fn token(args: &GroupTokenArgs, console: Console, environment: &Environmen
 
 async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open_for(&args.remote, environment, PURGE_TIMEOUT)?;
-    let request = Purge { bucket: args.bucket.trim_start_matches("s3://").trim_end_matches('/').to_owned() };
+    let request = Purge { bucket: bucket_path::name(&args.bucket).to_owned() };
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
     progress.say(format!("deleting the objects of {bucket}"));
     while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}

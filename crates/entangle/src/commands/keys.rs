@@ -16,7 +16,7 @@ use crate::cli::{
 };
 use crate::console::{Align, Console, Report, columns, counted, escaped, table};
 use crate::exit::Failure;
-use crate::remote::{Remote, find_credentials};
+use crate::remote::Remote;
 use crate::settings::Environment;
 use crate::when;
 
@@ -75,7 +75,7 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         (false, false) => "This key is an administrator. For an application, limit it with --allow or --policy.\n",
         (false, true) => "",
     };
-    Ok(report_secret(added, note, console))
+    Ok(report_secret(added, args.secret_file.is_some(), note, console))
 }
 
 /// A mistyped or forgotten name would cut off the clients of an existing key.
@@ -164,7 +164,8 @@ async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environme
 async fn rotate(args: &KeysRotateArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let secret = args.secret_file.as_deref().map(read_secret).transpose()?;
     let remote = Remote::open(&args.key.remote, environment)?;
-    Ok(report_secret(new_secret(&remote, &args.key.id, secret, args.grace).await?, "", console))
+    let rotated = new_secret(&remote, &args.key.id, secret, args.grace).await?;
+    Ok(report_secret(rotated, args.secret_file.is_some(), "", console))
 }
 
 async fn new_secret(
@@ -178,9 +179,15 @@ async fn new_secret(
     remote.request(|api| api.rotate_secret(id, &request)).await
 }
 
-fn report_secret(response: Parsed<KeyWithSecret>, note: &str, console: Console) -> Report {
-    let key = describe(&response.key, Some(&response.secret_key), console);
-    Report::done(response.into_json(), format!("{key}\n{note}{}", console.style.dim(SHOWN_ONCE)))
+/// The text leaves out a secret that the user supplied. The JSON document always has the field `secret_key`.
+fn report_secret(response: Parsed<KeyWithSecret>, is_supplied: bool, note: &str, console: Console) -> Report {
+    let (secret, warning) = if is_supplied {
+        ("(from --secret-file)", String::new())
+    } else {
+        (response.secret_key.0.as_str(), console.style.dim(SHOWN_ONCE))
+    };
+    let key = describe(&response.key, Some(secret), console);
+    Report::done(response.into_json(), format!("{key}\n{note}{warning}"))
 }
 
 pub(super) async fn run_rotate_cluster(
@@ -188,11 +195,11 @@ pub(super) async fn run_rotate_cluster(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let own = find_credentials(&args.remote, environment)?.map(|(credentials, _)| credentials);
-    if args.access_keys && own.as_ref().is_some_and(|own| own.session_token().is_some()) {
+    let remote = Remote::open_for(&args.remote, environment, ROTATION_TIMEOUT)?;
+    let own = remote.connection().options.credentials.as_ref();
+    if args.access_keys && own.is_some_and(|own| own.session_token().is_some()) {
         return Err(Failure::usage("--access-keys needs an access key, because the rotation ends all sessions").into());
     }
-    let remote = Remote::open_for(&args.remote, environment, ROTATION_TIMEOUT)?;
     let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
@@ -204,7 +211,7 @@ pub(super) async fn run_rotate_cluster(
     let mut rotated = Vec::new();
     if args.access_keys {
         // The key that signs these requests goes last.
-        exposed.sort_by_key(|id| own.as_ref().is_some_and(|own| own.access_key() == id));
+        exposed.sort_by_key(|id| own.is_some_and(|own| own.access_key() == id));
         let mut remaining = Vec::new();
         // A failure must not end the command: the secrets that it has replaced so far would be lost.
         for id in exposed {
@@ -259,9 +266,9 @@ fn describe_expiry(ms: u64) -> String {
     format!("{} {}", if ms > when::now_ms() { "expires" } else { "expired" }, when::format(ms))
 }
 
-fn describe(key: &Key, secret: Option<&Secret>, console: Console) -> String {
+fn describe(key: &Key, secret: Option<&str>, console: Console) -> String {
     let mut rows = vec![("access key", escaped(&key.summary.access_key))];
-    rows.extend(secret.map(|secret| ("secret key", escaped(&secret.0))));
+    rows.extend(secret.map(|secret| ("secret key", escaped(secret))));
     rows.push(("description", escaped(&key.summary.description)));
     rows.extend(rights::rows(key.rights.as_ref()));
     rows.extend((key.summary.disabled == Some(true)).then(|| ("state", "disabled".to_owned())));

@@ -22,7 +22,7 @@ const FOUNDING_LEN_MAX: usize = 256 << 10;
 const UNVERIFIED: &str = "compare it with one from elsewhere before you trust it";
 
 pub(super) async fn run(args: &LedgerPolicyArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
+    let remote = Remote::open_public(&args.remote, environment).await?;
     let trust = args.from.as_deref().map(|from| Trust::read(from, "--from")).transpose()?;
     if let Some(directory) = &args.out_dir {
         return write_all(&remote, trust.as_ref(), args.witnesses, directory).await;

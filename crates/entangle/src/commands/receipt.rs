@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::evidence;
 use super::trust::Trust;
+use crate::bucket_path::bucket_and_key;
 use crate::cli::{ReceiptGetArgs, ReceiptVerifyArgs};
 use crate::console::{Console, Report, escaped};
 use crate::exit::{Exit, Failure};
@@ -20,7 +21,7 @@ use crate::remote::Remote;
 use crate::settings::Environment;
 
 pub(super) async fn run_get(args: &ReceiptGetArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let (bucket, key) = split_object(&args.object)?;
+    let (bucket, key) = bucket_and_key(&args.object)?;
     let remote = Remote::open(&args.remote, environment)?;
     let answer = remote.client.receipt(bucket, key, args.version_id.as_deref()).await;
     let receipt = answer.map_err(|error| remote.failure(&error))?;
@@ -46,14 +47,6 @@ pub(super) fn write_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let partial = path.with_file_name(name);
     let advice = || format!("{} cannot be written; check the directory and the space on its disk", path.display());
     std::fs::write(&partial, bytes).and_then(|()| std::fs::rename(&partial, path)).with_context(advice)
-}
-
-/// `s3://BUCKET/KEY`
-pub(super) fn split_object(text: &str) -> Result<(&str, &str), Failure> {
-    text.strip_prefix("s3://")
-        .and_then(|rest| rest.split_once('/'))
-        .filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty())
-        .ok_or_else(|| Failure::usage(format!("{text:?} is not an object; write it as s3://BUCKET/KEY")))
 }
 
 pub(super) fn run_verify(
@@ -215,18 +208,4 @@ fn describe(verified: &Verified, sentence: &str) -> Value {
         }
     }
     json
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn objects_are_urls() {
-        assert_eq!(split_object("s3://b/a/b c").unwrap(), ("b", "a/b c"));
-        for text in ["b/k", "s3://b", "s3://b/", "s3:///k", "http://b/k"] {
-            assert!(split_object(text).is_err(), "{text}");
-        }
-    }
 }

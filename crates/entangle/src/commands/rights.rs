@@ -7,6 +7,7 @@ use api::identity::{NewRights, Rights};
 use serde_json::Value;
 use types::limits::IDENTITY_DOCUMENT_LEN_MAX;
 
+use crate::bucket_path;
 use crate::cli::RightsArgs;
 use crate::console::escaped;
 use crate::exit::Failure;
@@ -15,7 +16,17 @@ use crate::exit::Failure;
 pub(super) fn of_flags(args: &RightsArgs) -> Result<Option<NewRights>, Failure> {
     let policy = args.policy.as_deref().map(|path| read_document("policy", path)).transpose()?;
     let has_any = args.admin || args.monitor || !args.allow.is_empty() || policy.is_some();
-    Ok(has_any.then(|| NewRights { admin: args.admin, monitor: args.monitor, allow: args.allow.clone(), policy }))
+    let allow = args.allow.iter().map(String::as_str).map(with_scheme).collect();
+    Ok(has_any.then_some(NewRights { admin: args.admin, monitor: args.monitor, allow, policy }))
+}
+
+/// Turns `LEVEL:BUCKET` into `LEVEL:s3://BUCKET`. The node explains what is wrong with any other text.
+fn with_scheme(grant: &str) -> String {
+    let parts = grant.split_once(':').and_then(|(level, rest)| Some((level, bucket_path::path(rest).ok()?)));
+    match parts {
+        Some((level, path)) => format!("{level}:s3://{path}"),
+        None => grant.to_owned(),
+    }
 }
 
 /// Reads the policy or the certificates that a flag names.

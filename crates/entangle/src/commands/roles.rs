@@ -1,6 +1,8 @@
 //! `entangle roles`
 
-use api::identity::{NewRole, NewWebIdentity, Role, RoleSummary};
+use std::collections::BTreeMap;
+
+use api::identity::{Role, RoleDefinition, RoleSummary, WebIdentityDefinition};
 use serde_json::json;
 
 use super::rights;
@@ -15,7 +17,7 @@ pub(super) async fn run(command: &RolesCommand, console: Console, environment: &
         RolesCommand::Add(args) => {
             let request = request(args)?;
             let remote = Remote::open(&args.role.remote, environment)?;
-            let role = remote.request(|api| api.put_role(&args.role.name, &request)).await?;
+            let role = remote.request(|api| api.define_role(&args.role.name, &request)).await?;
             let mut text = describe(&role, console);
             if role.replaced == Some(true) {
                 text += "\nThis role existed and was replaced. Its sessions have the new rights.";
@@ -49,17 +51,20 @@ pub(super) async fn run(command: &RolesCommand, console: Console, environment: &
     })
 }
 
-fn request(args: &RolesAddArgs) -> Result<NewRole, Failure> {
+fn request(args: &RolesAddArgs) -> Result<RoleDefinition, Failure> {
     let rights = rights::of_flags(&args.rights)?;
     let rights =
         rights.ok_or_else(|| Failure::usage("give the role rights with --allow, --policy, --monitor or --admin"))?;
     let ca = args.issuer_ca.as_deref().map(|path| rights::read_document("issuer-ca", path)).transpose()?;
     let web_identity = match (args.issuer.clone(), args.audience.clone()) {
         (None, _) => None,
-        (Some(issuer), Some(audience)) => Some(NewWebIdentity { issuer, audience, subjects: args.subject.clone(), ca }),
+        (Some(issuer), Some(audience)) => {
+            let (subjects, claims) = (args.subject.clone(), claims(&args.claim)?);
+            Some(WebIdentityDefinition { issuer, audience, subjects, ca, claims })
+        }
         (Some(_), None) => return Err(Failure::usage("--issuer needs --audience")),
     };
-    Ok(NewRole {
+    Ok(RoleDefinition {
         rights,
         description: args.description.clone(),
         max_session_s: Some(u32::try_from(args.max_session.as_secs()).unwrap_or(u32::MAX)),
@@ -68,12 +73,25 @@ fn request(args: &RolesAddArgs) -> Result<NewRole, Failure> {
     })
 }
 
+fn claims(flags: &[String]) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let mut claims = BTreeMap::<String, Vec<String>>::new();
+    for flag in flags {
+        let pair = flag.split_once('=');
+        let (name, value) =
+            pair.ok_or_else(|| Failure::usage("write --claim as NAME=VALUE, such as groups=storage"))?;
+        claims.entry(name.to_owned()).or_default().push(value.to_owned());
+    }
+    Ok(claims)
+}
+
 fn describe(role: &Role, console: Console) -> String {
     let mut rows = vec![("role", escaped(&role.summary.arn)), ("description", escaped(&role.summary.description))];
     rows.extend(rights::rows(Some(&role.rights)));
     if let Some(web) = &role.web_identity {
         rows.extend([("issuer", escaped(&web.issuer)), ("audience", escaped(&web.audience))]);
         rows.extend(web.subjects.iter().map(|subject| ("subject", escaped(subject))));
+        let claims = web.claims.iter().flatten();
+        rows.extend(claims.map(|(name, values)| ("claim", escaped(&format!("{name} is {}", values.join(" or "))))));
     }
     rows.extend(role.trusted_keys.iter().map(|id| ("trusted key", escaped(id))));
     let longest = std::time::Duration::from_secs(role.summary.max_session_s.into());

@@ -16,12 +16,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let remote = Remote::open(&args.remote, environment)?;
     let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
-    let text = describe(&status, &endpoint, console.style);
+    let text = describe(&status, &endpoint, args.verbose, console.style);
     let exit = if status.ready { Exit::Done } else { Exit::Unavailable };
     Ok(Report { exit, json: json!({ "endpoint": endpoint, "status": status.into_json() }), text })
 }
 
-fn describe(status: &Status, endpoint: &str, style: Style) -> String {
+fn describe(status: &Status, endpoint: &str, verbose: bool, style: Style) -> String {
     let state = if status.ready {
         style.good("ready")
     } else {
@@ -31,7 +31,7 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
     let quarantine = status.quarantined.map(|_| format!("{}\n\n", style.bad(super::release::QUARANTINED)));
     let head = head + &quarantine.unwrap_or_default();
     let Status { replica, group, epoch, incarnation, ledger, journal, space, .. } = status;
-    let rows = [
+    let mut rows = vec![
         ("endpoint", endpoint.to_owned()),
         ("cluster", escaped(&status.cluster)),
         ("replica", format!("{replica} of group {group}, epoch {epoch}, incarnation {incarnation}")),
@@ -59,6 +59,9 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
             ),
         ),
     ];
+    rows.retain(|(label, _)| verbose || !matches!(*label, "root" | "journal"));
+    let mesh: &[PeerLink] = status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers);
+    let shows_links = verbose || mesh.iter().any(|link| needs_attention(link, &status.peers));
     let disks = status.health.as_ref().and_then(|health| health.disks.as_deref());
     head + &columns(style, &rows)
         + &super::groups::describe_status(status.groups.as_ref(), style)
@@ -68,7 +71,15 @@ fn describe(status: &Status, endpoint: &str, style: Style) -> String {
         + &super::targets::describe(status.targets.as_deref().unwrap_or_default(), style)
         + &super::autopilot::node_summary(status, style)
         + &witnesses(&status.witnesses, ledger.witnessed_size, style)
-        + &links(status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers), &status.peers, style)
+        + &links(if shows_links { mesh } else { &[] }, &status.peers, style)
+}
+
+/// Whether a link is down or lossy, its peer is suspected, or the peer's certificate expires soon.
+fn needs_attention(link: &PeerLink, peers: &[Peer]) -> bool {
+    !link.up
+        || link.loss.is_some_and(|loss| loss >= 0.01)
+        || link.certificate_days_left.is_some_and(|days| days < 14)
+        || peers.iter().any(|peer| peer.replica == link.replica && peer.suspected)
 }
 
 /// What witnesses outside the cluster have cosigned; empty without witnesses.
@@ -178,6 +189,22 @@ mod tests {
 "
         );
         assert_eq!(witnesses(&[], 0, Style::default()), "");
+    }
+
+    #[test]
+    fn only_an_unhealthy_link_needs_attention() {
+        let peer = json!({ "replica": 3, "suspected": true, "suspected_after_ms": 150, "false_suspicions": 0 });
+        let peers: [Peer; 1] = [serde_json::from_value(peer).unwrap()];
+        for (link, expected) in [
+            (json!({ "replica": 2, "up": true, "loss": 0.001, "certificate_days_left": 60 }), false),
+            (json!({ "replica": 2, "up": false }), true),
+            (json!({ "replica": 2, "up": true, "loss": 0.05 }), true),
+            (json!({ "replica": 2, "up": true, "certificate_days_left": 3 }), true),
+            (json!({ "replica": 3, "up": true }), true),
+        ] {
+            let link: PeerLink = serde_json::from_value(link).unwrap();
+            assert_eq!(needs_attention(&link, &peers), expected, "{link:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use api::storage::{ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep
 use client::Parsed;
 
 use super::every_group;
+use crate::bucket_path;
 use crate::cli::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
 use crate::exit::{Exit, Failure};
@@ -18,14 +19,8 @@ const POLL_EVERY: Duration = Duration::from_millis(300);
 /// Removing a vault moves its contents first.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// The bucket and the rest of `s3://BUCKET/PREFIX`.
-fn split(url: &str) -> Result<(&str, &str), Failure> {
-    let rest = url.strip_prefix("s3://").ok_or_else(|| Failure::usage(format!("{url:?} does not begin with s3://")))?;
-    Ok(rest.split_once('/').unwrap_or((rest, "")))
-}
-
 pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let scope = args.objects.as_deref().map(split).transpose()?.filter(|scope| *scope != ("", ""));
+    let scope = args.objects.as_deref().map(bucket_path::split).transpose()?.filter(|scope| *scope != ("", ""));
     let scope = scope.map(|(bucket, prefix)| ScrubScope { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
     let remote = Remote::open(&args.remote, environment)?;
     let groups = match &scope {
@@ -124,8 +119,8 @@ pub(super) async fn run_placement(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let (bucket, "") = split(&args.bucket)? else {
-        return Err(Failure::usage("a placement applies to a whole bucket; write s3://BUCKET").into());
+    let (bucket, "") = bucket_path::split(&args.bucket)? else {
+        return Err(Failure::usage("a placement applies to a whole bucket; write BUCKET or s3://BUCKET").into());
     };
     let (data, parity) = match &args.code {
         None => (1, args.copies.map(|copies| copies - 1)),

@@ -32,7 +32,7 @@ pub(super) async fn run(
     let (bytes, entry) =
         entry_of(&held).ok_or_else(|| unverified(format!("{name} holds no entry, and cannot be upgraded")))?;
 
-    let remote = Remote::open(&args.remote, environment)?.for_group(entry.group.0)?;
+    let remote = Remote::open_public(&args.remote, environment).await?.for_group(entry.group.0)?;
     let fetched = fetch(&remote, &entry.order.to_hex(), asking(policy, WITNESSED).is_some()).await;
     let proof = fetched.map_err(|error| match &error {
         client::Error::Refused(refused) if refused.code == "NotInLedger" => unverified(format!(

@@ -9,6 +9,7 @@ use ledger::receipt::{Printable, Utc};
 use serde_json::{Value, json};
 use types::Timestamp;
 
+use crate::bucket_path::bucket_and_prefix;
 use crate::cli::{RemoteArgs, WatchArgs};
 use crate::console::{self, Console, Report, Style};
 use crate::exit::Failure;
@@ -41,13 +42,6 @@ pub(super) async fn run(args: &WatchArgs, console: Console, environment: &Enviro
     let Some(position) = watcher.position.filter(|_| is_interrupted) else { return Ok(Report::done(Value::Null, "")) };
     console.remark(&format!("to resume: entangle watch {} --after {position}", args.objects));
     Ok(Report::done(json!({ "position": position }), ""))
-}
-
-/// `s3://BUCKET` or `s3://BUCKET/PREFIX`
-fn bucket_and_prefix(text: &str) -> Result<(&str, &str), Failure> {
-    let name = text.strip_prefix("s3://").map(|name| name.split_once('/').unwrap_or((name, "")));
-    name.filter(|(bucket, _)| !bucket.is_empty())
-        .ok_or_else(|| Failure::usage(format!("{text:?} names no objects; write s3://BUCKET or s3://BUCKET/PREFIX")))
 }
 
 /// Goes from node to node with its position.
@@ -192,15 +186,6 @@ fn describe(change: &Change, style: Style) -> String {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_bucket_alone_or_with_a_prefix_is_watched() {
-        assert_eq!(bucket_and_prefix("s3://photos").unwrap(), ("photos", ""));
-        assert_eq!(bucket_and_prefix("s3://photos/2026/a").unwrap(), ("photos", "2026/a"));
-        for text in ["photos", "s3://", "s3:///a", "http://photos"] {
-            assert!(bucket_and_prefix(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn a_change_is_a_line() {

@@ -3,6 +3,7 @@
 use api::cluster::{Leases, SetZone, Zone, Zones};
 use client::Parsed;
 
+use crate::bucket_path;
 use crate::cli::{ClusterNodesArgs, ClusterZoneArgs};
 use crate::console::{Console, Report, Style, columns};
 use crate::exit::Failure;
@@ -45,13 +46,9 @@ pub(super) async fn run_zone(
     Ok(report(remote.request(|api| api.set_zone(&request)).await?, console.style))
 }
 
-/// `s3://BUCKET`, `s3://BUCKET/PREFIX` or `s3://` as a prefix of `bucket/key`.
+/// `[s3://]BUCKET`, `[s3://]BUCKET/PREFIX` or `s3://` as a prefix of `bucket/key`.
 pub(super) fn zone_of(text: &str) -> Result<String, Failure> {
-    let Some(name) = text.strip_prefix("s3://") else {
-        return Err(Failure::usage(format!(
-            "{text:?} is not a key range; write it as s3://BUCKET, s3://BUCKET/PREFIX, or s3:// for everything"
-        )));
-    };
+    let name = bucket_path::path(text)?;
     Ok(if name.is_empty() || name.contains('/') { name.to_owned() } else { format!("{name}/") })
 }
 
@@ -90,6 +87,7 @@ mod tests {
         assert_eq!(zone_of("s3://photos/").unwrap(), "photos/");
         assert_eq!(zone_of("s3://photos/2026/").unwrap(), "photos/2026/");
         assert_eq!(zone_of("s3://").unwrap(), "");
-        assert!(zone_of("photos").is_err());
+        assert_eq!(zone_of("photos").unwrap(), "photos/");
+        assert!(zone_of("").is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! The environment: every `ENTANGLE_*` variable is known, or refused by name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use super::{TABLE, nearest};
 use crate::exit::Failure;
@@ -34,12 +35,17 @@ const FOREIGN: &[&str] = &[
     "AWS_REGION",
     "AWS_DEFAULT_REGION",
     "AWS_CA_BUNDLE",
+    "AWS_PROFILE",
 ];
+
+/// Variables that locate the AWS files. Their values need not be UTF-8.
+const PATHS: &[&str] = &["HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"];
 
 /// The variables that matter, as they were when the program started. An empty one counts as not set.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(crate) struct Environment {
     variables: BTreeMap<String, String>,
+    paths: BTreeMap<String, PathBuf>,
     minio_variables: BTreeSet<String>,
 }
 
@@ -48,9 +54,13 @@ impl Environment {
     pub(crate) fn new(
         variables: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
     ) -> Result<Self, Failure> {
-        let (mut known, mut minio_variables) = (BTreeMap::new(), BTreeSet::new());
+        let (mut known, mut paths, mut minio_variables) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         for (name, value) in variables {
             let Ok(name) = name.into_string() else { continue };
+            if PATHS.contains(&name.as_str()) && !value.is_empty() {
+                paths.insert(name, PathBuf::from(value));
+                continue;
+            }
             if name.starts_with("MINIO_") && !value.is_empty() && !is_service_link(&name) {
                 minio_variables.insert(name.clone());
             }
@@ -74,7 +84,7 @@ impl Environment {
         for name in ["ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"] {
             read_from_file(&mut known, name)?;
         }
-        Ok(Self { variables: known, minio_variables })
+        Ok(Self { variables: known, paths, minio_variables })
     }
 
     /// The names of the `MINIO_*` variables that are set.
@@ -85,6 +95,11 @@ impl Environment {
     /// The value of a variable, if it is set to something.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str)
+    }
+
+    /// The value of one of [`PATHS`], if it is set.
+    pub(crate) fn path(&self, name: &str) -> Option<&Path> {
+        self.paths.get(name).map(PathBuf::as_path)
     }
 
     /// The first of these that is set, with its name.

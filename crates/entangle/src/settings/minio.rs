@@ -21,7 +21,10 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
     (&["AUDIT_"], "set ENTANGLE_S3_ACCESS_LOG"),
     (&["PROMETHEUS_"], "the port of ENTANGLE_ADMIN serves /metrics"),
     (&["NOTIFY_"], "add webhooks and NATS servers with `entangle target`"),
-    (&["IDENTITY_"], "trust an OpenID Connect issuer with `entangle roles`"),
+    (
+        &["IDENTITY_"],
+        "trust an OpenID Connect issuer with `entangle roles`; for the console, set ENTANGLE_ADMIN_OIDC_ISSUER",
+    ),
     (&["STORAGE_CLASS_", "ERASURE_"], "choose an erasure code with `entangle bucket placement`"),
     (&["KMS_"], "turn on encryption for each bucket with PutBucketEncryption, which needs no KMS"),
 ];

@@ -12,6 +12,7 @@ pub(crate) mod minio;
 mod parse;
 pub(crate) mod root_key;
 mod server;
+mod sign_on;
 mod witnesses;
 
 use std::collections::BTreeMap;
@@ -85,6 +86,11 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("admin.tls_cert", "admin-tls-cert", "ENTANGLE_ADMIN_TLS_CERT", ""),
     setting("admin.tls_key", "admin-tls-key", "ENTANGLE_ADMIN_TLS_KEY", ""),
     setting("admin.console", "admin-console", "ENTANGLE_ADMIN_CONSOLE", "true"),
+    setting("admin.oidc_issuer", "admin-oidc-issuer", "ENTANGLE_ADMIN_OIDC_ISSUER", ""),
+    setting("admin.oidc_client_id", "admin-oidc-client-id", "ENTANGLE_ADMIN_OIDC_CLIENT_ID", ""),
+    setting("admin.oidc_secret_file", "admin-oidc-secret-file", "ENTANGLE_ADMIN_OIDC_SECRET_FILE", ""),
+    setting("admin.oidc_scopes", "admin-oidc-scopes", "ENTANGLE_ADMIN_OIDC_SCOPES", "profile,email"),
+    setting("admin.oidc_ca", "admin-oidc-ca", "ENTANGLE_ADMIN_OIDC_CA", ""),
     setting("website.listen", "website", "ENTANGLE_WEBSITE", ""),
     setting("website.domains", "website-domain", "ENTANGLE_WEBSITE_DOMAINS", ""),
     setting("website.tls_cert", "website-tls-cert", "ENTANGLE_WEBSITE_TLS_CERT", ""),
@@ -183,6 +189,7 @@ pub(crate) struct Settings {
     pub(crate) admin: Option<SocketAddr>,
     pub(crate) admin_tls: Option<TlsFiles>,
     pub(crate) console: bool,
+    pub(crate) sign_on: Option<sign_on::Client>,
     /// `None`: no website port.
     pub(crate) website: Option<SocketAddr>,
     pub(crate) website_domains: Vec<String>,
@@ -258,6 +265,7 @@ impl Settings {
             admin: layers.admin()?,
             admin_tls: layers.tls("admin.tls_cert", "admin.tls_key")?,
             console: parse::boolean(&layers.find("admin.console"))?,
+            sign_on: sign_on::load(&layers)?,
             website: layers.optional("website.listen").map(|found| address(&found)).transpose()?,
             website_domains: parse::domains(&layers.find("website.domains"))?,
             website_tls: layers.tls("website.tls_cert", "website.tls_key")?,

@@ -5,7 +5,7 @@ use frontend::{PortsConfig, TlsConfig};
 use node::NodeConfig;
 use server::{MeshConfig, ServerConfig};
 
-use super::{Settings, TlsFiles};
+use super::{Settings, TlsFiles, sign_on};
 
 impl Settings {
     pub(crate) fn server_config(&self, root_key: Option<Credentials>) -> ServerConfig {
@@ -66,6 +66,7 @@ fn ports_config(settings: &Settings) -> PortsConfig {
     config.tls = settings.tls.as_ref().map(TlsFiles::config);
     config.admin_tls = settings.admin_tls.as_ref().map(TlsFiles::config);
     config.console = settings.console;
+    config.sign_on = settings.sign_on.as_ref().map(sign_on::Client::config);
     config.website = settings.website;
     config.website_domains.clone_from(&settings.website_domains);
     config.website_tls = settings.website_tls.as_ref().map(TlsFiles::config);

@@ -116,3 +116,23 @@ fn settings_for_measurements_come_from_the_environment() {
         assert!(refused.sentence.starts_with(name), "{refused}");
     }
 }
+
+#[test]
+fn single_sign_on_needs_a_safe_issuer_a_client_and_a_readable_secret() {
+    let load = |variables: &[(&str, &str)]| Settings::load(Layer::new(), &environment(variables), None);
+    let (issuer, id) =
+        (("ENTANGLE_ADMIN_OIDC_ISSUER", "https://id.example"), ("ENTANGLE_ADMIN_OIDC_CLIENT_ID", "console"));
+    let (saved, secret) = (file("\u{feff}hunter2\r\n"), "ENTANGLE_ADMIN_OIDC_SECRET_FILE");
+    let settings = load(&[issuer, id, (secret, saved.path().to_str().unwrap())]).unwrap();
+    assert!(!format!("{settings:?}").contains("hunter2"));
+    assert_eq!(settings.sign_on.unwrap().config().client_secret.unwrap().expose(), "hunter2");
+    for (variables, expected) in [
+        (&[issuer][..], "needs both"),
+        (&[(issuer.0, "http://id.example"), id], "https URL"),
+        (&[issuer, id, ("ENTANGLE_ADMIN_OIDC_CA", saved.path().to_str().unwrap())], "no valid PEM"),
+        (&[issuer, id, (secret, "hunter2")], "cannot be read"),
+    ] {
+        let message = load(variables).unwrap_err().to_string();
+        assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
+    }
+}

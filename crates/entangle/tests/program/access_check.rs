@@ -26,6 +26,6 @@ async fn a_check_explains_its_result_and_sets_the_exit_code() {
     let elsewhere = run(&["check", "ada", "GetObject", "s3://box/bob/k", "--json"]);
     assert_eq!((elsewhere.code, &elsewhere.json()["decisions"][0]["reason"]), (1, &"not_allowed".into()));
     assert_eq!(run(&["check", "ada", "ListBuckets"]).code, 0);
-    assert_eq!(run(&["check", "ada", "GetObject", "box/k"]).code, 2);
+    assert_eq!(run(&["check", "ada", "GetObject", "http://box/k"]).code, 2);
     assert_eq!(run(&["check", "nobody", "GetObject", "s3://box/k"]).code, 4);
 }

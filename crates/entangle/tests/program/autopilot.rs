@@ -34,7 +34,8 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
     assert_says(&shown, &[&mode, "this node may hold none", "with the learned policy"]);
     assert!(first.log().contains("--autopilot-model is ignored"), "{}", first.log());
     let status = blocking(|| at(first.endpoint(), &["status"]).succeeded());
-    assert_says(&status, &["clock keeps running"]);
+    assert!(!status.out.contains("clock keeps running") && !status.out.contains("flushes"), "{status:?}");
+    assert_says(&at(first.endpoint(), &["autopilot", "status"]), &["clock keeps running"]);
 
     let client = second.client_with(&place, "data-keys");
     let reader = tokio::spawn(async move {

@@ -75,7 +75,7 @@ async fn a_node_joins_once_and_comes_back_without_a_token() {
     assert_eq!((&peer["name"], &peer["region"]), (&Value::from("second"), &Value::from("europe-west2")));
     assert_eq!(peer["key_exchange"], "X25519MLKEM768");
     assert!(peer["certificate_days_left"].as_i64().unwrap() >= 89, "{peer}");
-    let shown = place.run(&["status", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
+    let shown = place.run(&["status", "--verbose", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
     assert_eq!(shown.code, 0, "{shown:?}");
     for part in ["second (r2)", "retransmitted", "key exchange X25519MLKEM768"] {
         assert!(shown.out.contains(part), "no {part:?} in {shown:?}");

@@ -13,6 +13,7 @@ mod bench;
 mod client_calls;
 mod clocks;
 mod cluster;
+mod command_line;
 mod compatibility;
 mod demo;
 mod departure;

@@ -38,6 +38,8 @@ impl Place {
                 command.env_remove(&name);
             }
         }
+        // Commands read `~/.aws`, which must not be the developer's.
+        command.env("HOME", self.folder.path()).env("AWS_EC2_METADATA_DISABLED", "true");
         command
     }
 

@@ -70,6 +70,6 @@ async fn what_cannot_be_watched_is_said_at_once() {
     serving.client().create_bucket("box").await.unwrap();
     let position = run(&["watch", "s3://box", "--after", "yesterday"]);
     assert!(position.code == 1 && position.sentence().contains("it is not a position"), "{position:?}");
-    assert_eq!(run(&["watch", "box"]).code, 2);
+    assert_eq!(run(&["watch", "http://box"]).code, 2);
     serving.stop();
 }

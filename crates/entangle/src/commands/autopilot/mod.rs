@@ -16,7 +16,7 @@ use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
 
-/// What `cluster init`, `status` and turning the autopilot on say about leases.
+/// What `cluster init` and the autopilot's commands say about leases. `status` says it only after a clock jump.
 pub(super) const CLOCK_NOTE: &str = "Read leases assume that a node's clock keeps running. A virtual machine that is \
     frozen or restored from a memory snapshot can serve stale reads until its wall clock is corrected; start such a \
     node with --leases-hold=false.";
@@ -55,7 +55,10 @@ pub(super) fn node_summary(status: &Status, style: Style) -> String {
     if let Some(error) = local.model_error.as_ref().filter(|_| local.mode != Mode::Off) {
         lines += &format!("  {}\n", style.bad(&escaped(error)));
     }
-    lines + &clock_note(local, style)
+    if local.clock_jumps > 0 {
+        lines += &clock_note(local, style);
+    }
+    lines
 }
 
 fn report<T>(response: Parsed<T>, describe: fn(&T, Style) -> String, style: Style) -> Report {

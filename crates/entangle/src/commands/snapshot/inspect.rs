@@ -3,7 +3,8 @@
 use api::snapshots::{DiffRequest, Difference, History, Snapshot};
 use serde_json::json;
 
-use super::{parse_point, period, resumption, split_objects};
+use super::{parse_point, period, resumption};
+use crate::bucket_path::bucket_and_prefix;
 use crate::cli::snapshot::{BucketArgs, DiffArgs};
 use crate::console::{Align, Console, Report, bytes, columns, count, counted, escaped, table};
 use crate::remote::Remote;
@@ -23,7 +24,7 @@ pub(super) async fn list(args: &BucketArgs, console: Console, environment: &Envi
 }
 
 pub(super) async fn diff(args: &DiffArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let (bucket, prefix) = split_objects(&args.objects)?;
+    let (bucket, prefix) = bucket_and_prefix(&args.objects)?;
     let (from, to) = (parse_point(&args.from)?, args.to.as_deref().map(parse_point).transpose()?);
     let mut request = DiffRequest { from, to, prefix: prefix.to_owned(), after: args.after.clone() };
     let remote = Remote::open(&args.remote, environment)?;

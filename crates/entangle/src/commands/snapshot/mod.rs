@@ -212,14 +212,6 @@ fn describe_point(point: &Point) -> String {
     }
 }
 
-/// The bucket and the rest of `s3://BUCKET[/PREFIX]`.
-fn split_objects(text: &str) -> Result<(&str, &str), Failure> {
-    let rest = text.strip_prefix("s3://").unwrap_or(text);
-    Some(rest.split_once('/').unwrap_or((rest, "")))
-        .filter(|(bucket, _)| !bucket.is_empty())
-        .ok_or_else(|| Failure::usage(format!("{text:?} names no bucket; write it as s3://BUCKET/PREFIX")))
-}
-
 /// Seconds in the largest unit that divides them.
 fn period(seconds: u64) -> String {
     let units = [(86_400, "d"), (3600, "h"), (60, "m")];

@@ -3,7 +3,8 @@
 use api::snapshots::{HistoryChange, Origin, Point, RestoreRequest, Scope};
 use serde_json::json;
 
-use super::{Bucket, describe_point, parse_point, split_objects};
+use super::{Bucket, describe_point, parse_point};
+use crate::bucket_path::bucket_and_prefix;
 use crate::cli::snapshot::{DetachArgs, ForkArgs, RestoreArgs, RollbackArgs};
 use crate::console::{Console, Report, counted, escaped};
 use crate::exit::Failure;
@@ -57,7 +58,7 @@ pub(super) async fn rollback(
 }
 
 pub(super) async fn restore(args: &RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let (bucket, key) = split_objects(&args.objects)?;
+    let (bucket, key) = bucket_and_prefix(&args.objects)?;
     let is_prefix = args.recursive || key.is_empty() || key.ends_with('/');
     let scope = if is_prefix { Scope::Prefix(key.to_owned()) } else { Scope::Key(key.to_owned()) };
     let mut request = RestoreRequest { at: parse_point(&args.point)?, scope, delete: args.delete, after: None };

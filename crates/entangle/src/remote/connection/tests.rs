@@ -1,0 +1,175 @@
+//! The precedence of connection settings, and which AWS profiles are used.
+#![allow(clippy::unwrap_used)]
+
+use std::ffi::OsString;
+
+use super::*;
+use crate::exit::Exit;
+
+const SECRET: &str = "hush-hush";
+const AWS_KEY: &str = "AKIAIOSFODNN7EXAMPLE";
+const AWS_SESSION: &str = "ASIAIOSFODNN7EXAMPLE";
+const ENTANGLE_SESSION: &str = "ASIA0123456789ABCDEF";
+
+/// A home directory with the two AWS files.
+struct Home(tempfile::TempDir);
+
+impl Home {
+    fn new(credentials: &str, config: &str) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join(".aws")).unwrap();
+        std::fs::write(home.path().join(".aws/credentials"), credentials).unwrap();
+        std::fs::write(home.path().join(".aws/config"), config).unwrap();
+        Self(home)
+    }
+
+    fn resolve(&self, args: &RemoteArgs, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
+        let home = self.0.path().to_str().unwrap();
+        // The home directory serves as an empty keys directory, in place of one in the current directory.
+        let all = [("HOME", home), ("ENTANGLE_KEYS", home)].into_iter().chain(variables.iter().copied());
+        let environment = Environment::new(all.map(|(name, value)| (OsString::from(name), OsString::from(value))));
+        Connection::resolve(args, &environment.unwrap())
+    }
+
+    fn resolve_without_flags(&self, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
+        self.resolve(&RemoteArgs::default(), variables)
+    }
+}
+
+fn key(section: &str, id: &str) -> String {
+    format!("[{section}]\naws_access_key_id = {id}\naws_secret_access_key = {SECRET}\n")
+}
+
+fn session(section: &str, id: &str) -> String {
+    format!("{}aws_session_token = token-{SECRET}\n", key(section, id))
+}
+
+fn profile_flag(name: &str) -> RemoteArgs {
+    RemoteArgs { profile: Some(name.to_owned()), ..RemoteArgs::default() }
+}
+
+fn access_key(connection: &Connection) -> Option<&str> {
+    connection.options.credentials.as_ref().map(Credentials::access_key)
+}
+
+#[test]
+fn flags_come_before_variables_the_keys_directory_and_profiles() {
+    let home = Home::new(&[key("default", "of-default"), key("work", "of-work")].concat(), "");
+    let directory = tempfile::tempdir().unwrap();
+    let stored = Credentials::new("of-directory", SECRET);
+    credentials::write(&credentials::path_in(directory.path()), &stored).unwrap();
+    let variables = [
+        ("ENTANGLE_ACCESS_KEY", "of-entangle"),
+        ("ENTANGLE_SECRET_KEY", SECRET),
+        ("AWS_ACCESS_KEY_ID", "of-aws"),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("ENTANGLE_KEYS", directory.path().to_str().unwrap()),
+        ("AWS_PROFILE", "work"),
+    ];
+    let none = RemoteArgs::default();
+    let pair = RemoteArgs { access_key: Some("of-flags".into()), secret_key: Some(SECRET.into()), ..none.clone() };
+    let keys = RemoteArgs { keys: Some(directory.path().to_owned()), ..none.clone() };
+    for (args, first, expected) in [
+        (&pair, 0, "of-flags"),
+        (&keys, 0, "of-directory"),
+        (&profile_flag("default"), 0, "of-default"),
+        (&none, 0, "of-entangle"),
+        (&none, 2, "of-aws"),
+        (&none, 4, "of-directory"),
+        (&none, 5, "of-work"),
+        (&none, 6, "of-default"),
+    ] {
+        assert_eq!(access_key(&home.resolve(args, &variables[first..]).unwrap()), Some(expected));
+    }
+}
+
+#[test]
+fn a_bad_variable_is_named() {
+    let home = Home::new(&key("default", "of-default"), "");
+    for (variable, expected) in [
+        (("AWS_ACCESS_KEY_ID", "x"), "AWS_SECRET_ACCESS_KEY is not; set both"),
+        (("AWS_ENDPOINT_URL", "localhost:9000"), "AWS_ENDPOINT_URL: \"localhost:9000\" is not an endpoint"),
+        (("AWS_PROFILE", "x"), "AWS_PROFILE: there is no profile \"x\" in ~/.aws/credentials or ~/.aws/config"),
+    ] {
+        let refused = home.resolve_without_flags(&[variable]).unwrap_err();
+        assert!(refused.exit == Exit::Usage && refused.sentence.contains(expected), "{refused}");
+    }
+}
+
+#[test]
+fn variables_name_other_files() {
+    let home = Home::new("", "[default]\nrole_arn = of-another-account\n");
+    std::fs::write(home.0.path().join("keys"), key("default", AWS_KEY)).unwrap();
+    std::fs::write(home.0.path().join("settings"), key("profile work", "of-config")).unwrap();
+    let found = home.resolve_without_flags(&[("AWS_SHARED_CREDENTIALS_FILE", "~/keys")]).unwrap();
+    assert_eq!(access_key(&found), Some(AWS_KEY));
+    let found = home.resolve(&profile_flag("work"), &[("AWS_CONFIG_FILE", "~/settings")]).unwrap();
+    assert_eq!(access_key(&found), Some("of-config"));
+
+    let missing = home.resolve_without_flags(&[("AWS_SHARED_CREDENTIALS_FILE", SECRET)]).unwrap();
+    assert_eq!(access_key(&missing), None);
+    let reason = "there is no profile \"default\" in the file in AWS_SHARED_CREDENTIALS_FILE (which does not exist)";
+    assert_eq!(missing.unused_profile.as_deref(), Some(reason));
+}
+
+#[test]
+fn a_named_profile_gives_the_settings_that_flags_and_variables_leave_open() {
+    let settings = "endpoint_url = https://127.0.0.1:1\nregion = eu\nca_bundle = ca.pem\n";
+    let home = Home::new(&key("work", "of-work"), &(session("profile work", "of-config") + settings));
+    let options = home.resolve_without_flags(&[("AWS_PROFILE", "work")]).unwrap().options;
+    assert_eq!(options.credentials, Some(Credentials::new("of-work", SECRET)), "the token belongs to the other key");
+    assert_eq!(options.endpoint.to_string(), "https://127.0.0.1:1");
+    assert_eq!((options.region.as_str(), options.ca), ("eu", Some(PathBuf::from("ca.pem"))));
+
+    let variables = [("AWS_ENDPOINT_URL", "http://127.0.0.1:2"), ("AWS_REGION", "us"), ("ENTANGLE_CA", "own.pem")];
+    let options = home.resolve(&profile_flag("work"), &variables).unwrap().options;
+    assert_eq!(options.endpoint.to_string(), "http://127.0.0.1:2");
+    assert_eq!((options.region.as_str(), options.ca), ("us", Some(PathBuf::from("own.pem"))));
+}
+
+#[test]
+fn the_default_profile_is_left_out_if_it_is_meant_for_another_service() {
+    let (here, elsewhere) = ("endpoint_url = http://localhost:9000", "endpoint_url = http://127.0.0.1:1");
+    for (credentials, setting, reason) in [
+        (key("default", "app"), "", None),
+        (key("default", AWS_KEY), here, None),
+        (session("default", ENTANGLE_SESSION), "", None),
+        (key("default", AWS_KEY), "", Some("a key that AWS issued")),
+        (session("default", AWS_SESSION), "", Some("a session token that Entangle did not issue")),
+        (key("default", "app"), elsewhere, Some("the endpoint_url of another server")),
+        (String::new(), "sso_session = work", Some("uses sso_session")),
+        ("[default".to_owned(), "", Some("~/.aws/credentials has a line")),
+    ] {
+        let found = Home::new(&credentials, &format!("[default]\n{setting}\n")).resolve_without_flags(&[]).unwrap();
+        assert_eq!(found.options.endpoint.to_string(), DEFAULT_ENDPOINT);
+        assert_eq!(access_key(&found).is_some(), reason.is_none(), "{found:?}");
+        assert!(found.unused_profile.as_deref().unwrap_or_default().contains(reason.unwrap_or_default()), "{found:?}");
+    }
+}
+
+#[test]
+fn a_session_token_of_aws_is_sent_only_with_the_flag() {
+    let home = Home::new(&session("work", AWS_SESSION), "");
+    let refused = home.resolve_without_flags(&[("AWS_PROFILE", "work")]).unwrap_err();
+    assert!(refused.sentence.contains("name it with --profile") && !refused.sentence.contains(SECRET), "{refused}");
+    let expected = Credentials::new(AWS_SESSION, SECRET).with_session_token(format!("token-{SECRET}"));
+    assert_eq!(home.resolve(&profile_flag("work"), &[]).unwrap().options.credentials, Some(expected));
+}
+
+#[test]
+fn an_unusable_profile_is_explained_without_its_secrets() {
+    let complete = key("work", "app");
+    for (credentials, expected) in [
+        (format!("[work]\naws_secret_access_key = {SECRET}"), "in ~/.aws/credentials has no aws_access_key_id"),
+        ("[work]\naws_access_key_id = app".to_owned(), "has no aws_secret_access_key"),
+        (format!("[work]\ncredential_process = print {SECRET}"), "uses credential_process"),
+        (format!("{complete}role_arn = reader"), "uses role_arn"),
+        (format!("{complete}aws_session_token = {SECRET} {SECRET}"), "the aws_session_token of the profile \"work\""),
+        (format!("{complete}endpoint_url = http://app:{SECRET}@127.0.0.1"), "must not contain credentials"),
+    ] {
+        let refused = Home::new(&credentials, "").resolve(&profile_flag("work"), &[]).unwrap_err();
+        assert_eq!(refused.exit, Exit::Usage);
+        assert!(refused.sentence.starts_with("--profile: ") && refused.sentence.contains(expected), "{refused}");
+        assert!(!refused.sentence.contains(SECRET), "{refused}");
+    }
+}
