@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use http::{HeaderValue, Request, Response, Version, header};
-use http_body::{Frame, SizeHint};
+use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use pin_project_lite::pin_project;
@@ -121,7 +121,11 @@ where
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.peer);
         let in_flight = Some(self.activity.begin());
-        let is_last = self.is_closing.load(Ordering::Relaxed) && request.version() <= Version::HTTP_11;
+        // hyper sends no `100 Continue` for an empty body. botocore then mistakes the next response on that connection for a repeat of
+        // this one, and waits for its read timeout.
+        let skips_continue = request.body().is_end_stream() && request.headers().contains_key(header::EXPECT);
+        let is_last =
+            (skips_continue || self.is_closing.load(Ordering::Relaxed)) && request.version() <= Version::HTTP_11;
         WatchedResponse { response: self.service.call(request), in_flight, is_last }
     }
 }

@@ -162,6 +162,10 @@ async fn expect_100_continue() {
     stream.write_all(b"hello").await.unwrap();
     read_answer(&mut stream, &method).await.expect_status(200);
     assert_eq!(client.get("/bkt/k").send().await.text(), "hello");
+    // An empty body gets no 100, after which botocore cannot use the connection again.
+    let empty = client.put("/bkt/empty").header("expect", "100-continue").header("connection", "keep-alive");
+    let (mut stream, method) = empty.open().await;
+    assert_eq!(read_answer(&mut stream, &method).await.expect_status(200).header("connection"), "close");
     server.stop().await;
 }
 
