@@ -13,6 +13,7 @@ bench=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 benchmarks="\
 NAME                NEEDS           MEASURES
 headline            wan,etcd        the README's table: latency, failover and throughput with default settings
+load-curve          wan,etcd,plots  write latency against offered load in three and five regions, with a plot
 versus              wan,etcd,plots  writes, reads, contention, rising load and failover by region, against Raft and etcd
 packets             wan             two builds of five members: packets, CPU time, latency and failover
 capped              wan,etcd        write throughput over links of 100 Mbit/s
@@ -112,6 +113,7 @@ for name in "${names[@]}"; do
     # These two build programs of their own.
     if [[ $name != cost && $name != leased ]]; then needs+=(entangle "${own[@]}"); fi
 done
+if [[ " ${options[*]} " == *" --etcd "* ]]; then needs+=(etcd); fi
 if ! wants_help; then
     for need in "${needs[@]}"; do provide "$need" >&2; done
 fi

@@ -92,9 +92,9 @@ def processor_us(store):
     return used
 
 
-def load(store, api, op, options, under=()):
+def load(store, api, op, options, under=(), flags=()):
     command = [default_binary(), "bench", "--json", "--api", api, "--op", op, "--size", "1KiB", "--objects", 500]
-    command += ["--clients", options.clients, "--warm-up", 0]
+    command += ["--clients", options.clients, "--warm-up", 0, *flags]
     for at in range(store.nodes):
         command += ["--at", f"here=http://127.0.0.1:{store.ports[at]}"]
     run = lambda *words: subprocess.run(list(map(str, words)), env=peers.ENVIRONMENT | peers.CREDENTIALS, stdout=subprocess.PIPE, check=True)

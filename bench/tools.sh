@@ -1,22 +1,36 @@
 # Sourced, at the root of the checkout: finds the systems that Entangle is measured against, or installs them outside the checkout.
 #
 #   ENTANGLE_TOOLS_DIR=DIR     where they are installed; default: ~/.cache/entangle-tools
-#   ENTANGLE_ETCD=DIR          where etcd and etcdctl are; default: on the PATH, else Debian's packages are unpacked
+#   ENTANGLE_ETCD=DIR          where etcd and etcdctl are; default: a pinned version is built with Go
 #   ENTANGLE_GARAGE=PROGRAM    a Garage 2; default: it is built from crates.io
 
 tools=${ENTANGLE_TOOLS_DIR:-$HOME/.cache/entangle-tools}
 
-# Sets $etcd to the folder of its programs.
+# Sets $etcd to the directory of etcd and etcdctl. An etcd on the PATH is not used, because distributions ship older and slower versions.
 find_etcd() {
-    etcd=${ENTANGLE_ETCD:-$(dirname "$(command -v etcd || echo "$tools/etcd/usr/bin/etcd")")}
-    if [[ -x "$etcd/etcd" && -x "$etcd/etcdctl" ]]; then return; fi
-    echo "unpacking Debian's etcd into $tools/etcd" >&2
-    etcd=$tools/etcd/usr/bin
-    mkdir -p "$tools/etcd"
-    (cd "$tools/etcd" && apt-get download -qq etcd-server etcd-client >&2 && for package in ./*.deb; do dpkg -x "$package" .; done && rm ./*.deb) || {
-        echo "SKIPPED: etcd. Run apt-get update, or install etcd and etcdctl, or say where they are with ENTANGLE_ETCD" >&2
-    }
+    local version=3.7.4
+    etcd=${ENTANGLE_ETCD:-$tools/etcd-$version}
+    if [[ -x $etcd/etcd && -x $etcd/etcdctl ]]; then return; fi
+    if [[ -n ${ENTANGLE_ETCD:-} ]]; then
+        echo "SKIPPED: etcd, because ENTANGLE_ETCD ($etcd) does not contain both etcd and etcdctl" >&2
+    elif ! PATH=$PATH:/usr/local/go/bin command -v go >/dev/null; then
+        echo "SKIPPED: etcd, because building version $version needs Go. Install Go, or set ENTANGLE_ETCD to a directory with etcd and etcdctl" >&2
+    else
+        echo "building etcd $version in $etcd: this takes a few minutes" >&2
+        build_etcd "$version" "$etcd" </dev/null >&2 ||
+            echo "SKIPPED: etcd, because version $version could not be built. Set ENTANGLE_ETCD to a directory with etcd and etcdctl" >&2
+    fi
 }
+
+# build_etcd VERSION DIR. `go install` refuses etcd's modules, which have replace directives, so a module in DIR requires them.
+build_etcd() (
+    local server=go.etcd.io/etcd/server/v3 client=go.etcd.io/etcd/etcdctl/v3
+    export PATH=$PATH:/usr/local/go/bin CGO_ENABLED=0 GOWORK=off
+    mkdir -p "$2" && cd "$2" && echo "module etcd-for-benchmarks" >go.mod &&
+        go get "$server@v$1" "$client@v$1" &&
+        go build -trimpath -o etcd "$server" &&
+        go build -trimpath -o etcdctl "$client"
+)
 
 # Sets $garage to the program.
 find_garage() {

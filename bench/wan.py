@@ -361,7 +361,7 @@ def file_system(folder):
 def version(program):
     """What a program says that it is, without its list of features."""
     said = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
-    return said.splitlines()[0].split(" [")[0]
+    return said.splitlines()[0].split(" [")[0].replace(" Version:", "")
 
 
 def heading(report):

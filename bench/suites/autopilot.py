@@ -13,6 +13,7 @@ from typing import Any
 
 import systems
 import wan
+from harness.peers import ETCD
 from support import networks, suite
 
 # When each request was due, in seconds, and its latency in milliseconds.
@@ -142,7 +143,7 @@ def main() -> None:
         parser.error(f"unknown system or load: {', '.join(sorted(unknown))}")
     options.out.mkdir(parents=True, exist_ok=True)
     networks.require()
-    heading = suite.heading(options)
+    heading = suite.heading(options, *([ETCD] if "etcd" in options.systems and ETCD.exists() else []))
     missing: list[str] = []
     results: dict[str, dict[str, Samples]] = {}
     # Contended keys keep the CPU busy, so the systems take turns.

@@ -1,15 +1,17 @@
 """Measures the README's performance table: Entangle through S3 with default settings, beside etcd.
 
-The two systems alternate, and each round starts new clusters. Objects have 1 KiB.
-It needs an otherwise idle machine, and takes about eight minutes after the build.
+The systems alternate, and each round starts new clusters. Objects have 1 KiB. This build generates all load.
+It needs an otherwise idle machine, and takes about a quarter of an hour after the build.
+
+etcd has no request IDs, so its plain writes count for both rows of local writes. Entangle keeps the outcome of a request for
+15 minutes, so the row with request IDs includes the cost of storing outcomes, but not of removing them.
 """
 
 import argparse
 import functools
 import os
-import statistics
 import sys
-from collections.abc import Callable
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import saturation
@@ -20,55 +22,92 @@ from harness import peers
 from harness.nodes import default_binary
 from support import networks, rounds, stores, suite
 
-ENTANGLE, ETCD = "Entangle", "etcd"
+ENTANGLE, ETCD, OLD = "Entangle", "etcd", "Old build"
 # Writes a second of all regions together.
 LOW_RATE, HIGH_RATE = 60, 800
 CLIENTS = 256
 # The rows of the table: the title and the number format of each figure.
 ROWS = {
-    "gcp3 low": (f"Write latency, three regions, {LOW_RATE} writes a second, ms", ".0f"),
-    "aws5 low": (f"Write latency, five regions, {LOW_RATE} writes a second, ms", ".0f"),
-    "aws5 high": (f"Write latency, five regions, {HIGH_RATE} writes a second, ms", ".0f"),
-    "gcp3 pause": ("Longest pause in writes after a node is killed, three regions, s", ".1f"),
+    "gcp3-low": (f"Write latency, three regions, {LOW_RATE} writes a second, ms", ".0f"),
+    "aws5-low": (f"Write latency, five regions, {LOW_RATE} writes a second, ms", ".0f"),
+    "aws5-high": (f"Write latency, five regions, {HIGH_RATE} writes a second, ms", ".0f"),
+    "pause": ("Longest pause in writes after a node is killed, three regions, s", ".1f"),
     "put": (f"Writes a second, three local nodes, {CLIENTS} clients", ",.0f"),
+    "put-ids": (f"Writes a second with request IDs, three local nodes, {CLIENTS} clients", ",.0f"),
     "get": (f"Linearizable reads a second, three local nodes, {CLIENTS} clients", ",.0f"),
 }
+# The rows that share a cluster, in the order of their loads.
+REGIONAL = {"gcp3": ["gcp3-low", "pause"], "aws5": ["aws5-low", "aws5-high"]}
+LOCAL = [["put", "get"], ["put-ids"]]
+# The duration of a load that runs only because a chosen row follows it.
+PREPARATION_SECONDS = 1
 
 
 def main() -> None:
-    options = suite.parser(__doc__, rounds=3, seconds=6).parse_args()
-    options.clients = CLIENTS
-    networks.require()
+    options = arguments()
+    if any(row in options.rows for rows in REGIONAL.values() for row in rows):
+        networks.require()
+    titles = {ENTANGLE: ENTANGLE, ETCD: suite.etcd_title()} | ({OLD: OLD} if options.old else {})
     heading = suite.heading(options, default_binary(), peers.ETCD)
+    old = f" The old build is {wan.version(options.old)}." if options.old else ""
     missing: list[str] = []
-    found = rounds.alternate([ENTANGLE, ETCD], options.rounds, functools.partial(measure, options=options), missing)
-    if missing:
-        raise SystemExit("\n".join(missing))
-    print(f"# The README's table\n\n{heading}")
-    print(f"Medians and ranges of {options.rounds} rounds of {options.seconds:g} s. Ratios are per round.\n")
-    show(found[ENTANGLE], found[ETCD])
+    found = rounds.alternate(titles, options.rounds, functools.partial(measure, options=options), missing)
+    if ENTANGLE in found:
+        print(f"# The README's table\n\n{heading}")
+        print(f"Medians and ranges of {options.rounds} rounds of {options.seconds:g} s. Ratios are per round.{old}\n")
+        show(found, titles, options.rows)
+        for failure in missing:
+            print(f"{failure}\n")
+    sys.exit("\n".join(missing) or None)
 
 
 def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
-    """Returns one round of all figures for one system."""
-    three = in_regions(name, "gcp3", options, lambda system: latency(system, "low", LOW_RATE) | pause(system))
-    five = in_regions(name, "aws5", options, lambda system: latency(system, "low", LOW_RATE) | latency(system, "high", HIGH_RATE))
-    return three | five | throughput(name, options)
+    """Returns one round of the chosen rows for one system."""
+    if name != ETCD:
+        return measure_rows(name, options.rows, options)
+    sources = {row: "put" if row == "put-ids" else row for row in options.rows}
+    figures = measure_rows(name, list(sources.values()), options)
+    return {row + part: figures[source + part] for row, source in sources.items() for part in ("", " failed")}
 
 
-def in_regions(name: str, network: str, options: argparse.Namespace, act: Callable[[Any], rounds.Figures]) -> rounds.Figures:
-    with networks.running(networks.Defaults if name == ENTANGLE else systems.Etcd, network, options) as system:
-        figures = act(system)
-    return {f"{network} {figure}": value for figure, value in figures.items()}
+def measure_rows(name: str, chosen: Sequence[str], options: argparse.Namespace) -> rounds.Figures:
+    regional_kind, local_kind = kinds(name, options)
+    figures: rounds.Figures = {}
+    for network, rows in REGIONAL.items():
+        if loads := list(plan(rows, chosen, options.seconds)):
+            with networks.running(regional_kind, network, options) as system:
+                for row, seconds in loads:
+                    figures |= pause(system) if row == "pause" else latency(system, row, seconds)
+    for rows in LOCAL:
+        if loads := list(plan(rows, chosen, options.seconds)):
+            with rounds.local_cluster(local_kind, saturation.NODES, options.folder) as store:
+                for row, seconds in loads:
+                    figures |= throughput(store, row, seconds)
+    return {figure: value for figure, value in figures.items() if figure.removesuffix(" failed") in chosen}
 
 
-def latency(system: Any, load: str, rate: float) -> rounds.Figures:
+def kinds(name: str, options: argparse.Namespace) -> tuple[Any, Any]:
+    """Returns what starts a system in regions, and what starts it on the loopback interface."""
+    if name == OLD:
+        return functools.partial(networks.OtherBuild, program=options.old), functools.partial(stores.OtherBuild, program=options.old)
+    return (systems.Etcd, saturation.Etcd) if name == ETCD else (networks.Defaults, stores.Defaults)
+
+
+def plan(rows: Sequence[str], chosen: Sequence[str], seconds: float) -> Iterator[tuple[str, float]]:
+    """Yields the loads of one cluster and their durations. A row gets a warm cluster even if the row before it is not chosen."""
+    for at, row in enumerate(rows):
+        if row in chosen:
+            yield row, seconds
+        elif any(later in chosen for later in rows[at:]):
+            yield row, PREPARATION_SECONDS
+
+
+def latency(system: Any, row: str, seconds: float) -> rounds.Figures:
     """Returns the mean of the regions' median write latencies, with all regions writing at once."""
     os.sync()
-    regional_rate = rate / len(system.wan.regions)
-    reports = wan.everywhere(system, "put", size="1KiB", rate=regional_rate, clients=128, warm_up=2, seconds=system.options.seconds)
-    figures = rounds.regional(reports)
-    return {load: figures["p50_ms"], f"{load} failed": figures["failed"]}
+    regional_rate = (HIGH_RATE if row == "aws5-high" else LOW_RATE) / len(system.wan.regions)
+    figures = rounds.regional(wan.everywhere(system, "put", size="1KiB", rate=regional_rate, clients=128, warm_up=2, seconds=seconds))
+    return {row: figures["p50_ms"], f"{row} failed": figures["failed"]}
 
 
 def pause(system: Any) -> rounds.Figures:
@@ -77,26 +116,41 @@ def pause(system: Any) -> rounds.Figures:
     return {"pause": max(killed["gap_ms"].values()) / 1000, "pause failed": killed["failed"]}
 
 
-def throughput(name: str, options: argparse.Namespace) -> rounds.Figures:
-    kind, api = (stores.Defaults, "s3") if name == ENTANGLE else (saturation.Etcd, "etcd")
-    figures: rounds.Figures = {}
-    with rounds.local_cluster(kind, saturation.NODES, options.folder) as store:
-        for op in ("put", "get"):
-            found = saturation.load(store, api, op, options)
-            figures |= {op: found["per_second"], f"{op} failed": found["failed"]}
-    return figures
+def throughput(store: Any, row: str, seconds: float) -> rounds.Figures:
+    op, flags = ("put", ["--request-ids"]) if row == "put-ids" else (row, [])
+    found = saturation.load(store, store.api, op, argparse.Namespace(clients=CLIENTS, seconds=seconds), flags=flags)
+    return {row: found["per_second"], f"{row} failed": found["failed"]}
 
 
-def show(ours: rounds.Runs, etcd: rounds.Runs) -> None:
-    """Prints the medians, as the README has them, and then the ranges and the failed requests."""
+def show(found: dict[str, rounds.Runs], titles: dict[str, str], chosen: Sequence[str]) -> None:
+    """Prints the medians, as the README has them, then the ranges and the failed requests, and then the worst round under load."""
+    ours, others = found[ENTANGLE], [name for name in found if name != ENTANGLE]
+    head = ["", ENTANGLE, *(cell for name in others for cell in (titles[name], "Ratio" if name == ETCD else "Ratio to old"))]
     medians, details = [], []
-    for figure, (title, style) in ROWS.items():
-        ratio = statistics.median(ours[number][figure] / etcd[number][figure] for number in ours)
-        medians.append([title, rounds.median(ours, figure, style), rounds.median(etcd, figure, style), f"{ratio:.2f}"])
-        spreads = [rounds.spread(ours, figure, style), rounds.spread(etcd, figure, style), rounds.ratio(ours, etcd, figure)]
-        details.append([title, *spreads, *(rounds.total(runs, f"{figure} failed") for runs in (ours, etcd))])
-    wan.table(sys.stdout, ["", ENTANGLE, ETCD, "Ratio"], medians)
-    wan.table(sys.stdout, ["", ENTANGLE, ETCD, "Ratio", f"Failed: {ENTANGLE}", f"Failed: {ETCD}"], details)
+    for row in chosen:
+        title, style = ROWS[row]
+        columns = [(ours, style)]
+        for name in others:
+            columns += [(found[name], style), (rounds.ratios(ours, found[name], row), ".2f")]
+        medians.append([title, *(rounds.median(runs, row, form) if runs else "" for runs, form in columns)])
+        spreads = [rounds.spread(runs, row, form) if runs else "" for runs, form in columns]
+        details.append([title, *spreads, *(rounds.total(runs, f"{row} failed") for runs in found.values())])
+    wan.table(sys.stdout, head, medians)
+    wan.table(sys.stdout, [*head, *(f"Failed: {titles[name]}" for name in found)], details)
+    if "aws5-high" in chosen and (ratios := rounds.ratios(ours, found.get(ETCD, {}), "aws5-high")):
+        worst = max(run["aws5-high"] for run in ratios.values())
+        print(f"In the worst of {len(ratios)} rounds at {HIGH_RATE} writes a second, Entangle had {worst:.2f} times the latency of {titles[ETCD]}.\n")
+
+
+def arguments() -> argparse.Namespace:
+    parser = suite.parser(__doc__, rounds=5, seconds=6)
+    parser.add_argument("--rows", nargs="+", choices=list(ROWS), default=list(ROWS), metavar="ROW", help="some of %(choices)s; default: all")
+    parser.add_argument("--old", type=suite.absolute, metavar="BINARY", help="also measure this build, in the same rounds")
+    options = parser.parse_args()
+    if options.old and not os.access(options.old, os.X_OK):
+        parser.error(f"--old: {options.old} is not a program")
+    options.rows = [row for row in ROWS if row in options.rows]
+    return options
 
 
 if __name__ == "__main__":

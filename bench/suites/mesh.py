@@ -15,6 +15,7 @@ from typing import Any
 
 import systems
 import wan
+from harness.peers import ETCD
 from support import networks, suite
 
 Link = tuple[str, str]
@@ -118,7 +119,7 @@ def main() -> None:
     options = parser.parse_args()
     networks.require()
     options.out.mkdir(parents=True, exist_ok=True)
-    heading = suite.heading(options)
+    heading = suite.heading(options, *([ETCD] if "etcd" in options.systems and ETCD.exists() else []))
     missing: list[str] = []
     # One after the other: fifteen nodes would queue for two cores.
     results: dict[str, dict[str, Outcome]] = {}

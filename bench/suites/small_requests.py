@@ -106,7 +106,7 @@ def show(found: dict[str, rounds.Runs]) -> None:
 def arguments() -> argparse.Namespace:
     parser = suite.parser(__doc__, rounds=5, seconds=3)
     parser.add_argument("--old", type=suite.absolute, metavar="PROGRAM", help="also measure direct requests to this build")
-    parser.add_argument("--etcd", action="store_true", help="also measure the etcd of ENTANGLE_ETCD or PATH, with linearizable reads")
+    parser.add_argument("--etcd", action="store_true", help="also measure etcd, with linearizable reads")
     parser.add_argument("--clients", type=int, default=256)
     return parser.parse_args()
 

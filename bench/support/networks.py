@@ -40,6 +40,18 @@ class Defaults(wan.Entangle):
     autopilot = ""
 
 
+class OtherBuild(Defaults):
+    """Members of another build. The default build generates the load."""
+
+    def __init__(self, *arguments: Any, program: pathlib.Path) -> None:
+        super().__init__(*arguments)
+        self.binary = program
+
+    def start(self) -> None:
+        super().start()
+        self.binary = nodes.default_binary()
+
+
 @contextlib.contextmanager
 def running(kind: Any, where: str | Matrix, options: argparse.Namespace, flags: Sequence[object] = (), loopback: bool = False) -> Iterator[Any]:
     """Starts a fresh system in a fresh network. `where` is a matrix, or a name from `wan.SETS`."""

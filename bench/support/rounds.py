@@ -78,6 +78,11 @@ def ratio(runs: Runs, base: Runs | None, figure: str) -> str:
     """Formats the median and the range of the per-round ratios, which cancel slow changes in the machine's speed."""
     if not base or base is runs:
         return ""
+    found = ratios(runs, base, figure)
+    return spread(found, figure, ".2f") if found else ""
+
+
+def ratios(runs: Runs, base: Runs, figure: str) -> Runs:
+    """Returns the ratio of a figure in each round that both systems completed."""
     shared = [number for number in runs if number in base and base[number][figure]]
-    ratios = {number: {figure: runs[number][figure] / base[number][figure]} for number in shared}
-    return spread(ratios, figure, ".2f") if ratios else ""
+    return {number: {figure: runs[number][figure] / base[number][figure]} for number in shared}

@@ -1,7 +1,10 @@
 """Local stores for `rounds.local_cluster`, beside those of peers.py and saturation.py."""
 
+import pathlib
+
 import peers
 import saturation
+from harness.nodes import Cluster
 from harness.peers import minio
 from harness.signing import Account
 
@@ -10,6 +13,19 @@ class Defaults(saturation.Dace):
     """Entangle with default settings. The base class turns the autopilot off."""
 
     autopilot = ""
+
+
+class OtherBuild(Defaults):
+    """Members of another build. The default build generates the load."""
+
+    def __init__(self, folder: pathlib.Path, nodes: int, program: pathlib.Path) -> None:
+        super().__init__(folder, nodes)
+        self.program = program
+
+    def new_cluster(self) -> Cluster:
+        cluster = super().new_cluster()
+        cluster.binary = self.program
+        return cluster
 
 
 class Minio(peers.Store):

@@ -6,6 +6,7 @@ import signal
 import sys
 
 import wan
+from harness.peers import ETCD
 
 
 def parser(description: str | None, rounds: int = 0, seconds: float = 0) -> argparse.ArgumentParser:
@@ -24,6 +25,13 @@ def parser(description: str | None, rounds: int = 0, seconds: float = 0) -> argp
 
 def absolute(text: str) -> pathlib.Path:
     return pathlib.Path(text).resolve()
+
+
+def etcd_title() -> str:
+    """Returns etcd's name with its version, for tables and plots. Exits if etcd is not installed."""
+    if not ETCD.exists():
+        raise SystemExit(f"this benchmark needs etcd, and {ETCD} does not exist")
+    return wan.version(ETCD)
 
 
 def heading(options: argparse.Namespace, *programs: object) -> str:

@@ -17,6 +17,7 @@ mod objects;
 mod pick;
 mod prepare;
 mod report;
+mod request_ids;
 mod run;
 mod seen;
 mod session;
@@ -92,6 +93,8 @@ pub struct Options {
     pub apart: bool,
     /// Bytes of an object: each length is as likely.
     pub size: RangeInclusive<usize>,
+    /// Each write carries a new request ID, as the AWS SDKs send one. It has no effect with etcd.
+    pub request_ids: bool,
     /// Clients at the same time; at least one for each place.
     pub clients: usize,
     /// Requests a second of all clients together, in an open loop; `None`: a closed loop.

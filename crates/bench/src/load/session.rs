@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use super::body::mark_of;
+use super::request_ids::{self, RequestIds};
 use super::{Api, Options, Place};
 use crate::s3::{Client, elements};
 use crate::sign::Request;
@@ -117,6 +118,8 @@ pub(super) struct Http {
     root: String,
     path: String,
     said: Vec<u8>,
+    /// `None` if writes carry no request ID.
+    request_ids: Option<RequestIds>,
 }
 
 impl Http {
@@ -128,6 +131,7 @@ impl Http {
             root: format!("{start}/{}/", options.bucket),
             path: String::new(),
             said: Vec::new(),
+            request_ids: options.request_ids.then(RequestIds::new),
         }
     }
 
@@ -155,7 +159,9 @@ impl Http {
         self.path.push_str(name);
         self.said.clear();
         let (mut len, said) = (0, &mut self.said);
-        let request = Request { method, path: &self.path, query: "", headers: &[], body };
+        let ids = self.request_ids.as_mut().filter(|_| method == "PUT");
+        let header = ids.map(|ids| (request_ids::HEADER, ids.draw()));
+        let request = Request { method, path: &self.path, query: "", headers: header.as_slice(), body };
         let mut take = |piece: &[u8]| {
             len += piece.len();
             said.extend_from_slice(&piece[..piece.len().min(SAID_LEN_MAX - said.len())]);

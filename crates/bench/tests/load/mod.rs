@@ -23,6 +23,7 @@ fn options(target: Target, mix: &str) -> Options {
         objects: 50,
         apart: false,
         size: 100..=100,
+        request_ids: false,
         clients: 4,
         rate: None,
         extent: Extent::Time(Duration::from_secs(2)),
@@ -161,6 +162,28 @@ fn ycsb_asks_what_it_claims() {
             assert!(seen.abs_diff(claimed * 40) <= if claimed == 0 { 0 } else { 130 }, "{mix}: {asked:?}");
         }
     }
+}
+
+#[test]
+fn each_write_has_a_new_request_id_if_asked_for() {
+    let extent = Extent::Requests(200);
+    let (server, target) = Server::start(Manner::default());
+    measure(Options { extent, ..options(target, "ycsb-a") });
+    assert!(server.request_ids().is_empty());
+
+    let (server, target) = Server::start(Manner::default());
+    // Both loads have the same run number, so they write the same keys.
+    for _ in 0..2 {
+        measure(Options { extent, request_ids: true, threads: 2, ..options(target.clone(), "ycsb-a") });
+    }
+    let (asked, sent) = (server.asked(), server.request_ids());
+    assert!(asked.reads > 0 && asked.updates > 0, "{asked:?}");
+    for (method, id) in &sent {
+        assert_eq!(method.as_str(), "PUT");
+        assert_eq!(id.split('-').map(str::len).collect::<Vec<_>>(), [8, 4, 4, 4, 12], "{id}");
+    }
+    let distinct: BTreeSet<_> = sent.iter().map(|(_, id)| id).collect();
+    assert_eq!(distinct.len() as u64, asked.creations + asked.updates);
 }
 
 #[test]

@@ -49,6 +49,8 @@ struct Content {
     /// All versions of an object.
     objects: HashMap<String, Vec<Bytes>>,
     asked: Asked,
+    /// The method and the `amz-sdk-invocation-id` of each request for an object that had one.
+    request_ids: Vec<(Method, String)>,
     first: Option<Instant>,
     count: u64,
 }
@@ -82,6 +84,10 @@ impl Server {
         self.content.lock().objects.keys().cloned().collect()
     }
 
+    pub(crate) fn request_ids(&self) -> Vec<(Method, String)> {
+        self.content.lock().request_ids.clone()
+    }
+
     async fn serve(self: Arc<Self>, listener: std::net::TcpListener) {
         let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
         while let Ok((stream, _)) = listener.accept().await {
@@ -107,6 +113,9 @@ impl Server {
         let (count, first) = {
             let mut content = self.content.lock();
             content.count += 1;
+            if let Some(id) = head.headers.get("amz-sdk-invocation-id") {
+                content.request_ids.push((head.method.clone(), id.to_str().expect("an ASCII ID").to_owned()));
+            }
             (content.count, *content.first.get_or_insert_with(Instant::now))
         };
         let Manner { halt, refuses, hangs_up, forgets, .. } = self.manner;

@@ -64,6 +64,9 @@ pub(crate) struct BenchArgs {
     /// Include the body's hash in request signatures
     #[arg(long)]
     pub(crate) signed: bool,
+    /// Send a new request ID with each write, as the AWS SDKs do
+    #[arg(long)]
+    pub(crate) request_ids: bool,
     /// Bucket; created if missing. The objects are left in it
     #[arg(long, value_name = "NAME", default_value = "entangle-bench", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: String,

@@ -70,6 +70,9 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
         BenchApi::Native => Api::Native,
         BenchApi::Etcd => Api::Etcd,
     };
+    if args.request_ids && api == Api::Etcd {
+        return Err(Failure::usage("etcd has no request IDs; leave out --request-ids"));
+    }
     let mut places = Vec::new();
     if args.at.is_empty() {
         places.push(place(HERE, &args.remote, args, environment).await?);
@@ -103,6 +106,7 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
         objects: u64::from(args.objects),
         apart: args.apart,
         size: args.size.clone(),
+        request_ids: args.request_ids,
         clients,
         rate: args.rate,
         extent: match args.requests {
