@@ -26,6 +26,12 @@ impl BlockHashes {
         *merge_subtrees_root(&merge(left), &merge(right), Mode::Hash).as_bytes()
     }
 
+    /// The chaining value of the first `len` bytes, if those are whole blocks that form a subtree and the chunk is longer.
+    pub(crate) fn subtree_hash(&self, len: usize) -> Option<ChainingValue> {
+        let count = len / BLOCK_LEN;
+        (len.is_power_of_two() && (1..self.0.len()).contains(&count)).then(|| merge(&self.0[..count]))
+    }
+
     /// The hashes as a shard stores them.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_flattened()

@@ -1,15 +1,19 @@
 //! The bytes of a shard: its part of the code, followed by the block hashes of the whole chunk. With those, a reader verifies
 //! a range against the chunk's digest without decoding.
 
+use std::ops::Range;
+
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use store::external::Shape;
 use store::external::code::{self, CodeError, shard_len};
-use store::vault::Vault;
+use store::vault::{Buffers, Contents, DataShard, Vault, VaultError, encode_shards};
 use types::object::Chunk;
 
 use crate::chunk::WireChunk;
-use crate::range::{BlockHashes, hashes_len};
+use crate::keys::pieces::whole_blocks;
+use crate::range::{self, BlockHashes, hashes_len};
 use crate::task::blocking;
 
 /// Combinations of shards that are decoded in search of one that matches the digest.
@@ -20,9 +24,59 @@ pub fn stored_len(chunk: Chunk, shape: Shape) -> usize {
     shard_len(chunk.len as usize, shape.data) + hashes_len(chunk)
 }
 
-/// All shards of a code, in their order. Blocks.
-pub fn encode(chunk: &Bytes, hashes: &BlockHashes, code: (u8, u8)) -> Result<Vec<Bytes>, CodeError> {
-    Ok(code::encode(chunk, code)?.iter().map(|shard| [shard, hashes.as_bytes()].concat().into()).collect())
+/// All shards of a code, in their order. `hashes` must be those of the chunk. Blocks.
+pub fn encode(
+    chunk: &Bytes,
+    hashes: &BlockHashes,
+    code: (u8, u8),
+    buffers: &Buffers,
+) -> Result<Vec<Contents>, CodeError> {
+    let trailer = Bytes::copy_from_slice(hashes.as_bytes());
+    let with_trailer = |part: Bytes| Contents { trailer: trailer.clone(), ..Contents::from(part) };
+    let mut shards: Vec<Contents> = encode_shards(chunk, code, buffers)?.into_iter().map(with_trailer).collect();
+    // BLAKE3 mixes in the offset of each byte, and only the first shard has the offsets of the chunk.
+    if let Some(first) = shards.first_mut() {
+        first.subtree_hash = hashes.subtree_hash(first.bytes.len());
+    }
+    Ok(shards)
+}
+
+/// Bytes that [`encode`] allocates for a chunk of `len` bytes: the parity shards, and the data shards that need padding.
+pub fn allocated_len(len: usize, (data, parity): (u8, u8)) -> usize {
+    let part_len = shard_len(len, data).max(1);
+    (usize::from(data) + usize::from(parity) - len / part_len) * part_len
+}
+
+/// A range of a chunk, as verified slices of its data shards in the vault of a single node. If a shard has no valid tag, the
+/// chunk's digest decides. With `may_tag`, shards are tagged once the whole chunk has matched the digest.
+#[boxed]
+pub async fn read_data_shards(
+    vault: &Vault,
+    chunk: WireChunk,
+    code: (u8, u8),
+    wanted: Range<usize>,
+    may_tag: bool,
+) -> Result<Vec<Bytes>, VaultError> {
+    let len = chunk.chunk.len as usize;
+    let blocks = Some(whole_blocks(&wanted, len)).filter(|blocks| blocks.len() <= len / 2).unwrap_or(0..len);
+    let (part_len, is_whole) = (shard_len(len, code.0), blocks.len() == len);
+    let read = |shape: Shape| vault.get_data_shard(chunk.piece(shape), chunk.chunk, stored_len(chunk.chunk, shape));
+    let reads: Vec<_> =
+        shapes(code).take(blocks.end.div_ceil(part_len)).skip(blocks.start / part_len).map(read).collect();
+    let shards: Vec<DataShard> = try_join_all(reads).await?;
+    if !shards.iter().all(DataShard::is_tagged) {
+        let (hashes, parts) = (shards[0].contents().slice(part_len..), slices(&shards, part_len, &blocks));
+        let verified = blocking(move || matches_digest(chunk.chunk, &blocks, &hashes, &parts)).await;
+        if !verified.map_err(|stopping| VaultError::Offline(stopping.to_string()))? {
+            return Err(VaultError::Damaged(format!("the stripe of shard {}", chunk.piece(shards[0].shape()))));
+        }
+        if may_tag && is_whole {
+            for shard in &shards {
+                vault.tag_shard(shard).await;
+            }
+        }
+    }
+    Ok(slices(&shards, part_len, &wanted))
 }
 
 /// The verified chunk, from distinct shards of one code. If the first ones do not match the digest, tries others. Blocks.
@@ -65,16 +119,62 @@ pub async fn assemble(vaults: &[Vault], chunk: WireChunk, codes: &[(u8, u8)]) ->
     None
 }
 
+/// The bytes of these data shards that lie in a range of their chunk.
+fn slices(shards: &[DataShard], part_len: usize, range: &Range<usize>) -> Vec<Bytes> {
+    let slice = |shard: &DataShard| {
+        let offset = usize::from(shard.shape().shard) * part_len;
+        let clip = |at: usize| at.saturating_sub(offset).min(part_len);
+        shard.contents().slice(clip(range.start)..clip(range.end))
+    };
+    shards.iter().map(slice).filter(|bytes| !bytes.is_empty()).collect()
+}
+
+/// Whether `parts` are these blocks of the chunk. Only a part of the chunk needs the block hashes.
+fn matches_digest(chunk: Chunk, blocks: &Range<usize>, hashes: &[u8], parts: &[Bytes]) -> bool {
+    if blocks.len() < chunk.len as usize {
+        let proof: Vec<&[u8]> = [hashes].into_iter().chain(parts.iter().map(|part| &part[..])).collect();
+        return range::verify(chunk, blocks, &proof.concat().into()).is_some();
+    }
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(part);
+    }
+    hasher.finalize() == chunk.digest
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use blake3::hazmat::HasherExt as _;
+
     use super::*;
+
+    #[test]
+    fn the_first_shard_reuses_the_block_hashes_where_it_is_a_subtree() {
+        for (len, code, is_subtree) in [
+            (1 << 20, (2, 2), true),
+            ((1 << 20) - 100, (4, 2), true),
+            (1 << 17, (2, 1), true),
+            (1 << 17, (4, 1), false),
+            (1 << 20, (3, 2), false),
+            (1, (3, 2), false),
+        ] {
+            let bytes: Bytes = (0..len).map(|at: usize| (at * 7 % 251) as u8).collect();
+            let shards = encode(&bytes, &BlockHashes::of(&bytes), code, &Buffers::default()).unwrap();
+            let expected = blake3::Hasher::new().update(&shards[0].bytes).finalize_non_root();
+            assert_eq!(shards[0].subtree_hash, is_subtree.then_some(expected), "{len} {code:?}");
+            assert!(shards[1..].iter().all(|shard| shard.subtree_hash.is_none()));
+            let copied = shards.iter().filter(|shard| !bytes.as_ptr_range().contains(&shard.bytes.as_ptr()));
+            assert_eq!(copied.map(|shard| shard.bytes.len()).sum::<usize>(), allocated_len(len, code));
+        }
+    }
 
     #[test]
     fn a_wrong_shard_is_never_returned_and_a_spare_one_replaces_it() {
         let bytes: Bytes = (0..200_000).map(|at| (at * 7 % 251) as u8).collect();
         let chunk = Chunk { len: bytes.len() as u32, digest: *blake3::hash(&bytes).as_bytes() };
-        let good: Vec<_> = shapes((3, 2)).zip(encode(&bytes, &BlockHashes::of(&bytes), (3, 2)).unwrap()).collect();
+        let encoded = encode(&bytes, &BlockHashes::of(&bytes), (3, 2), &Buffers::default()).unwrap();
+        let good: Vec<_> = shapes((3, 2)).zip(encoded.iter().map(Contents::joined)).collect();
         for wrong in 0..3 {
             let mut shards = good.clone();
             shards[wrong].1 = vec![1; shards[wrong].1.len()].into();

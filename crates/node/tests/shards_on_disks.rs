@@ -3,15 +3,22 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bodies::chunk::{WireChunk, describe_chunk};
+use bodies::range::BlockHashes;
+use bodies::shards::{encode, read_data_shards, shapes, stored_len};
+use bytes::Bytes;
 use node::{DiskAction, Node, NodeConfig, StorageConfig, StorageError};
 use recovery::backup::{backup, restore};
 use recovery::verify::verify;
+use store::vault::{Vault, VaultError};
 use tempfile::TempDir;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
+use types::object::PlacementId;
+use types::{Op, Timestamp};
 
 use crate::shards::{is_shard, set_code};
-use crate::storage::{LEN, TIMEOUT, eager, reads_all, reports, rot, rule, scrub, stored};
+use crate::storage::{LEN, TIMEOUT, eager, range, reads_all, reports, rot, rule, scrub, stored};
 
 fn disks(folder: &TempDir) -> Vec<PathBuf> {
     (0..4).map(|disk| folder.path().join(format!("disk-{disk}"))).collect()
@@ -65,6 +72,81 @@ async fn old_bodies_are_coded_over_new_disks_and_survive_the_loss_of_each() {
     reads_all(&node, 6).await;
     assert_eq!(node.health().cache_bytes, 0, "what was read from the node's own disks is not cached");
     node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ranges_span_data_shards_and_a_read_has_a_damaged_shard_repaired() {
+    const CHUNK: usize = 4 << 20;
+    let plain = bytes(0, CHUNK + LEN);
+    for (data, parity) in [(2, 2), (3, 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        let node = start(&folder, eager());
+        create_bucket(&node, "photos").await;
+        set_code(&node, "photos", data, parity).await;
+        put(&node, "photos", "plain", &plain).await;
+        let mut writer = node.place_encrypted().unwrap();
+        writer.set_bucket("photos");
+        let placed = requests::place(writer, &plain).await;
+        requests::write(&node, Op::PutObject(requests::put_object("photos", "secret", &plain, placed))).await;
+        within(TIMEOUT, async || is_coded(&folder, 4)).await;
+        let border = CHUNK / usize::from(data);
+        for wanted in [0..plain.len(), 5..6, border - 99..border + 99, 77..CHUNK - 1, CHUNK - 1..plain.len()] {
+            for key in ["plain", "secret"] {
+                let read = range(&node, "photos", key, wanted.start as u64..wanted.end as u64).await.unwrap();
+                assert!(read == plain[wanted.clone()], "{data}+{parity} {key} {wanted:?}");
+            }
+        }
+
+        let mut victims: Vec<PathBuf> = disks(&folder).iter().flat_map(|disk| bodies(disk)).collect();
+        victims.retain(|path| path.to_string_lossy().ends_with("-1.v1"));
+        let good: Vec<Vec<u8>> = victims.iter().map(|path| fs::read(path).unwrap()).collect();
+        assert_eq!(victims.len(), 4);
+        victims.iter().for_each(|path| rot(path));
+        for key in ["plain", "secret"] {
+            assert!(range(&node, "photos", key, 0..plain.len() as u64).await.unwrap() == plain);
+        }
+        let is_restored = || victims.iter().zip(&good).all(|(path, good)| fs::read(path).is_ok_and(|now| now == *good));
+        within(TIMEOUT, async || is_restored().then_some(())).await;
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn data_shards_get_a_tag_only_after_their_whole_chunk_has_matched_its_digest() {
+    const CODE: (u8, u8) = (2, 2);
+    let folder = tempfile::tempdir().unwrap();
+    let has_attributes =
+        rustix::fs::setxattr(folder.path(), "user.test", b"1", rustix::fs::XattrFlags::empty()).is_ok();
+    let vault = Vault::local(folder.path()).unwrap().with_reserve(0);
+    vault.set_tag_secret(&[1; 32]);
+    let (good, other) = (Bytes::from(bytes(0, 1 << 20)), Bytes::from(bytes(1, 1 << 20)));
+    let chunk = WireChunk::new(PlacementId([1; 16]), Timestamp(1), 0, describe_chunk(&good));
+    let (whole, short) = (0..good.len(), 500_000..530_000);
+    let write = async |source: &Bytes| {
+        let shards = encode(source, &BlockHashes::of(source), CODE, vault.buffers()).unwrap();
+        let named: Vec<_> = shapes(CODE).map(|shape| chunk.piece(shape)).zip(shards).collect();
+        assert!(vault.put_shards(named, true).await.iter().all(Result::is_ok));
+    };
+    let is_tagged = async || {
+        let first = shapes(CODE).next().unwrap();
+        vault.get_data_shard(chunk.piece(first), chunk.chunk, stored_len(chunk.chunk, first)).await.unwrap().is_tagged()
+    };
+
+    // These shards have valid checksums.
+    write(&other).await;
+    for wanted in [whole.clone(), short.clone()] {
+        assert!(matches!(read_data_shards(&vault, chunk, CODE, wanted, true).await, Err(VaultError::Damaged(_))));
+    }
+    assert!(!is_tagged().await);
+
+    write(&good).await;
+    for (wanted, may_tag, gets_tag) in
+        [(&short, true, false), (&whole, false, false), (&whole, true, true), (&short, true, true)]
+    {
+        let parts = read_data_shards(&vault, chunk, CODE, wanted.clone(), may_tag).await.unwrap();
+        assert!(parts.len() == 2 && parts.concat() == good[wanted.clone()], "{wanted:?}");
+        assert_eq!(is_tagged().await, gets_tag && has_attributes, "{wanted:?} {may_tag}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use rustix::fs::{CWD, FileType, Mode};
 use store::external::{PieceName, Shape};
-use store::vault::{ChunkName, DiskCondition, DiskError, FailureDomain, Vault, VaultError};
+use store::vault::{ChunkName, Contents, DiskCondition, DiskError, FailureDomain, Vault, VaultError};
 use types::Timestamp;
-use types::object::PlacementId;
+use types::object::{Chunk, PlacementId};
 
 struct Node {
     root: tempfile::TempDir,
@@ -394,6 +394,34 @@ async fn a_tagged_chunk_that_was_changed_is_refused() {
     assert_eq!(node.vault.get_tagged(chunk(7), 100).await.unwrap(), contents(7));
     fs::write(&files(&node.data())[0], contents(8)).unwrap();
     assert!(matches!(node.vault.get_tagged(chunk(7), 100).await, Err(VaultError::Damaged(_))));
+}
+
+#[tokio::test]
+async fn the_tag_of_a_data_shard_covers_its_bytes_its_name_and_its_chunk() {
+    let node = Node::new(0);
+    node.vault.set_tag_secret(&[1; 32]);
+    let has_attributes = rustix::fs::setxattr(node.data(), "user.test", b"1", rustix::fs::XattrFlags::empty()).is_ok();
+    // Each of three data shards has 64 bytes of this chunk.
+    let (own, other) = (Chunk { len: 192, digest: [1; 32] }, Chunk { len: 192, digest: [2; 32] });
+    let (part, trailer) = (Bytes::from(vec![5_u8; 64]), Bytes::from(vec![6_u8; 32]));
+    let written = Contents { trailer, chunk_digest: Some(own.digest), ..Contents::from(part) };
+    node.vault.put_shards(vec![(shard(1, 0), written.clone())], false).await.remove(0).unwrap();
+    let read = node.vault.get_data_shard(shard(1, 0), own, 96).await.unwrap();
+    assert_eq!((read.contents(), read.is_tagged()), (written.joined(), has_attributes));
+    assert_eq!(node.vault.get_shard(shard(1, 0)).await.unwrap(), written.joined());
+    assert!(!node.vault.get_data_shard(shard(1, 0), other, 96).await.unwrap().is_tagged());
+
+    let file = files(&node.data()).pop().unwrap();
+    let good = fs::read(&file).unwrap();
+    for at in [0, 64, 96] {
+        let mut changed = good.clone();
+        changed[at] ^= 1;
+        fs::write(&file, changed).unwrap();
+        assert!(matches!(node.vault.get_data_shard(shard(1, 0), own, 96).await, Err(VaultError::Damaged(_))), "{at}");
+    }
+    fs::write(&file, good).unwrap();
+    fs::rename(&file, file.to_str().unwrap().replace("-0.v1", "-1.v1")).unwrap();
+    assert!(matches!(node.vault.get_data_shard(shard(1, 1), own, 96).await, Err(VaultError::Damaged(_))));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! or any vault that lists it. Every byte is verified, and a slow source is hedged with the next one.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use bodies::hedge::{Source, hedged};
 use bodies::keys::pieces::whole_blocks;
 use bodies::range;
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, join_all};
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _, join_all};
 use parking_lot::Mutex;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
@@ -65,6 +66,30 @@ pub(super) struct Failures {
 }
 
 impl Blobs {
+    /// Like [`Blobs::read`], but in consecutive parts. A single node that expects shards reads its data shards first, and
+    /// returns a slice of each. It looks elsewhere only if one is missing, damaged or slow.
+    pub(crate) async fn read_parts(
+        self: &Arc<Self>,
+        chunk: WireChunk,
+        wanted: Range<usize>,
+        whereabouts: &Whereabouts,
+    ) -> Result<Vec<Bytes>, BodyError> {
+        let anywhere = pin!(self.read(chunk, wanted.clone(), whereabouts).map_ok(|bytes| vec![bytes]));
+        let code = whereabouts.shards.lock().first().map(|(_, shape)| shape.code());
+        let Some(code) = code.filter(|_| self.is_single_node()) else { return anywhere.await };
+        let mut own = pin!(self.read_own_shards(chunk, code, wanted));
+        let early = tokio::time::timeout(HEDGE_MIN, &mut own).await;
+        match early {
+            Ok(Some(parts)) => Ok(parts),
+            Ok(None) => anywhere.await,
+            Err(_) => tokio::select! {
+                biased;
+                Some(parts) = own => Ok(parts),
+                read = anywhere => read,
+            },
+        }
+    }
+
     /// A range of a chunk, for a client. What comes from elsewhere is cached.
     pub(crate) async fn read(
         self: &Arc<Self>,
@@ -95,7 +120,7 @@ impl Blobs {
         })?;
         let (start, blobs, bytes) = (blocks.map_or(0, |blocks| blocks.start), self.clone(), fetched.clone());
         // A single node has read the shards from its own disks.
-        let is_local = self.membership().members == [self.replica] && !whereabouts.shards.lock().is_empty();
+        let is_local = self.is_single_node() && !whereabouts.shards.lock().is_empty();
         if !is_missing {
             self.replace_damaged(chunk, bytes, &local).await;
         } else if let Some(round) = round.filter(|_| !is_local && self.has_room_to_cache()) {

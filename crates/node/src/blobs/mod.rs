@@ -27,7 +27,7 @@ use dace::Membership;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, Semaphore, watch};
 use types::ReplicaId;
-use types::limits::BODIES_MAX;
+use types::limits::{BODIES_MAX, CHUNK_LEN};
 use types::state::{ReadError, StateRead};
 
 use crate::error::WriteError;
@@ -84,6 +84,7 @@ impl Blobs {
         (replica, catalog): (ReplicaId, Catalog),
     ) -> Self {
         vault.set_tag_secret(&host.keys.tag_secret);
+        vault.buffers().set_limit(host.memory.plan().chunks_ahead * CHUNK_LEN);
         Self {
             several_disks: Mutex::new((vault.configured_disks() > 1, Timestamp::ZERO)),
             chunks_ahead: Arc::new(Semaphore::new(host.memory.plan().chunks_ahead)),
@@ -198,6 +199,11 @@ impl Blobs {
         let mut result = None;
         (self.catalog)(&mut |rows| result = Some(read(rows)));
         result.unwrap_or_else(|| Err(ReadError("the node is stopping".to_owned())))
+    }
+
+    /// Whether this node is the only member.
+    fn is_single_node(&self) -> bool {
+        self.membership().members == [self.replica]
     }
 
     fn membership(&self) -> Arc<Membership> {

@@ -9,7 +9,8 @@ use async_recursion::async_recursion as boxed;
 use bodies::chunk::{PlacedBody, WireChunk, content_digest, inline, inline_encrypted};
 use bodies::grant::{ChunkGrant, KeyBytes};
 use bodies::keys::BodyKey;
-use bytes::{Bytes, BytesMut};
+use bodies::shards::allocated_len;
+use bytes::Bytes;
 use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::OwnedSemaphorePermit;
@@ -41,7 +42,7 @@ pub struct BodyWriter {
     placed_at: Timestamp,
     /// What the bytes are encrypted with before they leave this writer.
     key: Option<Arc<BodyKey>>,
-    filling: BytesMut,
+    filling: Vec<u8>,
     /// Durable, in order.
     chunks: Vec<Chunk>,
     /// Those that follow, on their way to the disk, with their indexes.
@@ -79,7 +80,7 @@ impl BodyWriter {
             id: PlacementId(random()),
             placed_at,
             key: is_encrypted.then(|| Arc::new(BodyKey::draw())),
-            filling: BytesMut::new(),
+            filling: Vec::new(),
             chunks: Vec::new(),
             flying: VecDeque::new(),
             launched: 0,
@@ -116,7 +117,8 @@ impl BodyWriter {
         }
         while !bytes.is_empty() {
             if self.filling.capacity() < CHUNK_LEN && self.filling.len() + bytes.len() > INLINE_BODY_LEN_MAX {
-                self.filling.reserve(CHUNK_LEN - self.filling.len());
+                let start = core::mem::replace(&mut self.filling, self.blobs.vault.buffers().take(CHUNK_LEN));
+                self.filling.extend_from_slice(&start);
             }
             let room = CHUNK_LEN - self.filling.len();
             let piece = bytes.split_to(room.min(bytes.len()));
@@ -133,10 +135,10 @@ impl BodyWriter {
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
         let is_short = self.launched == 0 && self.filling.len() <= INLINE_BODY_LEN_MAX;
         if is_short && self.filling.len() <= self.blobs.inline_len_max(&self.bucket)? {
-            let bytes = core::mem::take(&mut self.filling);
+            let bytes = Bytes::from(core::mem::take(&mut self.filling));
             return Ok(match &self.key {
-                None => inline(bytes.freeze()),
-                Some(key) => inline_encrypted(&self.blobs.host.keys.cluster, key, bytes.freeze()),
+                None => inline(bytes),
+                Some(key) => inline_encrypted(&self.blobs.host.keys.cluster, key, bytes),
             });
         }
         if !self.filling.is_empty() {
@@ -291,9 +293,10 @@ impl BodyWriter {
         let bucket = self.bucket.clone();
         let task = tokio::spawn(async move {
             let bytes = match key {
-                None => bytes.freeze(),
+                None => bytes,
                 Some(key) => encrypt_chunk(key, index, bytes).await?,
             };
+            let bytes = blobs.vault.buffers().freeze(bytes);
             blobs.host.metrics.placed(bytes.len());
             let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes).await;
             slot.into_iter().for_each(|slot| slot.finish(put.is_ok()));
@@ -319,8 +322,7 @@ impl BodyWriter {
     /// Room for one more chunk on its way; waits for those before it where there is none. Gives the permit to be
     /// ahead, where the chunk is not the only one.
     async fn room(&mut self) -> Result<Option<OwnedSemaphorePermit>, WriteError> {
-        let shards_len = self.blobs.code(&self.bucket).map_or(0, |code| Transfer::Upload(u64::MAX).shards_len(code));
-        let permits = u32::try_from(1 + shards_len.div_ceil(CHUNK_LEN as u64)).unwrap_or(u32::MAX);
+        let permits = u32::try_from(1 + self.shards_len().div_ceil(CHUNK_LEN as u64)).unwrap_or(u32::MAX);
         loop {
             if self.flying.is_empty() {
                 return Ok(None);
@@ -331,6 +333,15 @@ impl BodyWriter {
                 return Ok(Some(permit));
             }
             self.land().await?;
+        }
+    }
+
+    /// The memory that a code adds to the full chunk while it is stored. A single node copies no shard into a request.
+    fn shards_len(&self) -> u64 {
+        match self.blobs.layout(&self.bucket) {
+            Ok(Some(layout)) if layout.is_single_node() => allocated_len(self.filling.len(), layout.code) as u64,
+            Ok(Some(layout)) => Transfer::Upload(u64::MAX).shards_len(layout.code),
+            Ok(None) | Err(_) => 0,
         }
     }
 
@@ -384,10 +395,10 @@ fn too_many_chunks() -> WriteError {
 }
 
 /// Encrypts a chunk where it holds up no other task.
-async fn encrypt_chunk(key: Arc<BodyKey>, index: u32, mut bytes: BytesMut) -> Result<Bytes, WriteError> {
+async fn encrypt_chunk(key: Arc<BodyKey>, index: u32, mut bytes: Vec<u8>) -> Result<Vec<u8>, WriteError> {
     let encrypted = tokio::task::spawn_blocking(move || {
         key.apply(u64::from(index) * CHUNK_LEN as u64, &mut bytes);
-        bytes.freeze()
+        bytes
     });
     encrypted.await.map_err(|error| WriteError::Body(error.to_string()))
 }

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// A read or write takes one permit for this many bytes, so a hung disk holds at most 16 MiB of each.
+/// A read or write takes one permit for this many bytes, so a hung disk holds about 16 MiB of each. Writes hold up to twice
+/// that, because a data shard keeps its whole chunk in memory.
 const PERMIT_LEN: u64 = 2 << 20;
 const TRANSFER_PERMITS: u32 = 8;
 /// The permits of each kind of call, in the order of [`Kind::lane`]. Their sum bounds the threads of a disk.

@@ -5,24 +5,57 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{LazyLock, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use bytes::Bytes;
+use types::object::Chunk;
 
 use super::calls::Call;
+use super::contents::{CHECKSUM_LEN, Contents, has_valid_checksum};
 use super::name::Name;
-use super::tag::TagKey;
-use super::{SHARD_LEN_MAX, VaultError, direct, io_failed, prepare};
-
-const CHECKSUM_LEN: usize = 32;
+use super::tag::{TagKey, TagState, TaggedShard};
+use super::{Buffers, SHARD_LEN_MAX, VaultError, direct, io_failed, prepare};
+use crate::external::PieceName;
 
 /// The upper half of the numbers of this process's temporary files. Other temporary files were left by a crash.
 static PROCESS: LazyLock<u32> = LazyLock::new(rand::random);
 static STAGED: AtomicU32 = AtomicU32::new(0);
 
-/// Writes a file durably. The bytes are borrowed only while they are written, so a disk that hangs in `open` or `fsync` does
-/// not keep them in memory.
-pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>, key: Option<&TagKey>) -> Result<(), VaultError> {
+/// How a file is read. By default a chunk is compared with its digest, and a shard with its checksum.
+#[derive(Clone, Default)]
+pub(super) struct ReadOptions {
+    /// The length that the contents must have.
+    pub(super) len: Option<u64>,
+    /// With a key, a valid tag stands in for the digest or the checksum.
+    pub(super) key: Option<Arc<TagKey>>,
+    /// The chunk of a data shard. The shard's tag cannot be checked without it.
+    pub(super) chunk: Option<Chunk>,
+    pub(super) buffers: Option<Buffers>,
+}
+
+/// A file that was read and verified.
+pub(super) struct Verified {
+    /// With the checksum, if it is a shard.
+    pub(super) file: Bytes,
+    pub(super) contents_len: usize,
+    pub(super) shard_tag: TagState,
+}
+
+impl Verified {
+    pub(super) fn into_contents(mut self) -> Bytes {
+        self.file.truncate(self.contents_len);
+        self.file
+    }
+}
+
+/// Writes and flushes a file, and gives it its name, which is durable only after [`flush_name`]. The contents are borrowed only
+/// while they are written, so a disk that hangs in `open` or `fsync` does not keep them in memory.
+pub(super) fn write(
+    folder: &Path,
+    name: Name,
+    contents: &Weak<Contents>,
+    key: Option<&TagKey>,
+) -> Result<(), VaultError> {
     let path = name.path();
     let number = u64::from(*PROCESS) << 32 | u64::from(STAGED.fetch_add(1, Ordering::Relaxed));
     let (file, staged) = (folder.join(&path), folder.join(format!("{path}#{number}")));
@@ -39,17 +72,23 @@ pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>, key: Option<
             created => created?,
         };
         // The caller has gone, and does not look at the result.
-        let Some(bytes) = bytes.upgrade() else { return fs::remove_file(&staged) };
-        direct::write_all(&open, &bytes)?;
+        let Some(contents) = contents.upgrade() else { return fs::remove_file(&staged) };
+        direct::write_all(&open, &contents.bytes)?;
         match (name, key) {
-            (Name::Shard(_), _) => open.write_all(&checksum(&path, &bytes))?,
-            (Name::Chunk(name), Some(key)) => key.attach(&open, &name.digest, &bytes),
+            (Name::Shard(_), _) => {
+                let tail = contents.shard_tail(&path);
+                open.write_all(&tail)?;
+                if let Some((key, chunk_digest)) = key.zip(contents.chunk_digest) {
+                    let shard = TaggedShard { chunk_digest, path: &path, part: &contents.bytes, tail: &tail };
+                    key.attach_to_shard(&open, &shard);
+                }
+            }
+            (Name::Chunk(name), Some(key)) => key.attach(&open, &name.digest, &contents.bytes),
             (Name::Chunk(_), None) => {}
         }
-        drop(bytes);
+        drop(contents);
         open.sync_all()?;
-        fs::rename(&staged, &file)?;
-        prepare::sync(&parent)
+        fs::rename(&staged, &file)
     };
     attempt().map_err(|error| {
         let _ = fs::remove_file(&staged);
@@ -57,9 +96,14 @@ pub(super) fn write(folder: &Path, name: Name, bytes: &Weak<Bytes>, key: Option<
     })
 }
 
-/// Reads and verifies a file, whose contents must have `len` bytes if that is given. With a `key`, a valid tag stands in for
-/// the digest of a chunk.
-pub(super) fn read(folder: &Path, name: Name, len: Option<u64>, key: Option<&TagKey>) -> Result<Bytes, VaultError> {
+/// Flushes the directory of a file.
+pub(super) fn flush_name(folder: &Path, name: Name) -> Result<(), VaultError> {
+    let directory = folder.join(format!("{:02x}", name.prefix()));
+    prepare::sync(&directory).map_err(|error| io_failed(&directory, &error))
+}
+
+/// Reads and verifies a file.
+pub(super) fn read(folder: &Path, name: Name, options: &ReadOptions) -> Result<Verified, VaultError> {
     let path = name.path();
     let file = folder.join(&path);
     let failed = |error: io::Error| match error.kind() {
@@ -70,10 +114,14 @@ pub(super) fn read(folder: &Path, name: Name, len: Option<u64>, key: Option<&Tag
     let open = File::open(&file).map_err(failed)?;
     let file_len = open.metadata().map_err(failed)?.len();
     let found_len = contents_len(name, file_len);
-    if found_len > SHARD_LEN_MAX as u64 || len.is_some_and(|len| len != found_len) {
+    if found_len > SHARD_LEN_MAX as u64 || options.len.is_some_and(|len| len != found_len) {
         return Err(damaged());
     }
-    let mut bytes = Vec::with_capacity(usize::try_from(file_len).unwrap_or(0));
+    let capacity = usize::try_from(file_len).unwrap_or(0);
+    let mut bytes = match &options.buffers {
+        Some(buffers) => buffers.take(capacity),
+        None => Vec::with_capacity(capacity),
+    };
     // `read_to_end` would begin with small reads.
     while (bytes.len() as u64) < file_len {
         match rustix::io::read(&open, rustix::buffer::spare_capacity(&mut bytes)) {
@@ -82,17 +130,35 @@ pub(super) fn read(folder: &Path, name: Name, len: Option<u64>, key: Option<&Tag
             Err(errno) => return Err(failed(errno.into())),
         }
     }
-    let is_intact = match name {
-        Name::Chunk(name) => match key {
-            Some(key) => key.verify(&open, &name.digest, &bytes),
-            None => blake3::hash(&bytes) == name.digest,
-        },
-        Name::Shard(_) => {
-            let stored = bytes.split_off(bytes.len().saturating_sub(CHECKSUM_LEN));
-            !bytes.is_empty() && stored == checksum(&path, &bytes)
-        }
+    let shard_tag = match (name, &options.key, options.chunk) {
+        (Name::Shard(name), Some(key), Some(chunk)) => TaggedShard::of(chunk, name.shape, &path, &bytes)
+            .map_or(TagState::Missing, |shard| key.check_shard(&open, &shard)),
+        _ => TagState::Unavailable,
     };
-    if is_intact { Ok(bytes.into()) } else { Err(damaged()) }
+    let is_intact = match (name, &options.key) {
+        (Name::Chunk(name), Some(key)) => key.verify(&open, &name.digest, &bytes),
+        (Name::Chunk(name), None) => blake3::hash(&bytes) == name.digest,
+        (Name::Shard(_), _) => shard_tag == TagState::Valid || has_valid_checksum(&path, &bytes),
+    };
+    if !is_intact {
+        return Err(damaged());
+    }
+    let len = contents_len(name, bytes.len() as u64) as usize;
+    let bytes = match &options.buffers {
+        Some(buffers) => buffers.freeze(bytes),
+        None => Bytes::from(bytes),
+    };
+    Ok(Verified { file: bytes, contents_len: len, shard_tag })
+}
+
+/// Tags the file of a data shard, whose bytes were verified against the chunk's digest. If the file has changed since it was
+/// read, the tag does not match it.
+pub(super) fn tag_shard(folder: &Path, name: PieceName, chunk: Chunk, bytes: &[u8], key: &TagKey) {
+    let path = Name::Shard(name).path();
+    let Some(shard) = TaggedShard::of(chunk, name.shape, &path, bytes) else { return };
+    if let Ok(open) = File::open(folder.join(&path)) {
+        key.attach_to_shard(&open, &shard);
+    }
 }
 
 pub(super) fn contains(folder: &Path, name: Name) -> Result<bool, VaultError> {
@@ -158,9 +224,4 @@ fn contents_len(name: Name, file_len: u64) -> u64 {
         Name::Chunk(_) => file_len,
         Name::Shard(_) => file_len.saturating_sub(CHECKSUM_LEN as u64),
     }
-}
-
-/// Covers the path, so that a shard under another shard's name is damaged. The path comes last to keep BLAKE3's input aligned.
-fn checksum(path: &str, bytes: &[u8]) -> [u8; CHECKSUM_LEN] {
-    *blake3::Hasher::new().update(bytes).update(path.as_bytes()).finalize().as_bytes()
 }

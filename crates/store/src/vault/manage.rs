@@ -96,8 +96,9 @@ impl Vault {
         self.volumes.outage()
     }
 
-    /// Starts a health check of each disk, and returns at once. Call it about once a second.
+    /// Starts a health check of each disk, frees the buffers of an idle vault, and returns at once. Call it about once a second.
     pub fn check_disks(&self) {
+        self.volumes.buffers.release_if_idle();
         let disks: Vec<_> = self.volumes.disks.read().iter().filter_map(|volume| volume.disk.clone()).collect();
         for disk in disks {
             disk.start_check();

@@ -14,11 +14,15 @@ use types::Timestamp;
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::{Chunk, Placement, PlacementId};
 
+mod buffers;
 mod calls;
 mod collect;
+mod contents;
 mod direct;
 mod directory;
 mod disk;
+mod encode;
+mod flushes;
 mod listing;
 mod locate;
 mod manage;
@@ -34,14 +38,19 @@ mod volume;
 mod volumes;
 mod write;
 
+pub use buffers::Buffers;
 pub use collect::{Swept, collectable};
+pub use contents::Contents;
+pub use encode::encode_shards;
 pub use locate::LocatedFile;
 pub use manage::{DISKS_MAX, DiskError};
 pub use moves::{FailureDomain, Moved};
 pub use name::ChunkName;
+pub use read::DataShard;
 pub use status::{DiskCondition, DiskStatus, DrainStatus};
 
 use crate::external::PieceName;
+use directory::ReadOptions;
 use name::Name;
 use volumes::{Mode, Volumes};
 
@@ -131,9 +140,16 @@ impl Vault {
         Self { reserve_len: len, ..self }
     }
 
-    /// Tags chunks with this secret from now on, for [`Vault::get_tagged`]. Only the first call has an effect.
+    /// Tags files with this secret from now on, for [`Vault::get_tagged`] and [`Vault::get_data_shard`]. Only the first call
+    /// has an effect.
     pub fn set_tag_secret(&self, secret: &[u8; 32]) {
         self.volumes.tag_key.get_or_init(|| Arc::new(tag::TagKey::new(secret)));
+    }
+
+    /// The pool of buffers for the chunks and shards that pass through this vault.
+    #[must_use]
+    pub fn buffers(&self) -> &Buffers {
+        &self.volumes.buffers
     }
 
     /// Places a chunk of a body, durably. Nobody else may place one of the same placement and index.
@@ -161,7 +177,12 @@ impl Vault {
     /// Stores shards of one stripe durably, each on a disk that holds no other shard of that stripe. If such disks run out, the
     /// later shards fail or, with `may_share`, go to the disks with the fewest. A shard that is already stored is overwritten.
     /// Returns one result for each shard.
-    pub async fn put_shards(&self, shards: Vec<(PieceName, Bytes)>, may_share: bool) -> Vec<Result<(), VaultError>> {
+    pub async fn put_shards(
+        &self,
+        shards: Vec<(PieceName, impl Into<Contents>)>,
+        may_share: bool,
+    ) -> Vec<Result<(), VaultError>> {
+        let shards: Vec<(PieceName, Contents)> = shards.into_iter().map(|(name, shard)| (name, shard.into())).collect();
         Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
     }
 
@@ -182,17 +203,20 @@ impl Vault {
 
     /// The bytes of the chunk of this name, compared with this length and the digest in the name.
     pub async fn get_named(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
-        read::find(&self.volumes, Name::Chunk(name), Some(len.into()), None).await
+        let options = ReadOptions { len: Some(len.into()), ..ReadOptions::default() };
+        read::contents(&self.volumes, Name::Chunk(name), options).await
     }
 
     /// The same, but a valid tag stands in for the digest, which is slower to compute. Scrubs and repair check the digest.
     pub async fn get_tagged(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
-        read::find(&self.volumes, Name::Chunk(name), Some(len.into()), self.volumes.tag_key.get()).await
+        let key = self.volumes.tag_key.get().cloned();
+        let options = ReadOptions { len: Some(len.into()), key, ..ReadOptions::default() };
+        read::contents(&self.volumes, Name::Chunk(name), options).await
     }
 
     /// The bytes of a shard, compared with the checksum that is stored with them.
     pub async fn get_shard(&self, name: PieceName) -> Result<Bytes, VaultError> {
-        read::find(&self.volumes, Name::Shard(name), None, None).await
+        read::contents(&self.volumes, Name::Shard(name), ReadOptions::default()).await
     }
 
     /// Removes a body. What is not there any more is no error; a crash may undo a removal, never more.

@@ -10,11 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::object::PlacementId;
 
+use super::directory::ReadOptions;
 use super::name::Name;
 use super::pairs::PAIR;
 use super::status::DrainStatus;
 use super::volume::Volume;
-use super::{Vault, VaultError, write};
+use super::{Contents, Vault, VaultError, write};
 use crate::external::PieceName;
 
 /// Damaged files that one pass names.
@@ -185,7 +186,8 @@ impl Vault {
         match name {
             Name::Chunk(name) => write::chunk(&self.volumes, name, bytes, reserve_len).await,
             Name::Shard(name) => {
-                write::shards(&self.volumes, vec![(name, bytes)], may_share, reserve_len).await.into_iter().collect()
+                let shards = vec![(name, Contents::from(bytes))];
+                write::shards(&self.volumes, shards, may_share, reserve_len).await.into_iter().collect()
             }
         }
     }
@@ -210,8 +212,8 @@ impl Moved {
 async fn first_good(name: Name, volumes: &[Arc<Volume>]) -> Result<Option<(Arc<Volume>, Bytes)>, VaultError> {
     let mut failure = None;
     for volume in volumes {
-        match volume.read(name, None, None).await {
-            Ok(bytes) => return Ok(Some((volume.clone(), bytes))),
+        match volume.read(name, ReadOptions::default()).await {
+            Ok(verified) => return Ok(Some((volume.clone(), verified.into_contents()))),
             // The file is also missing from a mount point whose disk has just gone.
             Err(VaultError::Missing(_)) => failure = failure.or(volume.check_mounted().await.err()),
             Err(error) => failure = Some(error),

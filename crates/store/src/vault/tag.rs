@@ -1,4 +1,4 @@
-//! A keyed tag on each chunk file, which is more than twice as fast to check as the chunk's digest.
+//! A keyed tag on the file of a chunk or a data shard, which is more than twice as fast to check as the chunk's digest.
 //!
 //! A node tags bytes only after it has computed or verified their digest. The tag is a MAC of the digest and the bytes, so it
 //! exposes forgery as well as damage. It is an extended attribute, and optional: without a valid one the digest decides.
@@ -8,12 +8,44 @@ use std::fs::File;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 use rustix::io::Errno;
+use types::object::Chunk;
+
+use crate::external::Shape;
+use crate::external::code::shard_len;
 
 const ATTRIBUTE: &str = "user.entangle.tag1";
 
 pub(super) struct TagKey {
     inner: LessSafeKey,
     outer: [u8; 32],
+}
+
+/// What the tag of a data shard covers: the whole file, its name, and the chunk that it was cut from.
+pub(super) struct TaggedShard<'a> {
+    pub(super) chunk_digest: [u8; 32],
+    pub(super) path: &'a str,
+    /// The shard's part of the chunk.
+    pub(super) part: &'a [u8],
+    /// The rest of the file.
+    pub(super) tail: &'a [u8],
+}
+
+impl<'a> TaggedShard<'a> {
+    /// `None` if the file is too short for a shard of this chunk.
+    pub(super) fn of(chunk: Chunk, shape: Shape, path: &'a str, file: &'a [u8]) -> Option<Self> {
+        let (part, tail) = file.split_at_checked(shard_len(chunk.len as usize, shape.data))?;
+        Some(Self { chunk_digest: chunk.digest, path, part, tail })
+    }
+}
+
+/// What a read found out about the tag of a data shard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TagState {
+    Valid,
+    /// The file has no tag, or a wrong one.
+    Missing,
+    /// The reader did not look, or the file system has no extended attributes.
+    Unavailable,
 }
 
 impl TagKey {
@@ -45,11 +77,43 @@ impl TagKey {
         is_intact
     }
 
-    /// GMAC serves as a universal hash. Its result goes into a keyed hash and is never revealed, so one nonce is safe.
+    /// Tags the file of a data shard that is known to belong to its chunk. A failure only makes later reads slower.
+    pub(super) fn attach_to_shard(&self, file: &File, shard: &TaggedShard<'_>) {
+        if let Some(tag) = self.shard_tag(shard) {
+            let _ = fsetxattr(file, ATTRIBUTE, tag.as_bytes(), XattrFlags::empty());
+        }
+    }
+
+    /// Compares a data shard that was read from a file with the tag of that file.
+    pub(super) fn check_shard(&self, file: &File, shard: &TaggedShard<'_>) -> TagState {
+        let mut stored = [0_u8; 32];
+        let found = fgetxattr(file, ATTRIBUTE, &mut stored);
+        if found == Ok(stored.len()) && self.shard_tag(shard).is_some_and(|tag| tag == stored) {
+            TagState::Valid
+        } else if found == Err(Errno::NOTSUP) {
+            TagState::Unavailable
+        } else {
+            TagState::Missing
+        }
+    }
+
     fn tag(&self, digest: &[u8; 32], bytes: &[u8]) -> Option<blake3::Hash> {
+        Some(self.outer_hasher(digest, bytes)?.finalize())
+    }
+
+    /// The input is longer than that of a chunk's tag, and no path is a prefix of another, so no two files share an input.
+    fn shard_tag(&self, shard: &TaggedShard<'_>) -> Option<blake3::Hash> {
+        let mut hasher = self.outer_hasher(&shard.chunk_digest, shard.part)?;
+        Some(hasher.update(shard.path.as_bytes()).update(shard.tail).finalize())
+    }
+
+    /// GMAC serves as a universal hash. Its result goes into a keyed hash and is never revealed, so one nonce is safe.
+    fn outer_hasher(&self, digest: &[u8; 32], bytes: &[u8]) -> Option<blake3::Hasher> {
         let nonce = Nonce::assume_unique_for_key([0; 12]);
         let hash = self.inner.seal_in_place_separate_tag(nonce, Aad::from(bytes), &mut []).ok()?;
-        Some(blake3::Hasher::new_keyed(&self.outer).update(digest).update(hash.as_ref()).finalize())
+        let mut hasher = blake3::Hasher::new_keyed(&self.outer);
+        hasher.update(digest).update(hash.as_ref());
+        Some(hasher)
     }
 }
 
@@ -61,6 +125,16 @@ mod tests {
     #[test]
     fn a_tag_is_as_documented() {
         let tag = TagKey::new(&[7; 32]).tag(blake3::hash(b"entangle").as_bytes(), b"entangle").unwrap();
+        assert!(include_str!("../../../../docs/formats/vault.md").contains(tag.to_hex().as_str()), "{tag}");
+    }
+
+    #[test]
+    fn the_tag_of_a_shard_is_as_documented() {
+        let path = "00/0000000000000001-000102030405060708090a0b0c0d0e0f-00000000-3-1-2.v1";
+        let checksum = blake3::Hasher::new().update(b"entangle").update(path.as_bytes()).finalize();
+        let chunk_digest = *blake3::hash(b"entangle").as_bytes();
+        let shard = TaggedShard { chunk_digest, path, part: b"entangle", tail: checksum.as_bytes() };
+        let tag = TagKey::new(&[7; 32]).shard_tag(&shard).unwrap();
         assert!(include_str!("../../../../docs/formats/vault.md").contains(tag.to_hex().as_str()), "{tag}");
     }
 

@@ -6,13 +6,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use types::limits::CHUNK_LEN;
+use types::object::Chunk;
 
 use super::calls::{Call, Kind};
+use super::contents::Contents;
+use super::directory::{ReadOptions, Verified};
 use super::disk::{Disk, VAULT};
+use super::flushes::SharedFlushes;
 use super::name::Name;
 use super::status::DrainStatus;
 use super::tag::TagKey;
 use super::{VaultError, blocking, directory, io_failed, prepare};
+use crate::external::PieceName;
 
 pub(super) struct Volume {
     /// The vault directory.
@@ -22,11 +27,12 @@ pub(super) struct Volume {
     pub(super) drain: Mutex<Option<DrainStatus>>,
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
+    flushes: Arc<SharedFlushes>,
 }
 
 impl Volume {
     pub(super) fn data_directory(folder: &Path) -> Arc<Self> {
-        Arc::new(Self { folder: folder.into(), disk: None, drain: Mutex::default(), seed: 0 })
+        Arc::new(Self { folder: folder.into(), disk: None, drain: Mutex::default(), seed: 0, flushes: Arc::default() })
     }
 
     pub(super) fn on_disk(disk: Arc<Disk>, is_draining: bool) -> Arc<Self> {
@@ -35,6 +41,7 @@ impl Volume {
             seed: xxhash_rust::xxh3::xxh3_64(disk.path.as_os_str().as_encoded_bytes()),
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
+            flushes: Arc::default(),
         })
     }
 
@@ -58,17 +65,19 @@ impl Volume {
     pub(super) async fn write(
         &self,
         name: Name,
-        bytes: Bytes,
+        contents: Contents,
         reserve_len: u64,
         key: Option<Arc<TagKey>>,
     ) -> Result<(), VaultError> {
-        let (len, bytes) = (bytes.len() as u64, Arc::new(bytes));
-        let borrowed = Arc::downgrade(&bytes);
-        let written = self.run(Kind::Write(len), move |folder, disk, _| {
+        let (len, contents) = (contents.total_len() as u64, Arc::new(contents));
+        let (borrowed, flushes) = (Arc::downgrade(&contents), self.flushes.clone());
+        let written = self.run(Kind::Write(len.min(nominal_len(name))), move |folder, disk, call| {
             check_mounted(folder, disk)?;
             let free = disk.map_or_else(|| crate::disk::usable_len(folder), Disk::measure);
             check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
-            let written = directory::write(folder, name, &borrowed, key.as_deref());
+            // The wait for the other writes of a shared flush must not add to this write's time.
+            let write = || directory::write(folder, name, &borrowed, key.as_deref()).map(|()| call.progress());
+            let written = flushes.run(name, write, || directory::flush_name(folder, name));
             if let (Some(disk), Err(VaultError::Full(_))) = (disk, &written) {
                 disk.usage.lock().refused();
             }
@@ -76,7 +85,7 @@ impl Volume {
             check_mounted(folder, disk).and(written)
         });
         let written = written.await;
-        drop(bytes);
+        drop(contents);
         match (&self.disk, &written) {
             (Some(disk), Ok(())) => disk.usage.lock().written(name.prefix(), len),
             (Some(disk), Err(error @ VaultError::Io { .. })) => disk.note_failure(error),
@@ -85,26 +94,25 @@ impl Volume {
         written
     }
 
-    /// With a `key`, a valid tag stands in for the digest.
-    pub(super) async fn read(
-        &self,
-        name: Name,
-        len: Option<u64>,
-        key: Option<Arc<TagKey>>,
-    ) -> Result<Bytes, VaultError> {
-        let expected_len = match name {
-            Name::Chunk(_) => len.unwrap_or(CHUNK_LEN as u64),
-            Name::Shard(name) => CHUNK_LEN as u64 / u64::from(name.shape.data.max(1)),
-        };
-        let read = self
-            .run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, len, key.as_deref()))
-            .await;
+    pub(super) async fn read(&self, name: Name, options: ReadOptions) -> Result<Verified, VaultError> {
+        let expected_len = options.len.unwrap_or(u64::MAX).min(nominal_len(name));
+        let read =
+            self.run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, &options)).await;
         match (&self.disk, &read) {
-            (Some(disk), Ok(bytes)) => disk.usage.lock().read_len += bytes.len() as u64,
+            (Some(disk), Ok(verified)) => disk.usage.lock().read_len += verified.contents_len as u64,
             (Some(disk), Err(VaultError::Io { .. } | VaultError::Damaged(_))) => disk.note_damage(),
             _ => {}
         }
         read
+    }
+
+    /// Tags a data shard whose file has these bytes. A failure only makes later reads slower.
+    pub(super) async fn tag_shard(&self, name: PieceName, chunk: Chunk, file: Bytes, key: Arc<TagKey>) {
+        let tagged = self.run(Kind::Read(nominal_len(Name::Shard(name))), move |folder, _, _| {
+            directory::tag_shard(folder, name, chunk, &file, &key);
+            Ok(())
+        });
+        let _ = tagged.await;
     }
 
     /// Those of the names that it holds.
@@ -182,6 +190,14 @@ pub(super) fn check_free(folder: &Path, free: u64, len: u64, reserve: u64) -> Re
         return Err(VaultError::Full(format!("{folder} ({free} bytes are free and {reserve} are kept in reserve)")));
     }
     Ok(())
+}
+
+/// The length of a full chunk, or of a shard's part of it. Counting the hashes that follow would cost a shard a further permit.
+fn nominal_len(name: Name) -> u64 {
+    match name {
+        Name::Chunk(_) => CHUNK_LEN as u64,
+        Name::Shard(name) => CHUNK_LEN as u64 / u64::from(name.shape.data.max(1)),
+    }
 }
 
 fn check_mounted(folder: &Path, disk: Option<&Disk>) -> Result<(), VaultError> {

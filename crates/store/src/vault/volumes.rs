@@ -10,6 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::VaultError;
+use super::buffers::Buffers;
 use super::calls::{Calls, Threads};
 use super::disk::Disk;
 use super::name::Name;
@@ -42,6 +43,7 @@ pub(super) struct Volumes {
     /// Raised between the copy and the removal of each move. A search that saw it change may have missed the file.
     pub(super) moves: AtomicU64,
     pub(super) tag_key: OnceLock<Arc<TagKey>>,
+    pub(super) buffers: Buffers,
     stripes: Vec<tokio::sync::Mutex<()>>,
     /// The good copy is written over the damaged one, instead of to another disk.
     damaged: Mutex<VecDeque<(Name, u64)>>,
@@ -62,6 +64,7 @@ impl Volumes {
             changes: AtomicU64::new(0),
             moves: AtomicU64::new(0),
             tag_key: OnceLock::new(),
+            buffers: Buffers::default(),
             stripes: (0..STRIPE_LOCKS).map(|_| tokio::sync::Mutex::default()).collect(),
             damaged: Mutex::default(),
             threads: Threads::default(),

@@ -10,7 +10,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use super::name::Name;
 use super::volume::{Volume, check_free};
 use super::volumes::Volumes;
-use super::{ChunkName, SHARD_LEN_MAX, VaultError, io_failed};
+use super::{ChunkName, Contents, SHARD_LEN_MAX, VaultError, io_failed};
 use crate::external::{PieceName, Shape};
 
 /// How long a write of shards waits for a further disk to say what it holds.
@@ -39,7 +39,7 @@ pub(super) async fn copies(
         untried.retain(|volume| !contains(&tried, volume));
         volumes.rank(&mut untried, name, reserve_len);
         let Some(volume) = untried.into_iter().next() else { return Err(failure.unwrap_or_else(|| no_disk(volumes))) };
-        match write(volumes, &volume, name, bytes.clone(), reserve_len).await {
+        match write(volumes, &volume, name, bytes.clone().into(), reserve_len).await {
             Ok(()) => holders.push(volume.clone()),
             Err(error) => failure = Some(error),
         }
@@ -50,24 +50,24 @@ pub(super) async fn copies(
 
 pub(super) async fn shards(
     volumes: &Volumes,
-    shards: Vec<(PieceName, Bytes)>,
+    shards: Vec<(PieceName, Contents)>,
     may_share: bool,
     reserve_len: u64,
 ) -> Vec<Result<(), VaultError>> {
     let Some(first) = shards.first().map(|(name, _)| *name) else { return Vec::new() };
     let stripe = stripe_of(first);
-    let mut results: Vec<_> = shards.iter().map(|(name, bytes)| validate(*name, bytes, &stripe)).collect();
+    let mut results: Vec<_> = shards.iter().map(|(name, shard)| validate(*name, shard.total_len(), &stripe)).collect();
     let mut pending: Vec<usize> = (0..shards.len()).filter(|index| results[*index].is_ok()).collect();
     let _stripe = volumes.stripe_lock(&first).lock().await;
     let mut candidates = survey(volumes, &stripe, may_share).await;
     while !pending.is_empty() {
         let mut writes = Vec::new();
         for index in std::mem::take(&mut pending) {
-            let (name, bytes) = (Name::Shard(shards[index].0), shards[index].1.clone());
+            let (name, shard) = (Name::Shard(shards[index].0), shards[index].1.clone());
             match take_best(volumes, &mut candidates, name, may_share, reserve_len) {
                 Some(volume) => {
                     writes
-                        .push(async move { (index, write(volumes, &volume, name, bytes, reserve_len).await, volume) });
+                        .push(async move { (index, write(volumes, &volume, name, shard, reserve_len).await, volume) });
                 }
                 None if results[index].is_ok() => results[index] = Err(no_disk(volumes)),
                 // Keeps the error of the disk that was tried.
@@ -116,10 +116,10 @@ async fn write(
     volumes: &Volumes,
     volume: &Arc<Volume>,
     name: Name,
-    bytes: Bytes,
+    contents: Contents,
     reserve_len: u64,
 ) -> Result<(), VaultError> {
-    volume.write(name, bytes, reserve_len, volumes.tag_key.get().cloned()).await?;
+    volume.write(name, contents, reserve_len, volumes.tag_key.get().cloned()).await?;
     // A drain that began meanwhile may have listed the disk already, and would report it empty.
     if volume.disk.is_some() && !volumes.is_active(volume) {
         return Err(VaultError::NoDisk(format!("{} is being drained", volume.folder.display())));
@@ -132,12 +132,12 @@ fn stripe_of(name: PieceName) -> Vec<Name> {
     (0..name.shape.data.saturating_add(name.shape.parity)).map(sibling).collect()
 }
 
-fn validate(name: PieceName, bytes: &Bytes, stripe: &[Name]) -> Result<(), VaultError> {
+fn validate(name: PieceName, len: usize, stripe: &[Name]) -> Result<(), VaultError> {
     let name = Name::Shard(name);
     if !stripe.contains(&name) || Name::from_path(&name.path()).is_none() {
         return Err(VaultError::Io { file: name.path(), reason: "it is not a shard of this stripe".to_owned() });
     }
-    if bytes.is_empty() || bytes.len() > SHARD_LEN_MAX { Err(VaultError::Len(bytes.len())) } else { Ok(()) }
+    if len == 0 || len > SHARD_LEN_MAX { Err(VaultError::Len(len)) } else { Ok(()) }
 }
 
 /// The writable volumes, each with the shards of the stripe that it holds. If shards may share a volume, any one will do, so

@@ -7,7 +7,7 @@ use bodies::range::hashes_len;
 use bodies::shards::{shapes, stored_len};
 use bytes::Bytes;
 use store::external::{PieceName, Shape};
-use store::vault::VaultError;
+use store::vault::{Contents, VaultError};
 use types::Timestamp;
 use types::object::PlacementId;
 
@@ -20,7 +20,7 @@ impl Blobs {
         let checked = |shape: WireShape| shape.shard().ok_or(ChunkError::Mismatch);
         Ok(match request {
             ShardRequest::Put(chunk, shape, bytes, is_repair) => {
-                let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes)], is_repair).await?;
+                let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes.into())], is_repair).await?;
                 stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
             }
             ShardRequest::Give(chunk, shape, range) => self.give_shard(chunk, checked(shape)?, range).await?,
@@ -37,17 +37,17 @@ impl Blobs {
     pub(super) async fn keep_shards(
         &self,
         chunk: WireChunk,
-        shards: Vec<(Shape, Bytes)>,
+        shards: Vec<(Shape, Contents)>,
         is_repair: bool,
     ) -> Result<Vec<Result<(), VaultError>>, ChunkError> {
         self.host.has_space()?;
-        if shards.iter().any(|(shape, bytes)| bytes.len() != stored_len(chunk.chunk, *shape)) {
+        if shards.iter().any(|(shape, shard)| shard.total_len() != stored_len(chunk.chunk, *shape)) {
             return Err(ChunkError::Mismatch);
         }
         let _permit = if is_repair { Some(self.permit_rewrite(chunk).await?.ok_or(ChunkError::Erased)?) } else { None };
         // In a cluster the failure domain is the member, so two of its shards may share a disk.
-        let may_share = self.membership().members != [self.replica];
-        let named = shards.into_iter().map(|(shape, bytes)| (chunk.piece(shape), bytes)).collect();
+        let may_share = !self.is_single_node();
+        let named: Vec<_> = shards.into_iter().map(|(shape, shard)| (chunk.piece(shape), shard)).collect();
         Ok(self.vault.put_shards(named, may_share).await)
     }
 

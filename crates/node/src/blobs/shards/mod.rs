@@ -31,6 +31,8 @@ pub(crate) type Shard = (ReplicaId, Shape);
 
 /// The longest that a member may take to store or send a shard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The cluster version from which a single node tags its data shards.
+const LOGIC_WITH_SHARD_TAGS: u32 = 7;
 
 impl Blobs {
     /// Sends a request to a member, which may be this one. Gives up early on a member that becomes unreachable.
@@ -48,6 +50,11 @@ impl Blobs {
             response = response => Ok(response.map_err(|_| AskError::TimedOut)??),
             () = self.links.lost(member), if are_members => Err(AskError::Unreachable),
         }
+    }
+
+    /// Only a single node reads its data shards by their tags.
+    fn tags_shards(&self) -> bool {
+        self.is_single_node() && self.membership().logic >= LOGIC_WITH_SHARD_TAGS
     }
 
     fn is_up(&self, member: ReplicaId) -> bool {

@@ -1,4 +1,5 @@
-//! Reads a chunk, or whole blocks of it, from shards on the members. Every byte is verified against the chunk's digest.
+//! Reads a chunk, or whole blocks of it, from shards on the members. Every byte is verified against the chunk's digest,
+//! or against a tag that this node made after it had verified the digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,6 +13,7 @@ use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use store::external::Shape;
 use store::external::code::shard_len;
+use store::vault::VaultError;
 use types::ReplicaId;
 
 use super::Shard;
@@ -27,6 +29,23 @@ const DISTANCE_STEP_MS: u128 = 10;
 pub(super) const LOCATED_LEN_MAX: usize = 64 * 1024;
 
 impl Blobs {
+    /// Reads a range from the data shards of a single node, without joining them. `None` if one is missing or damaged.
+    pub(in crate::blobs) async fn read_own_shards(
+        &self,
+        chunk: WireChunk,
+        code: (u8, u8),
+        wanted: Range<usize>,
+    ) -> Option<Vec<Bytes>> {
+        match shards::read_data_shards(&self.vault, chunk, code, wanted, self.tags_shards()).await {
+            Ok(parts) => Some(parts),
+            Err(VaultError::Missing(_) | VaultError::Offline(_)) => None,
+            Err(_) => {
+                self.health.suspect(chunk);
+                None
+            }
+        }
+    }
+
     /// Reads from the shards of these that are on reachable members.
     pub(in crate::blobs) async fn read_expected_shards(
         &self,

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use store::external::Shape;
+use store::vault::Contents;
 use tokio::time::Instant;
 use types::{ReplicaId, Timestamp};
 
@@ -79,7 +80,7 @@ impl Blobs {
         if !layout.is_safe(&[], &round) {
             return Ok(Vec::new());
         }
-        let (encoded, mut stored) = (encode(bytes.clone(), Some(hashes), layout.code).await?, Vec::new());
+        let (encoded, mut stored) = (self.encode(chunk, bytes.clone(), Some(hashes), layout.code).await?, Vec::new());
         loop {
             let written = self.put_shards(chunk, &round, &encoded, false).await;
             stored.extend(written.stored);
@@ -144,11 +145,32 @@ impl Blobs {
         bytes: Bytes,
     ) -> Result<Written, WriteError> {
         let Some((_, shape)) = shards.first() else { return Ok(Written::default()) };
-        Ok(self.put_shards(chunk, shards, &encode(bytes, None, shape.code()).await?, true).await)
+        let encoded = self.encode(chunk, bytes, None, shape.code()).await?;
+        Ok(self.put_shards(chunk, shards, &encoded, true).await)
     }
 
-    async fn put_shards(&self, chunk: WireChunk, shards: &[Shard], encoded: &[Bytes], is_repair: bool) -> Written {
-        let mut by_member: BTreeMap<ReplicaId, Vec<(Shape, Bytes)>> = BTreeMap::new();
+    /// All shards of a chunk whose digest this node has computed or verified.
+    async fn encode(
+        &self,
+        chunk: WireChunk,
+        bytes: Bytes,
+        hashes: Option<BlockHashes>,
+        code: (u8, u8),
+    ) -> Result<Vec<Contents>, WriteError> {
+        let buffers = self.vault.buffers().clone();
+        let encode = move || shards::encode(&bytes, &hashes.unwrap_or_else(|| BlockHashes::of(&bytes)), code, &buffers);
+        let encoded = blocking(encode).await.map_err(|_| WriteError::Stopping)?;
+        let mut encoded = encoded.map_err(|error| WriteError::Body(error.to_string()))?;
+        if self.tags_shards() {
+            for shard in encoded.iter_mut().take(usize::from(code.0)) {
+                shard.chunk_digest = Some(chunk.chunk.digest);
+            }
+        }
+        Ok(encoded)
+    }
+
+    async fn put_shards(&self, chunk: WireChunk, shards: &[Shard], encoded: &[Contents], is_repair: bool) -> Written {
+        let mut by_member: BTreeMap<ReplicaId, Vec<(Shape, Contents)>> = BTreeMap::new();
         for (member, shape) in shards {
             by_member.entry(*member).or_default().push((*shape, encoded[usize::from(shape.shard)].clone()));
         }
@@ -181,7 +203,7 @@ impl Blobs {
         &self,
         member: ReplicaId,
         chunk: WireChunk,
-        shards: Vec<(Shape, Bytes)>,
+        shards: Vec<(Shape, Contents)>,
         is_repair: bool,
     ) -> (Vec<Shape>, Option<String>) {
         let (mut stored, mut failure) = (Vec::new(), None);
@@ -200,17 +222,13 @@ impl Blobs {
             return (stored, failure);
         }
         // One after the other, so that the member sees which disks have a shard already.
-        for (shape, bytes) in shards {
-            match self.ask_holder(member, ShardRequest::Put(chunk, shape.into(), bytes, is_repair), 0).await {
+        for (shape, shard) in shards {
+            let request = ShardRequest::Put(chunk, shape.into(), shard.joined(), is_repair);
+            match self.ask_holder(member, request, 0).await {
                 Ok(_) => stored.push(shape),
                 Err(error) => return (stored, Some(error.to_string())),
             }
         }
         (stored, None)
     }
-}
-
-async fn encode(bytes: Bytes, hashes: Option<BlockHashes>, code: (u8, u8)) -> Result<Vec<Bytes>, WriteError> {
-    let encoded = blocking(move || shards::encode(&bytes, &hashes.unwrap_or_else(|| BlockHashes::of(&bytes)), code));
-    encoded.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))
 }

@@ -9,7 +9,7 @@ use bodies::chunk::{WireChunk, content_digest};
 use bodies::grant::{ChunkGrant, KeyBytes};
 use bodies::keys::BodyKey;
 use bytes::{Bytes, BytesMut};
-use futures::stream::{self, Stream, StreamExt as _};
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use types::limits::CHUNK_LEN;
 use types::object::{Placement, SealedKey};
 
@@ -22,7 +22,7 @@ use crate::error::{BodyError, WriteError};
 use crate::host::keys::{BodyKeyError, ClusterKey};
 use crate::host::memory::{Reservation, Transfer};
 
-/// Bytes in order; every chunk was checked against its digest before any of it is given.
+/// Bytes in order. Each piece lies in one chunk, and was verified before it is given.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
 
 /// Chunks that are read ahead of the one being sent.
@@ -60,16 +60,17 @@ pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>
     let fetches = plan(&object.pieces, &range);
     let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
     let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
-    Box::pin(stream::iter(fetches).map(move |fetch| run(blobs.clone(), expected.clone(), fetch)).buffered(READ_AHEAD))
+    let reads = stream::iter(fetches).map(move |fetch| run(blobs.clone(), expected.clone(), fetch));
+    Box::pin(reads.buffered(READ_AHEAD).map_ok(|parts| stream::iter(parts).map(Ok::<Bytes, BodyError>)).try_flatten())
 }
 
-async fn run(blobs: Arc<Blobs>, expected: Expected, fetch: Fetch) -> Result<Bytes, BodyError> {
+async fn run(blobs: Arc<Blobs>, expected: Expected, fetch: Fetch) -> Result<Vec<Bytes>, BodyError> {
     match fetch {
-        Fetch::Inline(bytes) => Ok(bytes),
+        Fetch::Inline(bytes) => Ok(vec![bytes]),
         Fetch::Chunk { body, index, wanted } => {
             let offset = offset_in_body(index, &wanted);
-            let bytes = body.read(&blobs, &expected, index, wanted).await?;
-            if body.sealed_key.is_some() { decrypt(blobs, body, offset, bytes).await } else { Ok(bytes) }
+            let parts = blobs.read_parts(body.chunk(index), wanted, body.whereabouts(&expected)).await?;
+            if body.sealed_key.is_some() { decrypt(blobs, body, offset, parts).await } else { Ok(parts) }
         }
     }
 }
@@ -148,7 +149,7 @@ impl Segments {
         match &self.get(number)?.1 {
             Fetch::Inline(bytes) => Ok(bytes.clone()),
             Fetch::Chunk { body, index, wanted } => {
-                body.read(&self.blobs, &self.expected, *index, wanted.clone()).await
+                self.blobs.read(body.chunk(*index), wanted.clone(), body.whereabouts(&self.expected)).await
             }
         }
     }
@@ -158,16 +159,26 @@ impl Segments {
     }
 }
 
-/// Decrypts bytes of a body that begin there, where that holds up no other task.
-async fn decrypt(blobs: Arc<Blobs>, body: Arc<Placed>, offset: u64, bytes: Bytes) -> Result<Bytes, BodyError> {
-    let decrypted = tokio::task::spawn_blocking(move || {
-        let Some(key) = body.key(&blobs.host.keys.cluster)? else { return Ok(bytes) };
-        let mut bytes = BytesMut::from(bytes);
-        key.apply(offset, &mut bytes);
-        Ok(bytes.freeze())
+/// Decrypts consecutive parts of a body that begin at `offset`, on a blocking thread.
+async fn decrypt(
+    blobs: Arc<Blobs>,
+    body: Arc<Placed>,
+    offset: u64,
+    parts: Vec<Bytes>,
+) -> Result<Vec<Bytes>, BodyError> {
+    let decrypted = tokio::task::spawn_blocking(move || -> Result<Vec<Bytes>, BodyKeyError> {
+        let Some(key) = body.key(&blobs.host.keys.cluster)? else { return Ok(parts) };
+        let (mut position, mut plain) = (offset, Vec::with_capacity(parts.len()));
+        for part in parts {
+            let mut bytes = BytesMut::from(part);
+            key.apply(position, &mut bytes);
+            position += bytes.len() as u64;
+            plain.push(bytes.freeze());
+        }
+        Ok(plain)
     });
     match decrypted.await {
-        Ok(decrypted) => decrypted.map_err(|error: BodyKeyError| BodyError::Damaged(error.to_string())),
+        Ok(decrypted) => decrypted.map_err(|error| BodyError::Damaged(error.to_string())),
         Err(_) => Err(BodyError::Unavailable("the node is stopping".to_owned())),
     }
 }
@@ -178,17 +189,9 @@ impl Placed {
         WireChunk::new(*id, *placed_at, index, chunks[index as usize])
     }
 
-    async fn read(
-        &self,
-        blobs: &Arc<Blobs>,
-        expected: &Expected,
-        index: u32,
-        wanted: Range<usize>,
-    ) -> Result<Bytes, BodyError> {
+    fn whereabouts(&self, expected: &Expected) -> &Whereabouts {
         let (id, Expected { stripe, layout }) = (self.placement.id, expected);
-        let whereabouts =
-            self.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), id).with_layout(layout.as_deref(), id));
-        blobs.read(self.chunk(index), wanted, whereabouts).await
+        self.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), id).with_layout(layout.as_deref(), id))
     }
 
     /// What its bytes are encrypted with. The key is sealed for the digests that its chunks are compared with.
