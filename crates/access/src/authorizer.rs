@@ -16,6 +16,7 @@ use node::{BucketCache, CachedObject, Node};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
+use smallvec::smallvec;
 use types::OrderKey;
 use types::command::{AccessVersion, VersionSelector};
 
@@ -73,15 +74,18 @@ impl Authorizer {
 
     /// Authorizes a permission, and returns the version of the bucket's rules that granted it.
     pub async fn authorize(&self, permission: &Permission) -> S3Result<AccessVersion> {
+        let access = self.check(permission).await?;
+        Ok(AccessVersion { bucket: permission.bucket.clone(), access })
+    }
+
+    /// As [`Self::authorize`], but returns the version without a copy of the bucket's name.
+    pub async fn check(&self, permission: &Permission) -> S3Result<OrderKey> {
         let current = || -> S3Result<_> {
             let rules = if permission.is_in_bucket() { self.rules(&permission.bucket)? } else { None };
             Ok((self.identities.principal(&permission.caller)?, rules))
         };
         // Without a bucket the operation fails by itself; should one be created meanwhile, its version differs from the default.
-        let version = |rules: Option<Arc<Rules>>| AccessVersion {
-            bucket: permission.bucket.clone(),
-            access: rules.map_or_else(OrderKey::default, |rules| rules.access),
-        };
+        let version = |rules: Option<Arc<Rules>>| rules.map_or_else(OrderKey::default, |rules| rules.access);
         let (principal, rules) = current()?;
         // Execution does not check the policy of a fork's source again, so a write that reads from a fork needs the current one.
         let copies_from_fork = !permission.reads
@@ -292,7 +296,7 @@ impl Authorizer {
             return false;
         };
         if permission.point.is_some() {
-            let permission = Permission { actions: vec![action], ..permission.clone() };
+            let permission = Permission { actions: smallvec![action], ..permission.clone() };
             return self.grants_for_row(&permission, &principal, rules.as_deref(), &shown.row);
         }
         let object = permission.object.as_deref();

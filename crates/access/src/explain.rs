@@ -160,7 +160,7 @@ fn permission_of(question: Question<'_>) -> S3Result<(Permission, bool)> {
         values.assume(name, value).map_err(|reason| s3_error!(InvalidArgument, "Cannot set {name:?}: {reason}."))?;
     }
     let tagging = (!values.request_tags.is_empty()).then_some(("x-amz-tagging", ""));
-    let sent = values.values.iter().map(|(name, value)| (*name, value.as_str())).chain(tagging);
+    let sent = values.values.iter().map(|(name, value)| (*name, &**value)).chain(tagging);
     let header = |(name, value): (&str, &str)| HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
     let headers: HeaderMap = sent.filter_map(header).collect();
     permission.add_implied(action, &headers);

@@ -1,13 +1,15 @@
 //! The permission that a request needs: which actions, on which bucket and object.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Uri};
+use http::{HeaderMap, HeaderValue, Method, Uri, header};
 use node::CachedObject;
 use s3s::dto::CopySource;
 use s3wire::alias::Alias;
-use s3wire::request::RemovedHeaders;
+use s3wire::request::{RemovedHeaders, header_text};
 use s3wire::signature::Signer;
+use smallvec::{SmallVec, smallvec};
 use types::command::VersionSelector;
 use types::history::Point;
 
@@ -51,7 +53,7 @@ pub struct Permission {
     /// The snapshot or the time that a read addresses; `None`: the live bucket.
     pub point: Option<Point>,
     /// The request's main action, then those that its headers imply.
-    pub actions: Vec<Action>,
+    pub actions: SmallVec<[Action; 8]>,
     /// The values for policy conditions.
     pub condition_values: ConditionValues,
     /// An S3 read: its response is checked again before it is released, so the ACL of the object can grant it.
@@ -180,14 +182,14 @@ impl Permission {
     pub fn to(&self, action: Action, bucket: &str, object: &str) -> Self {
         let mut condition_values = self.condition_values.clone();
         condition_values.set("versionId", None::<String>);
-        condition_values.set("creates-object", (action == Action::PutObject).then_some("true"));
+        condition_values.set_constant("creates-object", (action == Action::PutObject).then_some("true"));
         Self {
             caller: self.caller.clone(),
             bucket: bucket.to_owned(),
             object: Some(object.to_owned()),
             version: None,
             point: None,
-            actions: vec![action],
+            actions: smallvec![action],
             condition_values,
             reads: self.reads,
             object_tags: ObjectTags::Stored,
@@ -270,13 +272,13 @@ pub fn head_condition_values(
     removed_headers: &RemovedHeaders,
     signer: Option<&Signer>,
 ) -> ConditionValues {
-    let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let sent = headers.iter().chain(&removed_headers.stored).chain(&removed_headers.customer_keys);
+    let stored = removed_headers.stored.iter().map(|header| (&header.0, &header.1));
+    let sent = headers.iter().chain(stored).chain(&removed_headers.customer_keys);
     let known = |name: &str| HEADER_KEYS.into_iter().find(|known| *known == name);
     let mut condition_values = ConditionValues {
-        referer: headers.get("referer").map(text),
-        user_agent: headers.get("user-agent").map(text),
-        values: sent.filter_map(|(name, value)| Some((known(name.as_str())?, text(value)))).collect(),
+        referer: headers.get(header::REFERER).map(|value| header_text(value).into_owned()),
+        user_agent: headers.get(header::USER_AGENT).map(|value| Arc::from(&*header_text(value))),
+        values: sent.filter_map(|(name, value)| Some((known(name.as_str())?, condition_value(value)))).collect(),
         ..ConditionValues::of_signer(signer)
     };
     // Only `*` prevents an overwrite. With an entity tag, a write would pass a policy that demands the header, and replace the object.
@@ -292,4 +294,18 @@ pub fn head_condition_values(
         condition_values.set("x-amz-copy-source", Some(format!("{bucket}/{key}")));
     }
     condition_values
+}
+
+/// The text of a header for conditions. The values of `x-amz-content-sha256` that most requests have are not copied.
+fn condition_value(value: &HeaderValue) -> Cow<'static, str> {
+    const USUAL: [&str; 4] = [
+        "UNSIGNED-PAYLOAD",
+        "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+        "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+        "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
+    ];
+    match USUAL.into_iter().find(|usual| usual.as_bytes() == value.as_bytes()) {
+        Some(usual) => Cow::Borrowed(usual),
+        None => Cow::Owned(header_text(value).into_owned()),
+    }
 }

@@ -21,8 +21,10 @@ mod whole;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use s3wire::signature::{Location, Signer, Version};
+use smallvec::SmallVec;
 use types::OrderKey;
 
 use crate::action::{Action, Actions};
@@ -86,7 +88,8 @@ pub struct Observed<'a> {
     pub account: u64,
 }
 
-/// The values of condition keys that come from the request. An absent value is `None`.
+/// The values of condition keys that come from the request. An absent value is `None`. Every permission has a copy, so the usual
+/// values are cloned without an allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConditionValues {
     /// The client's IP address.
@@ -96,7 +99,7 @@ pub struct ConditionValues {
     /// The `Referer` header.
     pub referer: Option<String>,
     /// The `User-Agent` header.
-    pub user_agent: Option<String>,
+    pub user_agent: Option<Arc<str>>,
     /// The `prefix` of a listing.
     pub prefix: Option<String>,
     /// The `delimiter` of a listing.
@@ -106,7 +109,7 @@ pub struct ConditionValues {
     /// `s3:authType`.
     pub auth_type: Option<&'static str>,
     /// Other headers and parameters, by name.
-    pub values: Vec<(&'static str, String)>,
+    pub values: SmallVec<[(&'static str, Cow<'static, str>); 2]>,
     /// The tags that the request gives to an object.
     pub request_tags: Vec<(String, String)>,
 }
@@ -125,13 +128,22 @@ impl ConditionValues {
 
     /// Looks up one of `values`.
     pub fn value(&self, name: &str) -> Option<&str> {
-        self.values.iter().find(|(found, _)| *found == name).map(|(_, value)| value.as_str())
+        self.values.iter().find(|(found, _)| *found == name).map(|(_, value)| &**value)
     }
 
     /// Sets or removes one of [`ConditionValues::values`].
     pub fn set(&mut self, name: &'static str, value: Option<impl Into<String>>) {
+        self.replace(name, value.map(|value| Cow::Owned(value.into())));
+    }
+
+    /// As [`ConditionValues::set`], without a copy of the value.
+    pub fn set_constant(&mut self, name: &'static str, value: Option<&'static str>) {
+        self.replace(name, value.map(Cow::Borrowed));
+    }
+
+    fn replace(&mut self, name: &'static str, value: Option<Cow<'static, str>>) {
         self.values.retain(|(found, _)| *found != name);
-        self.values.extend(value.map(|value| (name, value.into())));
+        self.values.extend(value.map(|value| (name, value)));
     }
 }
 

@@ -17,7 +17,6 @@ use http::request::Parts;
 use prometheus_client::metrics::counter::Counter;
 use s3wire::request::{Query, dates};
 use serde_json::json;
-use serving::Peer;
 
 use crate::limits::{ACCESS_LOG_LINES_MAX, ACCESS_LOG_TEXT_LEN_MAX};
 
@@ -59,7 +58,7 @@ impl AccessLog {
         }
     }
 
-    pub(crate) fn begin(&self, head: &Parts) -> Box<Pending> {
+    pub(crate) fn begin(&self, head: &Parts, source: Option<IpAddr>) -> Box<Pending> {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let query = Query::of(&head.uri);
         let in_header = header(AUTHORIZATION).and_then(|value| {
@@ -69,7 +68,7 @@ impl AccessLog {
         Box::new(Pending {
             log: self.clone(),
             started_ms: dates::now_ms(),
-            source: head.extensions.get::<Peer>().map(|peer| peer.0),
+            source,
             method: head.method.clone(),
             path: clip(head.uri.path()),
             access_key: credential.and_then(|text| text.split(['/', ':', ',']).next()).map(clip),

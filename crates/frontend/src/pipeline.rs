@@ -1,5 +1,6 @@
 //! The request pipeline of the S3 port. It authenticates and normalizes every request before s3s sees it, and completes every response.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use access::sts::{self, Sts};
 use access::{Authorizer, ConditionValues, Document, GroupAccess, RequestContext, head_condition_values};
 use admin::{DetachedChanges, rewrite_object_request};
 use http::request::Parts;
-use http::{HeaderValue, Method, Request, Response, Version, header};
+use http::{Extensions, HeaderValue, Method, Request, Response, Version, header};
 use http_body_util::{BodyExt as _, Limited};
 use node::Node;
 use percent_encoding::percent_decode_str;
@@ -89,10 +90,11 @@ enum Plan {
 }
 
 impl PipelineService {
-    /// `groups` is `None` in a cluster of one group.
+    /// `peer` is the address that the request came from. `groups` is `None` in a cluster of one group.
     pub(crate) async fn respond(
         &self,
         request: Request<RequestBody>,
+        peer: Option<IpAddr>,
         groups: Option<Box<GroupAccess>>,
     ) -> Response<CountedBody> {
         let started = Instant::now();
@@ -100,17 +102,15 @@ impl PipelineService {
         let in_flight = pipeline.metrics.request_started();
         let (mut head, incoming) = request.into_parts();
         let (target, version) = (Target::of(&head), head.version);
-        if !pipeline.trusted_proxies.is_empty() {
-            pipeline.see_through_proxy(&mut head);
-        }
+        let source = pipeline.see_through_proxy(&mut head, peer);
         let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         (context.delegate, context.groups) = (head.extensions.remove(), groups);
-        let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
+        let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
         if logged.is_some() {
             context.enable_logging();
         }
-        let plan = pipeline.prepare(&mut head, &mut context).await;
+        let plan = pipeline.prepare(&mut head, source, &mut context).await;
         let context = Arc::new(context);
         let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
             Plan::Respond(response) => response,
@@ -183,8 +183,8 @@ impl Pipeline {
         mut head: Parts,
         mut context: RequestContext,
     ) -> (Response<Body>, Arc<RequestContext>) {
-        let target = Target::of(&head);
-        let plan = self.prepare(&mut head, &mut context).await;
+        let (target, source) = (Target::of(&head), peer_of(&head.extensions));
+        let plan = self.prepare(&mut head, source, &mut context).await;
         let context = Arc::new(context);
         let response = match plan.unwrap_or_else(|error| Plan::Respond(of_error(error))) {
             Plan::Respond(response) => response,
@@ -207,7 +207,7 @@ impl Pipeline {
         let (started, in_flight) = (Instant::now(), self.metrics.request_started());
         let mut context = RequestContext::new(self.ids.draw(), Arc::default());
         context.groups = groups;
-        let logged = self.access_log.as_ref().map(|log| log.begin(&head));
+        let logged = self.access_log.as_ref().map(|log| log.begin(&head, peer_of(&head.extensions)));
         if logged.is_some() {
             context.enable_logging();
         }
@@ -237,7 +237,7 @@ impl Pipeline {
         context: &mut RequestContext,
     ) -> S3Result<()> {
         context.set_signer(head.extensions.remove::<SignedIn>().map(|signed_in| (signed_in.signer, signed_in.caller)));
-        let source = head.extensions.get::<Peer>().map(|peer| peer.0);
+        let source = peer_of(&head.extensions);
         let secure = head.extensions.get::<Forwarded>().is_some_and(|forwarded| forwarded.is_secure);
         context.condition_values = ConditionValues { source, secure, ..head.extensions.remove().unwrap_or_default() };
         context.removed_headers = normalize(head, &Query::default(), None, &self.owner_id)?;
@@ -248,17 +248,15 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Replaces the address and the scheme of a trusted proxy with those of its client. A gateway has done so by its own list.
-    fn see_through_proxy(&self, head: &mut Parts) {
-        if head.extensions.get::<Forwarded>().is_some() {
-            return;
+    /// Returns the client's address. If `peer` is a trusted proxy, the address and the scheme are those of its client. A gateway has
+    /// done this by its own list.
+    fn see_through_proxy(&self, head: &mut Parts, peer: Option<IpAddr>) -> Option<IpAddr> {
+        if self.trusted_proxies.is_empty() || head.extensions.get::<Forwarded>().is_some() {
+            return peer;
         }
-        let peer = head.extensions.remove::<Peer>().map(|peer| peer.0);
         let (client, is_secure) = self.trusted_proxies.client(peer, self.is_secure, &head.headers);
-        if let Some(client) = client {
-            head.extensions.insert(Peer(client));
-        }
         head.extensions.insert(Forwarded { client, is_secure, allows_administration: true, offer: None });
+        client
     }
 
     fn complete(&self, mut response: Response<Body>, target: &Target, context: &RequestContext) -> Response<Body> {
@@ -268,8 +266,9 @@ impl Pipeline {
         response::complete(response, &target.method, target.uri.path(), context)
     }
 
-    /// Authenticates and normalizes a request, reads its document if it has one, and fills in its context.
-    async fn prepare(&self, head: &mut Parts, context: &mut RequestContext) -> S3Result<Plan> {
+    /// Authenticates and normalizes a request, reads its document if it has one, and fills in its context. `source` is the client's
+    /// address.
+    async fn prepare(&self, head: &mut Parts, source: Option<IpAddr>, context: &mut RequestContext) -> S3Result<Plan> {
         if head.method == Method::OPTIONS {
             return Box::pin(self.cors.preflight(head)).await.map(Plan::Respond);
         }
@@ -286,7 +285,6 @@ impl Pipeline {
         }
         let forwarded = head.extensions.get::<Forwarded>();
         let secure = forwarded.map_or(self.is_secure, |forwarded| forwarded.is_secure);
-        let source = head.extensions.get::<Peer>().map(|peer| peer.0);
         if signed_in.is_none() && sts::is_addressed(head, &address, &query) {
             // A denial of `sts:AssumeRole` may depend on the client's address or on TLS.
             let condition_values = head_condition_values(&head.headers, &context.removed_headers, None);
@@ -449,6 +447,11 @@ impl Pipeline {
             Err(error) => of_error(s3wire::error::write(&error)),
         }
     }
+}
+
+/// The address that a request came from, if its extensions have it.
+pub(crate) fn peer_of(extensions: &Extensions) -> Option<IpAddr> {
+    extensions.get::<Peer>().map(|peer| peer.0)
 }
 
 /// A cluster of one group has only the root.

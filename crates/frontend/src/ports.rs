@@ -29,7 +29,7 @@ use crate::documents::Documents;
 use crate::forwarded::ForwardedRequests;
 use crate::limits::WEBSITE_CONNECTIONS_DIVISOR;
 use crate::pipeline::{Pipeline, PipelineService};
-use crate::routing::{ForwardedCounts, RouterService, Sender, WebsiteRouter};
+use crate::routing::{ClientService, ForwardedCounts, RouterService, Sender, WebsiteRouter};
 use crate::website::WebsiteService;
 
 /// The bound ports of a node. Clients can connect, and are served once [`Ports::run`] is called.
@@ -204,7 +204,8 @@ impl Ports {
             stop.send_replace(true);
             forwarded.drain(drain).await;
         };
-        tokio::join!(s3.serve(service, stopped), serve_admin, website, wait);
+        let serve_s3 = s3.serve_per_connection(move |peer| ClientService { router: service.clone(), peer }, stopped);
+        tokio::join!(serve_s3, serve_admin, website, wait);
         if let Some((log, writer)) = self.access_log {
             // `close` reports its own failure.
             let _ = tokio::task::spawn_blocking(move || log.close(writer)).await;

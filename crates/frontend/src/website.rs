@@ -93,7 +93,7 @@ pub(crate) async fn respond(
     context.set_operation("Website");
     let source = head.extensions.get::<Peer>().map(|peer| peer.0);
     (context.groups, context.condition_values.source, context.condition_values.secure) = (groups, source, is_secure);
-    let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head));
+    let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
     if logged.is_some() {
         context.enable_logging();
     }

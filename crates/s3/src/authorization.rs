@@ -74,7 +74,8 @@ impl S3Api {
         for permission in
             [permission].into_iter().chain(&call.others).filter(|permission| !permission.actions.is_empty())
         {
-            let version = self.authorize(permission).await?;
+            let access = self.authorize(permission).await?;
+            let version = AccessVersion { bucket: permission.bucket.clone(), access };
             if permission.is_in_bucket() && !versions.contains(&version) {
                 versions.push(version);
             }
@@ -144,7 +145,8 @@ pub(crate) fn copied_tag_permissions(
     }
     let action = if source.version.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
     let read = write.to(action, &source.bucket, &source.key).of_version(source.version).at(point.cloned());
-    let mut write = Permission { actions: vec![Action::PutObject, Action::PutObjectTagging], ..write.clone() };
+    let actions = [Action::PutObject, Action::PutObjectTagging].into_iter().collect();
+    let mut write = Permission { actions, ..write.clone() };
     write.condition_values.request_tags = tags;
     vec![read, write]
 }

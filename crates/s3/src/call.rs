@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use access::{Permission, RequestContext};
 use http::HeaderMap;
+use s3s::header::X_AMZ_ACL;
 use s3s::{S3Request, S3Result};
 use types::attributes::CannedAcl;
 use types::command::RequestToken;
@@ -13,7 +14,6 @@ use crate::{conditions, headers};
 /// The context of one write operation.
 pub(crate) struct Call {
     pub(crate) context: Arc<RequestContext>,
-    pub(crate) principal: String,
     pub(crate) headers: HeaderMap,
     /// Permissions that the write needs besides the request's own, such as reading the source of a copy.
     pub(crate) others: Vec<Permission>,
@@ -36,14 +36,14 @@ impl Call {
     }
 
     pub(crate) fn new(context: Arc<RequestContext>, mut headers: HeaderMap) -> S3Result<Self> {
-        let principal = context.caller.name().to_owned();
-        headers.extend(context.removed_headers.stored.clone());
-        let acl = headers.remove("x-amz-acl").map(|header| headers::canned_acl(&header)).transpose()?;
+        for (name, value) in &context.removed_headers.stored {
+            headers.insert(name, value.clone());
+        }
+        let acl = headers.remove(X_AMZ_ACL).map(|header| headers::canned_acl(&header)).transpose()?;
         headers::refuse_unsupported(&headers)?;
         conditions::refuse_ignored(context.operation(), &headers)?;
         Ok(Self {
             context,
-            principal,
             headers,
             others: Vec::new(),
             acl,
@@ -53,6 +53,11 @@ impl Call {
             is_follow_up: false,
             is_import: false,
         })
+    }
+
+    /// The caller's name in commands and in the ledger.
+    pub(crate) fn principal(&self) -> &str {
+        self.context.caller.name()
     }
 
     /// Takes the ACL for the new bucket or object.

@@ -1,20 +1,34 @@
 //! Checksums in headers and documents. s3s has fields for five of the ten algorithms, so responses are written without its fields.
 
-use base64::Engine as _;
+use std::fmt;
+
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, dto, s3_error};
 use s3wire::body::{ALGORITHMS, algorithm_name, algorithm_of, checksum_name, parse_checksum};
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 
 /// The text of a checksum: base64, and `-N` for a composite one of `N` parts.
-pub(crate) fn text(checksum: &Checksum, parts: u16) -> String {
-    let value = BASE64.encode(&checksum.value);
-    match checksum.kind {
-        ChecksumKind::Composite if parts > 0 => format!("{value}-{parts}"),
-        ChecksumKind::Composite | ChecksumKind::FullObject => value,
+pub(crate) struct ChecksumText<'a> {
+    pub(crate) checksum: &'a Checksum,
+    pub(crate) parts: u16,
+}
+
+impl fmt::Display for ChecksumText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = Base64Display::new(&self.checksum.value, &BASE64);
+        match self.checksum.kind {
+            ChecksumKind::Composite if self.parts > 0 => write!(f, "{value}-{}", self.parts),
+            ChecksumKind::Composite | ChecksumKind::FullObject => fmt::Display::fmt(&value, f),
+        }
     }
+}
+
+/// [`ChecksumText`] as a string.
+pub(crate) fn text(checksum: &Checksum, parts: u16) -> String {
+    ChecksumText { checksum, parts }.to_string()
 }
 
 /// The s3s value of a checksum type.
@@ -45,10 +59,15 @@ pub(crate) fn named_algorithm(name: &str) -> S3Result<ChecksumAlgorithm> {
     })
 }
 
+/// The header that carries a checksum. Inserting a `&str` into a map would copy the name.
+pub(crate) fn header_name(algorithm: ChecksumAlgorithm) -> HeaderName {
+    HeaderName::from_static(checksum_name(algorithm))
+}
+
 /// Adds the header of a checksum whose text is `text`.
 pub(crate) fn insert_header(headers: &mut HeaderMap, algorithm: ChecksumAlgorithm, text: String) {
     if let Ok(value) = HeaderValue::try_from(text) {
-        headers.insert(checksum_name(algorithm), value);
+        headers.insert(header_name(algorithm), value);
     }
 }
 

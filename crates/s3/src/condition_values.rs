@@ -4,6 +4,7 @@ use access::{Action, Permission, RequestContext, RoutedHead, documents};
 use s3s::S3Result;
 use s3s::dto::Tagging;
 use s3wire::outcome::version_selector;
+use s3wire::request::find;
 use types::OrderKey;
 
 use crate::state::S3Api;
@@ -18,7 +19,7 @@ impl S3Api {
         context: &RequestContext,
     ) -> S3Result<()> {
         permission.version = version_selector(permission.condition_values.value("versionId")).unwrap_or_default();
-        let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
+        let header = |name: &str| find(request.headers, name).and_then(|value| value.to_str().ok());
         let header_tags = || tags::of_header(header("x-amz-tagging")).unwrap_or_default();
         let (creates_object, request_tags) = match request.operation {
             "PutObject" => (Some(true), header_tags()),
@@ -41,7 +42,8 @@ impl S3Api {
             _ => return Ok(()),
         };
         permission.condition_values.request_tags = request_tags;
-        permission.condition_values.set("creates-object", creates_object.map(|creates| creates.to_string()));
+        let creates_object = creates_object.map(|creates| if creates { "true" } else { "false" });
+        permission.condition_values.set_constant("creates-object", creates_object);
         Ok(())
     }
 

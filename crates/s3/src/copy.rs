@@ -226,7 +226,7 @@ impl S3Api {
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::for_bucket(&self.node, bucket, len, wanted, encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
-        sink.set_principal(&call.principal);
+        sink.set_principal(call.principal());
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| error::stored_body(&error))?;
             sink.push(piece).await.map_err(|error| error::write(&error))?;

@@ -92,7 +92,7 @@ impl S3Api {
 
     fn was_attempted(&self, call: &Call, copy: &CopyObject) -> S3Result<bool> {
         let Some(token) = &call.token else { return Ok(false) };
-        let found = self.node.recollect(&copy.bucket, &copy.key, &call.principal, &token.id);
+        let found = self.node.recollect(&copy.bucket, &copy.key, call.principal(), &token.id);
         Ok(found.map_err(|error| error::read(&error))?.is_copy())
     }
 
@@ -147,7 +147,7 @@ impl S3Api {
             let found = found.ok().flatten().filter(|object| object.row.order == written.order);
             written.checksum = found.and_then(|object| customer_key.checksum(&object.row.attributes));
         }
-        Ok((written, headers))
+        Ok((written, headers.into_map()))
     }
 
     /// For a group below [`catalog::LOGIC_WITH_SOURCE_READS`], which recognizes a retry only if its source is unchanged.
@@ -163,7 +163,7 @@ impl S3Api {
             _ => None,
         };
         match self.write_object(call, put, stored, customer_key).await {
-            Ok((written, headers)) => Ok((Written { source_version, ..written }, headers)),
+            Ok((written, headers)) => Ok((Written { source_version, ..written }, headers.into_map())),
             Err(error)
                 if is_unconditional
                     && matches!(error.code(), S3ErrorCode::PreconditionFailed | S3ErrorCode::NoSuchKey) =>
@@ -186,5 +186,5 @@ fn token(
     let keys = [source_key.as_ref(), customer_key].map(|key| key.map(|key| key.fingerprint(&[0; 16])));
     let extension = (place.point.is_some() || keys != [None, None]).then(|| groups::encode(&(&place.point, keys)));
     let fingerprint = extension.and_then(|bytes| digest::digest(&digest::SHA256, &bytes).as_ref().try_into().ok());
-    retries::token(id, &Op::CopyObject(copy.clone()), fingerprint).map(Some)
+    retries::token(id, &mut Op::CopyObject(copy.clone()), fingerprint).map(Some)
 }

@@ -12,7 +12,7 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::old_versions::is_placeholder;
-use s3wire::outcome::{version_selector, version_text};
+use s3wire::outcome::{receipt_headers, version_selector, version_text};
 use s3wire::{error, groups};
 use types::command::{Condition, DeleteItem, DeleteObjects, EtagMatch, VersionSelector};
 use types::groups::Route;
@@ -25,7 +25,7 @@ use crate::conditions::{self, etag_match, unix_secs};
 use crate::shard_pages::sharded;
 use crate::state::S3Api;
 use crate::unimplemented;
-use crate::write::{rules_keep_changing, unexpected};
+use crate::write::{Committed, rules_keep_changing, unexpected};
 
 const FORCE_HEADER: &str = "x-minio-force-delete";
 
@@ -151,8 +151,10 @@ impl S3Api {
             if items.is_empty() {
                 return Ok((vec![None; granted.len()], HeaderMap::new()));
             }
-            let op = Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items });
-            let Ok((outcome, headers)) = self.propose(call, Box::new(op), versions).await? else { continue };
+            let mut op = Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items });
+            let Ok(committed) = self.propose(call, &mut op, versions).await? else { continue };
+            let Committed { outcome, order, receipt } = committed;
+            let headers = receipt_headers(order, receipt.as_deref());
             let Outcome::Deleted(results) = outcome else { return Err(unexpected(&outcome)) };
             let mut results = results.into_iter();
             return Ok((granted.iter().map(|granted| if *granted { results.next() } else { None }).collect(), headers));

@@ -197,7 +197,7 @@ impl S3Api {
         if read.wants_checksum
             && let Some((checksum, text)) = selection.checksum(row, customer_key.as_ref())
         {
-            headers.checksum(&checksum, text);
+            headers.checksum(&checksum, text)?;
         }
         self.describe_attributes(context, object, read.version.is_some(), &mut headers)?;
         let mut headers = headers.into_map();

@@ -1,12 +1,12 @@
 //! Request headers: the metadata that is stored with an object, and the features that are not implemented.
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use node::Wait;
 use s3s::dto::ObjectOwnership;
 use s3s::{S3Result, s3_error};
 use s3wire::body::algorithm_of;
 use s3wire::error_fields::ErrorFields as _;
-use s3wire::request::find;
+use s3wire::request::{find, header_text};
 use types::attributes::{CannedAcl, Ownership};
 use types::limits::{SYSTEM_METADATA_LEN_MAX, USER_METADATA_LEN_MAX};
 use types::object::Metadata;
@@ -70,7 +70,7 @@ pub(crate) fn wait(headers: &HeaderMap) -> S3Result<Wait> {
 
 /// The metadata to store with an object. `user` is the user metadata as s3s decoded it.
 pub(crate) fn metadata(headers: &HeaderMap, user: Option<s3s::dto::Metadata>) -> S3Result<Metadata> {
-    let text = |name: &str| find(headers, name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    let text = |name: HeaderName| headers.get(name).map(|value| header_text(value).into_owned());
     let mut user: Vec<(String, String)> = user.into_iter().flatten().collect();
     user.sort_unstable();
     let user_len: usize = user.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -78,13 +78,15 @@ pub(crate) fn metadata(headers: &HeaderMap, user: Option<s3s::dto::Metadata>) ->
         return Err(too_large(user_len, USER_METADATA_LEN_MAX));
     }
     let metadata = Metadata {
-        content_type: text("content-type").filter(|value| !value.is_empty()),
-        content_encoding: text("content-encoding").and_then(|value| without_aws_chunked(&value)),
-        content_disposition: text("content-disposition"),
-        content_language: text("content-language"),
-        cache_control: text("cache-control"),
-        expires: text("expires"),
-        website_redirect: text("x-amz-website-redirect-location"),
+        content_type: text(header::CONTENT_TYPE).filter(|value| !value.is_empty()),
+        content_encoding: headers
+            .get(header::CONTENT_ENCODING)
+            .and_then(|value| without_aws_chunked(&header_text(value))),
+        content_disposition: text(header::CONTENT_DISPOSITION),
+        content_language: text(header::CONTENT_LANGUAGE),
+        cache_control: text(header::CACHE_CONTROL),
+        expires: text(header::EXPIRES),
+        website_redirect: text(s3s::header::X_AMZ_WEBSITE_REDIRECT_LOCATION),
         user,
     };
     let system_len: usize = metadata.system().map(String::len).sum();
@@ -108,6 +110,9 @@ fn too_large(len: usize, len_max: usize) -> s3s::S3Error {
 
 /// `aws-chunked` describes the transfer, not the stored object.
 fn without_aws_chunked(value: &str) -> Option<String> {
+    if value == "aws-chunked" {
+        return None;
+    }
     if !value.to_ascii_lowercase().contains("aws-chunked") {
         return Some(value.to_owned()).filter(|value| !value.is_empty());
     }
@@ -147,7 +152,7 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap())).collect()
+        pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
     }
 
     #[test]

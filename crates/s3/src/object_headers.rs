@@ -12,7 +12,7 @@ use types::object::{Checksum, Metadata};
 use crate::checksums;
 
 /// Enough for the values of a usual response.
-const VALUES_LEN: usize = 256;
+pub(crate) const VALUES_LEN: usize = 256;
 
 /// Response headers whose values share one allocation.
 pub(crate) struct ObjectHeaders {
@@ -23,11 +23,20 @@ pub(crate) struct ObjectHeaders {
 impl ObjectHeaders {
     /// Adds to `map`.
     pub(crate) fn new(map: HeaderMap) -> Self {
-        Self { map, values: BytesMut::with_capacity(VALUES_LEN) }
+        Self::with_buffer(map, BytesMut::with_capacity(VALUES_LEN))
+    }
+
+    /// Adds to `map`, and writes the values into the empty buffer `values`.
+    pub(crate) fn with_buffer(map: HeaderMap, values: BytesMut) -> Self {
+        Self { map, values }
     }
 
     pub(crate) fn into_map(self) -> HeaderMap {
         self.map
+    }
+
+    pub(crate) fn extend(&mut self, headers: HeaderMap) {
+        self.map.extend(headers);
     }
 
     pub(crate) fn constant(&mut self, name: HeaderName, value: &'static str) {
@@ -55,9 +64,10 @@ impl ObjectHeaders {
     }
 
     /// `text` is the value of the header, which may be that of a part.
-    pub(crate) fn checksum(&mut self, checksum: &Checksum, text: String) {
-        checksums::insert_header(&mut self.map, checksum.algorithm, text);
+    pub(crate) fn checksum(&mut self, checksum: &Checksum, text: impl Display) -> S3Result<()> {
+        self.display(checksums::header_name(checksum.algorithm), text)?;
         self.constant(amz::X_AMZ_CHECKSUM_TYPE, checksums::kind_name(checksum.kind));
+        Ok(())
     }
 
     /// Says that the cluster's key encrypts the object, if it does.

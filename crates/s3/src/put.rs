@@ -21,13 +21,13 @@ use types::{Op, OrderKey, Outcome};
 
 use crate::attributes::{self, lock_headers, named_tags};
 use crate::call::Call;
-use crate::checksums;
+use crate::checksums::ChecksumText;
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
 use crate::object_headers::ObjectHeaders;
 use crate::sink::{Sink, Stored, receive};
 use crate::state::S3Api;
-use crate::write::unexpected;
+use crate::write::{Committed, unexpected};
 use crate::{conditions, delegate, headers};
 
 /// What a parser has read from the head of a PutObject.
@@ -61,7 +61,7 @@ impl PutInput {
 struct Put {
     call: Call,
     /// The command, still without its body.
-    object: Box<PutObject>,
+    object: PutObject,
     asks_for_encryption: bool,
     customer_key: Option<CustomerKey>,
     checksum: ChecksumAlgorithm,
@@ -74,8 +74,16 @@ impl S3Api {
         request: S3Request<PutObjectInput>,
     ) -> impl Future<Output = S3Result<S3Response<PutObjectOutput>>> {
         let context = RequestContext::of(&request);
-        let put = context.and_then(|context| self.read_put(context, request.headers, PutInput::of(request.input)));
-        async move { Ok(S3Response::with_headers(PutObjectOutput::default(), self.write_put(put?).await?)) }
+        let mut put = context.and_then(|context| self.read_put(context, request.headers, PutInput::of(request.input)));
+        async move {
+            match put {
+                Ok(ref mut put) => {
+                    let headers = self.write_put(put).await?;
+                    Ok(S3Response::with_headers(PutObjectOutput::default(), headers))
+                }
+                Err(error) => Err(error),
+            }
+        }
     }
 
     /// Runs a PutObject, and returns the headers of its response.
@@ -85,8 +93,13 @@ impl S3Api {
         headers: HeaderMap,
         input: PutInput,
     ) -> impl Future<Output = S3Result<HeaderMap>> + use<'_> {
-        let put = self.read_put(Arc::clone(context), headers, input);
-        async move { self.write_put(put?).await }
+        let mut put = self.read_put(Arc::clone(context), headers, input);
+        async move {
+            match put {
+                Ok(ref mut put) => self.write_put(put).await,
+                Err(error) => Err(error),
+            }
+        }
     }
 
     fn read_put(&self, context: Arc<RequestContext>, mut headers: HeaderMap, input: PutInput) -> S3Result<Put> {
@@ -99,51 +112,56 @@ impl S3Api {
         let metadata = headers::metadata(&call.headers, user_metadata)?;
         let attributes = self.attributes(&mut call, attributes?)?;
         headers::wait(&call.headers)?;
-        let object = Box::new(PutObject { bucket, key, metadata, condition, attributes, ..PutObject::default() });
+        let object = PutObject { bucket, key, metadata, condition, attributes, ..PutObject::default() };
         let checksum = checksum.unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         Ok(Put { call, object, asks_for_encryption, customer_key, checksum })
     }
 
-    async fn write_put(&self, put: Put) -> S3Result<HeaderMap> {
-        let Put { mut call, object, asks_for_encryption, customer_key, checksum } = put;
-        let bucket = reads::expect_bucket(&self.node, &object.bucket).await?;
-        if attributes::locks(&object.attributes, &bucket) {
-            attributes::expect_checksum(&call, "Put Object")?;
+    /// `put` is borrowed, so that the futures hold it only once.
+    async fn write_put(&self, put: &mut Put) -> S3Result<HeaderMap> {
+        let bucket = reads::expect_bucket(&self.node, &put.object.bucket).await?;
+        if attributes::locks(&put.object.attributes, &bucket) {
+            attributes::expect_checksum(&put.call, "Put Object")?;
         }
-        let encryption =
-            Encryption { by_node: bucket.encrypted || asks_for_encryption, customer_key: customer_key.as_ref() };
-        let (stored, _) = self.take_body(&call, &object.bucket, Some(checksum), encryption).await?;
-        let (written, headers) = self.write_object(&mut call, *object, stored, customer_key.as_ref()).await?;
-        let mut headers = ObjectHeaders::new(headers);
+        let customer_key = put.customer_key.as_ref();
+        let encryption = Encryption { by_node: bucket.encrypted || put.asks_for_encryption, customer_key };
+        let (stored, _) = self.take_body(&put.call, &put.object.bucket, Some(put.checksum), encryption).await?;
+        let object = core::mem::take(&mut put.object);
+        let (written, mut headers) = self.write_object(&mut put.call, object, stored, customer_key).await?;
         headers.etag(&written.etag)?;
         headers.display(X_AMZ_OBJECT_SIZE, written.len)?;
         headers.optional(X_AMZ_VERSION_ID, written.version.map(OrderKey::to_hex).as_deref())?;
         headers.encryption(written.encrypted);
         if let Some(checksum) = &written.checksum {
-            headers.checksum(checksum, checksums::text(checksum, written.parts));
+            headers.checksum(checksum, ChecksumText { checksum, parts: written.parts })?;
         }
         Ok(headers.into_map())
     }
 
-    /// Writes `stored` as the body of `put`. With SSE-C, the returned outcome has the plain checksum.
+    /// Writes `stored` as the body of `put`. With SSE-C, the returned outcome has the plain checksum. After a success `call` has no
+    /// headers, because the response reuses their map.
     pub(crate) fn write_object(
         &self,
         call: &mut Call,
         mut put: PutObject,
         stored: Stored,
         customer_key: Option<&CustomerKey>,
-    ) -> impl Future<Output = S3Result<(Written, HeaderMap)>> {
-        let checksum = checksum_of(&stored);
-        call.fingerprint = customer_key.map(|key| key.fingerprint(&stored.digests.md5));
+    ) -> impl Future<Output = S3Result<(Written, ObjectHeaders)>> {
+        let Stored { body, len, digest, md5, sealed_key, digests } = stored;
+        call.fingerprint = customer_key.map(|key| key.fingerprint(&digests.md5));
+        let checksum = digests.checksum.map(full_object_checksum);
         put.attributes.customer_key = customer_key.map(|key| key.key_check(checksum.as_ref()));
-        put.checksum = checksum.clone().filter(|_| customer_key.is_none());
-        let Stored { body, len, digest, md5, sealed_key, digests: _ } = stored;
-        let op = Box::new(Op::PutObject(PutObject { body, len, digest, md5, sealed_key, ..put }));
+        // With SSE-C, the command has the checksum only in encrypted form.
+        let (checksum, withheld) = if customer_key.is_some() { (None, checksum) } else { (checksum, None) };
+        let mut op = Op::PutObject(PutObject { body, len, digest, md5, checksum, sealed_key, ..put });
         async move {
-            let (outcome, mut headers) = self.write_boxed(call, op).await?;
+            let committed = self.commit(call, &mut op).await?;
+            let map = core::mem::take(&mut call.headers);
+            let mut headers = self.write_headers(call, &committed, map);
+            let Committed { outcome, .. } = committed;
             let Outcome::Written(mut written) = outcome else { return Err(unexpected(&outcome)) };
             if customer_key.is_some() {
-                (written.checksum, written.encrypted) = (checksum, false);
+                (written.checksum, written.encrypted) = (withheld, false);
                 headers.extend(CustomerKey::confirmation(customer_key));
             }
             Ok((written, headers))
@@ -188,7 +206,7 @@ impl S3Api {
         if let Some(delegate) = delegate {
             let stored = Box::pin(self.delegate_upload(
                 (context, delegate),
-                (bucket, &call.principal, len),
+                (bucket, call.principal(), len),
                 &expected,
                 encryption,
             ));
@@ -202,7 +220,7 @@ impl S3Api {
         let keystream = encryption.customer_key.map(CustomerKey::keystream);
         let sink = Sink::for_bucket(&self.node, bucket, len, expected.wanted(), encryption.by_node, keystream);
         let mut sink = sink.map_err(|error| error::write(&error))?;
-        sink.set_principal(&call.principal);
+        sink.set_principal(call.principal());
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;
         Ok((stored, expected.is_claimed()))
     }
@@ -210,9 +228,9 @@ impl S3Api {
 
 /// The checksum to store with a body.
 pub(crate) fn checksum_of(stored: &Stored) -> Option<Checksum> {
-    stored.digests.checksum.as_ref().map(|(algorithm, value)| Checksum {
-        algorithm: *algorithm,
-        kind: ChecksumKind::FullObject,
-        value: value.clone().into(),
-    })
+    stored.digests.checksum.clone().map(full_object_checksum)
+}
+
+fn full_object_checksum((algorithm, value): (ChecksumAlgorithm, Vec<u8>)) -> Checksum {
+    Checksum { algorithm, kind: ChecksumKind::FullObject, value: value.into() }
 }

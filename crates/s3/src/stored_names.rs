@@ -15,8 +15,7 @@ use s3wire::names::{is_bucket_name, split_alias};
 use s3wire::outcome::version_selector;
 use s3wire::request::{PATH_ESCAPES, Query};
 use s3wire::{error, groups};
-use types::GroupId;
-use types::command::AccessVersion;
+use types::{GroupId, OrderKey};
 
 use crate::convert::selector_text;
 use crate::state::S3Api;
@@ -111,9 +110,9 @@ impl S3Api {
         Ok(HeaderValue::from_str(sent).ok().filter(|_| sent != "null"))
     }
 
-    /// Authorizes a permission whose key has been rewritten.
-    pub(crate) async fn authorize(&self, permission: &Permission) -> S3Result<AccessVersion> {
-        let version = self.authorizer.authorize(permission).await;
+    /// Authorizes a permission whose key has been rewritten. Returns the version of the bucket's rules that granted it.
+    pub(crate) async fn authorize(&self, permission: &Permission) -> S3Result<OrderKey> {
+        let version = self.authorizer.check(permission).await;
         self.expect_rewritten(&permission.bucket, permission.object.as_deref())?;
         version
     }

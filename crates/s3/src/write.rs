@@ -7,75 +7,97 @@ use node::WriteRequest;
 use s3s::{S3Error, S3Result, s3_error};
 use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
-use s3wire::outcome::receipt_headers;
+use s3wire::outcome::{RESPONSE_HEADERS, add_receipt_headers, receipt_headers};
 use types::attributes::CannedAcl;
 use types::command::AccessVersion;
-use types::{Op, Outcome, Refusal};
+use types::{Op, OrderKey, Outcome, Refusal};
 
 use crate::call::Call;
+use crate::object_headers::{ObjectHeaders, VALUES_LEN};
 use crate::retries::token;
 use crate::state::S3Api;
 use crate::{conditions, headers, unimplemented};
 
+/// A write that was applied.
+pub(crate) struct Committed {
+    pub(crate) outcome: Outcome,
+    pub(crate) order: OrderKey,
+    pub(crate) receipt: Option<Vec<u8>>,
+}
+
 /// A write that was not applied, because the rules that authorized it changed before it executed. It must be authorized again.
-pub(crate) struct RulesChanged(pub(crate) Box<Op>);
+pub(crate) struct RulesChanged;
 
 impl S3Api {
     /// Authorizes and commits `op`. A refusal becomes an error. Both results carry the receipt and the order key as headers.
     pub(crate) fn write(&self, call: &Call, op: Op) -> impl Future<Output = S3Result<(Outcome, HeaderMap)>> {
-        self.write_boxed(call, Box::new(op))
+        // Boxed, so that its size does not count for the future of every caller.
+        let mut op = Box::new(op);
+        async move {
+            let committed = self.commit(call, &mut op).await?;
+            let headers = self.write_headers(call, &committed, HeaderMap::with_capacity(RESPONSE_HEADERS));
+            Ok((committed.outcome, headers.into_map()))
+        }
     }
 
-    /// An operation is large, and each future in the call chain would hold two copies of it.
-    pub(crate) async fn write_boxed(&self, call: &Call, mut op: Box<Op>) -> S3Result<(Outcome, HeaderMap)> {
+    /// As [`Self::write`], without the headers of a success. Takes the operation out of `op`: passed by value, it would be held twice
+    /// by each future in the call chain.
+    pub(crate) async fn commit(&self, call: &Call, op: &mut Op) -> S3Result<Committed> {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
             return Err(unimplemented::header("x-amz-acl"));
         }
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call).await?;
-            self.check_quota(&op)?;
-            match self.propose(call, op, versions).await? {
-                Ok((outcome, mut headers)) => {
-                    self.add_expiration_header(call, &outcome, &mut headers);
-                    return Ok((outcome, headers));
-                }
-                Err(RulesChanged(refused)) => op = refused,
+            self.check_quota(op)?;
+            if let Ok(committed) = self.propose(call, op, versions).await? {
+                return Ok(committed);
             }
         }
         Err(rules_keep_changing())
     }
 
-    /// Proposes a write that was authorized under the rules with these `versions`.
+    /// The response headers that all writes share. They replace the headers in `map`.
+    pub(crate) fn write_headers(&self, call: &Call, committed: &Committed, mut map: HeaderMap) -> ObjectHeaders {
+        map.clear();
+        let values = add_receipt_headers(&mut map, committed.order, committed.receipt.as_deref(), VALUES_LEN);
+        self.add_expiration_header(call, &committed.outcome, &mut map);
+        ObjectHeaders::with_buffer(map, values)
+    }
+
+    /// Proposes a write that was authorized under the rules with these `versions`. Takes the operation out of `op`, and puts it back
+    /// if the rules have changed.
     pub(crate) async fn propose(
         &self,
         call: &Call,
-        op: Box<Op>,
+        op: &mut Op,
         versions: Vec<AccessVersion>,
-    ) -> S3Result<Result<(Outcome, HeaderMap), RulesChanged>> {
+    ) -> S3Result<Result<Committed, RulesChanged>> {
         let invocation = call.context.summary.invocation.as_ref().filter(|_| !call.is_follow_up);
         let request = match call.token.as_deref() {
             Some(token) => Some(token.clone()),
-            None => invocation.map(|id| token(id, &op, call.fingerprint)).transpose()?,
+            None => invocation.map(|id| token(id, op, call.fingerprint)).transpose()?,
         };
         let wait = headers::wait(&call.headers)?;
         let is_change = matches!(*op, Op::ChangeObject(_));
-        let request = WriteRequest { principal: call.principal.clone(), request, op: *op, wait, judged: versions };
+        let principal = call.principal().to_owned();
+        let request =
+            WriteRequest { principal, request, op: core::mem::replace(op, Op::Barrier), wait, judged: versions };
         let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
         if let Some(refused) = written.refused {
             // Another member may have coordinated the write, and executed the change before this node.
             Box::pin(reads::catch_up_shared(&self.node)).await?;
-            return Ok(Err(RulesChanged(refused)));
+            *op = *refused;
+            return Ok(Err(RulesChanged));
         }
-        let headers = receipt_headers(written.order, written.receipt.as_deref());
         match written.outcome {
             Outcome::Refused(refusal) => {
                 let error = match refusal {
                     Refusal::DeleteMarker if is_change => s3_error!(MethodNotAllowed),
                     refusal => conditions::refusal(&refusal, &call.headers),
                 };
-                Err(error.headers_too(headers))
+                Err(error.headers_too(receipt_headers(written.order, written.receipt.as_deref())))
             }
-            outcome => Ok(Ok((outcome, headers))),
+            outcome => Ok(Ok(Committed { outcome, order: written.order, receipt: written.receipt })),
         }
     }
 }

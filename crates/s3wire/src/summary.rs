@@ -4,7 +4,7 @@ use http::HeaderMap;
 use s3s::{S3Result, s3_error};
 
 use crate::request::find;
-use crate::signature::{Chunking, Location, Signer};
+use crate::signature::{Chunking, HeadScope, Location, Signer};
 
 /// What `x-amz-content-sha256` says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,7 +65,7 @@ fn payload_hash(headers: &HeaderMap, signer: Option<&Signer>) -> S3Result<Payloa
         )
     };
     let value = value.to_str().map_err(|_| wrong())?;
-    let signed_chunks = || signer.and_then(|signer| signer.scope.clone());
+    let signed_chunks = || signer.and_then(|signer| signer.scope.as_ref()).map(HeadScope::to_chunk_scope);
     match value {
         "UNSIGNED-PAYLOAD" => Ok(PayloadHash::Unsigned),
         "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => Ok(PayloadHash::Chunked(Chunking { signed: None, trailer: true })),

@@ -20,8 +20,6 @@ use pin_project_lite::pin_project;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::sleep;
 
-use crate::peer::Peer;
-
 /// Up to this length, a response head and its body are copied into one `send`, which costs the kernel less than a `writev`.
 const JOINED_WRITE_LEN_MAX: usize = 4096;
 
@@ -101,10 +99,9 @@ impl Drop for InFlight {
     }
 }
 
-/// Wraps a service: counts its requests as activity, and adds the client's address to them.
+/// Wraps a service, and counts its requests as activity.
 pub(crate) struct Watched<S> {
     pub(crate) service: S,
-    pub(crate) peer: Peer,
     pub(crate) activity: Activity,
     /// Set when the port shuts down. Responses then close their connection.
     pub(crate) is_closing: Arc<AtomicBool>,
@@ -118,8 +115,7 @@ where
     type Error = Infallible;
     type Future = WatchedResponse<S::Future>;
 
-    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        request.extensions_mut().insert(self.peer);
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
         let in_flight = Some(self.activity.begin());
         // hyper sends no `100 Continue` for an empty body. botocore then mistakes the next response on that connection for a repeat of
         // this one, and waits for its read timeout.
@@ -225,6 +221,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedStream<T> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let [slice] = slices {
+            return self.poll_write(context, slice);
+        }
         let len = slices.iter().map(|slice| slice.len()).sum();
         if len <= JOINED_WRITE_LEN_MAX {
             let mut joined = [0; JOINED_WRITE_LEN_MAX];

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::idle::{Activity, Watched, WatchedStream};
 use crate::limits::{HTTP1_BUF_LEN_MAX, HTTP2_STREAMS_MAX, LINGER, TLS_HANDSHAKE_TIMEOUT};
 use crate::metrics::Metrics;
-use crate::peer::Peer;
+use crate::peer::{Peer, WithPeer};
 use crate::tls::Tls;
 
 /// How long to wait when no connection can be accepted (too many open files, above all).
@@ -46,10 +46,23 @@ pub struct Port {
 }
 
 impl Port {
-    /// Serves until `stopped` says so, then drains.
-    pub async fn serve<S, B>(self, service: S, mut stopped: watch::Receiver<bool>)
+    /// Serves until `stopped` says so, then drains. Each request has the extension [`Peer`].
+    pub fn serve<S, B>(self, service: S, stopped: watch::Receiver<bool>) -> impl Future<Output = ()>
     where
         S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
+        S::Future: Send + 'static,
+        B: http_body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        self.serve_per_connection(move |peer| WithPeer { service: service.clone(), peer }, stopped)
+    }
+
+    /// As [`Port::serve`], but `service_of` makes the service of each connection. Requests get no extension, which saves three
+    /// allocations for each of them.
+    pub async fn serve_per_connection<F, S, B>(self, service_of: F, mut stopped: watch::Receiver<bool>)
+    where
+        F: Fn(Peer) -> S + Send + 'static,
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Send + 'static,
         S::Future: Send + 'static,
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -76,12 +89,8 @@ impl Port {
             };
             let open = self.metrics.as_ref().map(Metrics::connection_opened);
             let (tls, watcher, idle) = (self.tls.clone(), graceful.watcher(), self.idle);
-            let service = Watched {
-                service: service.clone(),
-                peer,
-                activity: Activity::new(),
-                is_closing: Arc::clone(&is_closing),
-            };
+            let service =
+                Watched { service: service_of(peer), activity: Activity::new(), is_closing: Arc::clone(&is_closing) };
             tasks.spawn(async move {
                 let _held = (permit, open);
                 match tls {

@@ -35,7 +35,7 @@ pub struct Caller(Option<Arc<Credential>>);
 #[derive(Debug)]
 struct Credential {
     name: String,
-    credentials: Credentials,
+    credentials: Arc<Credentials>,
     session: Option<(Token, Arc<SessionFacts>)>,
 }
 
@@ -52,7 +52,7 @@ impl Caller {
 
     /// The credentials that signed the request.
     pub fn credentials(&self) -> Option<&Credentials> {
-        self.0.as_ref().map(|credential| &credential.credentials)
+        self.0.as_ref().map(|credential| &*credential.credentials)
     }
 
     pub(super) fn session_token(&self) -> Option<String> {
@@ -175,7 +175,7 @@ impl Identities {
         &self,
         access_key: &str,
         token: Option<&str>,
-        verify: impl Fn(Credentials) -> S3Result<T>,
+        verify: impl Fn(Arc<Credentials>) -> S3Result<T>,
     ) -> S3Result<(T, Caller)> {
         let attempt = || match token {
             None => self.with_key(access_key, &verify),
@@ -212,7 +212,10 @@ impl Identities {
         let CallerRows { key, role } = self.valid_rows(caller)?;
         let key = key.map(|key| AccessVersion::key(&key.identity.name, key.order));
         let role = role.map(|role| AccessVersion::role(&role.row.role.name, role.row.order));
-        Ok(key.into_iter().chain(role).collect())
+        // The write adds the version of its bucket.
+        let mut versions = Vec::with_capacity(3);
+        versions.extend(key.into_iter().chain(role));
+        Ok(versions)
     }
 
     /// The lifetime of the caller's key, if the key itself signed the request.
@@ -263,11 +266,11 @@ impl Identities {
         key.ok_or_else(|| s3_error!(InvalidToken, "The access key that started the session is no longer valid."))
     }
 
-    fn with_key<T>(&self, id: &str, verify: &impl Fn(Credentials) -> S3Result<T>) -> S3Result<(T, Caller)> {
+    fn with_key<T>(&self, id: &str, verify: &impl Fn(Arc<Credentials>) -> S3Result<T>) -> S3Result<(T, Caller)> {
         let key = self.key(id)?.ok_or_else(|| s3_error!(InvalidAccessKeyId))?;
         let mut refusal = None;
         for credential in key.valid() {
-            match verify(credential.credentials.clone()) {
+            match verify(Arc::clone(&credential.credentials)) {
                 Ok(verified) => {
                     key.record_use();
                     return Ok((verified, Caller(Some(credential.clone()))));
@@ -282,12 +285,13 @@ impl Identities {
         &self,
         id: &str,
         token: &str,
-        verify: &impl Fn(Credentials) -> S3Result<T>,
+        verify: &impl Fn(Arc<Credentials>) -> S3Result<T>,
     ) -> S3Result<(T, Caller)> {
         let token = Token::parse(token).filter(|token| token.session.access_key == id).ok_or_else(invalid_token)?;
         let secret = token.secret(&self.0.node).ok_or_else(invalid_token)?;
-        let credentials = Credentials { access_key: id.to_owned(), secret_key: SecretKey::from(secret.expose()) };
-        let verified = verify(credentials.clone())?;
+        let credentials =
+            Arc::new(Credentials { access_key: id.to_owned(), secret_key: SecretKey::from(secret.expose()) });
+        let verified = verify(Arc::clone(&credentials))?;
         let session = &token.session;
         let facts = Arc::new(SessionFacts {
             name: session.name.clone(),
@@ -315,7 +319,7 @@ impl Identities {
                 [(&row.sealed, row.expires_ms)].into_iter().chain(previous).filter(|_| !row.disabled)
             {
                 let secret_key = SecretKey::from(self.0.node.open_secret(id, sealed)?.expose());
-                let credentials = Credentials { access_key: id.to_owned(), secret_key };
+                let credentials = Arc::new(Credentials { access_key: id.to_owned(), secret_key });
                 secrets.push((Arc::new(Credential { name: id.to_owned(), credentials, session: None }), until_ms));
             }
             let rights = row.rights();

@@ -1,5 +1,7 @@
 //! Credentials that a person types into the console. They are checked against the same keys and sessions as signatures are.
 
+use std::sync::Arc;
+
 use aws_lc_rs::digest;
 use node::Node;
 use percent_encoding::utf8_percent_encode;
@@ -41,7 +43,7 @@ pub struct SignedIn {
 impl Authenticator {
     /// Checks a secret that was typed in against the access key or the session.
     pub async fn verify_login(&self, login: &Login) -> S3Result<SignedIn> {
-        let verify = |credentials: Credentials| {
+        let verify = |credentials: Arc<Credentials>| {
             // Hashes have one length, so the comparison does not reveal that of the secret.
             if !signatures_match(&sha256(credentials.secret_key.expose()), &sha256(&login.secret_key)) {
                 return Err(s3_error!(SignatureDoesNotMatch));

@@ -13,6 +13,8 @@ mod trust;
 mod v2;
 mod v4;
 
+use std::sync::Arc;
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -124,7 +126,7 @@ impl Authenticator {
         } else {
             return anonymous(token);
         }
-        let verify = |credentials: Credentials| {
+        let verify = |credentials: Arc<Credentials>| {
             let secret = credentials.secret_key.expose();
             let (version, expected) = match scope {
                 Some(scope) => (Version::V4, v4::sign(secret, scope, policy)),

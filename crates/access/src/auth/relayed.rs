@@ -1,5 +1,8 @@
 //! The caller of a request that one node makes of another. It replaces the signature, and counts only on connections between nodes.
 
+use std::borrow::Cow;
+use std::sync::Arc;
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use http::HeaderValue;
@@ -70,8 +73,8 @@ pub fn relay(signer: Option<&Signer>, caller: &Caller, values: Option<&Condition
     });
     let values = values.map(|values| Values {
         referer: values.referer.clone(),
-        user_agent: values.user_agent.clone(),
-        headers: values.values.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
+        user_agent: values.user_agent.as_deref().map(str::to_owned),
+        headers: values.values.iter().map(|(name, value)| ((*name).to_owned(), value.clone().into_owned())).collect(),
         request_tags: values.request_tags.clone(),
     });
     let mut header = groups::to_header(&Envelope { key, values });
@@ -92,7 +95,7 @@ impl Authenticator {
                 1 => Location::Query,
                 _ => Location::Form,
             };
-            let verify = |credentials: Credentials| {
+            let verify = |credentials: Arc<Credentials>| {
                 let is_same = verify_slices_are_equal(&fingerprint(&credentials), &key.fingerprint).is_ok();
                 let signer = Signer { credentials, version, location, scope: None, plus_is_space: false };
                 is_same.then_some(signer).ok_or_else(|| s3_error!(SignatureDoesNotMatch))
@@ -103,8 +106,10 @@ impl Authenticator {
         }
         let signer = signed_in.as_ref().map(|signed_in| &signed_in.signer);
         let condition_values = values.map(|Values { referer, user_agent, headers, request_tags }| {
-            let known =
-                |(name, value): (String, String)| Some((HEADER_KEYS.into_iter().find(|key| *key == name)?, value));
+            let known = |(name, value): (String, String)| {
+                Some((HEADER_KEYS.into_iter().find(|key| *key == name)?, Cow::<str>::Owned(value)))
+            };
+            let user_agent = user_agent.map(Arc::<str>::from);
             let values = headers.into_iter().filter_map(known).collect();
             ConditionValues { referer, user_agent, values, request_tags, ..ConditionValues::of_signer(signer) }
         });

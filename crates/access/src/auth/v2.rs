@@ -1,6 +1,7 @@
 //! Signature Version 2, in the `Authorization` header and in presigned URLs. boto3 still presigns with it by default.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -103,7 +104,7 @@ impl<'a> Claimed<'a> {
         head: &Parts,
         query: &Query,
         host_bucket: Option<&str>,
-        credentials: Credentials,
+        credentials: Arc<Credentials>,
     ) -> S3Result<Signer> {
         if let Some((name, _)) = query.pairs().find(|(name, value)| is_ambiguous(name, value)) {
             return Err(s3_error!(

@@ -1,6 +1,7 @@
 //! Signature Version 4, in the `Authorization` header and in presigned URLs.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use hmac::Mac as _;
 use http::HeaderValue;
@@ -10,8 +11,9 @@ use s3s::auth::Credentials;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::request::{PATH_ESCAPES, QUERY_ESCAPES, Query, dates, host};
-use s3wire::signature::ChunkScope;
+use s3wire::signature::HeadScope;
 use sha2::{Digest as _, Sha256};
+use smallvec::SmallVec;
 
 use super::signing_keys;
 use super::{Location, Signer, Version, expired, mismatch, signatures_match, signed_at, skewed};
@@ -19,16 +21,18 @@ use crate::limits::{CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX};
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
+type HeaderNames<'a> = SmallVec<[&'a str; 16]>;
+
 /// A signature as the request states it: well formed and in time, but not verified yet.
 pub(super) struct Claimed<'a> {
     pub(super) access_key: &'a str,
     /// `date/region/s3/aws4_request`.
     scope: &'a str,
     /// Names of the signed headers, sorted.
-    headers: Vec<&'a str>,
+    headers: HeaderNames<'a>,
     signature: &'a str,
     /// `YYYYMMDDTHHMMSSZ`.
-    date: String,
+    date: Cow<'a, str>,
     payload: &'a [u8],
     location: Location,
 }
@@ -45,11 +49,11 @@ impl<'a> Claimed<'a> {
     }
 
     /// The same for STS, whose clients sign the hash of the body without sending it in a header.
-    pub(super) fn of_sts_header(head: &Parts, value: &'a str, now: i64, body_hash: &'a str) -> S3Result<Self> {
+    pub(super) fn of_sts_header(head: &'a Parts, value: &'a str, now: i64, body_hash: &'a str) -> S3Result<Self> {
         Ok(Self { payload: body_hash.as_bytes(), ..Self::parse_header(head, value, now, "sts")? })
     }
 
-    fn parse_header(head: &Parts, value: &'a str, now: i64, service: &str) -> S3Result<Self> {
+    fn parse_header(head: &'a Parts, value: &'a str, now: i64, service: &str) -> S3Result<Self> {
         let malformed =
             || s3_error!(AuthorizationHeaderMalformed, "The authorization header that you provided is not valid.");
         let (mut credential, mut headers, mut signature) = ("", "", "");
@@ -71,7 +75,7 @@ impl<'a> Claimed<'a> {
         let sent = header(head, "x-amz-date").next().and_then(|date| date.to_str().ok());
         let date = sent
             .filter(|date| !date.is_empty() && !date.contains(':'))
-            .map_or_else(|| dates::format_basic(at), str::to_owned);
+            .map_or_else(|| Cow::Owned(dates::format_basic(at)), Cow::Borrowed);
         Ok(Self { access_key, scope, headers, signature, date, payload: b"", location: Location::Header })
     }
 
@@ -111,11 +115,11 @@ impl<'a> Claimed<'a> {
         if now >= at + lifetime {
             return Err(expired(at + lifetime, now).field("X-Amz-Expires", lifetime));
         }
-        let (date, payload) = (date.to_owned(), b"UNSIGNED-PAYLOAD");
+        let (date, payload) = (Cow::Borrowed(date), b"UNSIGNED-PAYLOAD");
         Ok(Self { access_key, scope, headers, signature, date, payload, location: Location::Query })
     }
 
-    pub(super) fn verify(&self, head: &Parts, query: &Query, credentials: Credentials) -> S3Result<Signer> {
+    pub(super) fn verify(&self, head: &Parts, query: &Query, credentials: Arc<Credentials>) -> S3Result<Signer> {
         if self.date.get(..8) != self.scope.split('/').next() {
             return Err(s3_error!(
                 SignatureDoesNotMatch,
@@ -124,13 +128,14 @@ impl<'a> Claimed<'a> {
         }
         let key = signing_keys::cached(&credentials, self.scope);
         let matches = |path: &str, query: &str, whitespace| {
-            let request = self.canonical_request(head, path, query, whitespace);
+            let mut request = Sha256::new();
+            self.write_canonical_request(head, (path, query), whitespace, |bytes| request.update(bytes));
             let mut signature = key.clone();
-            for line in [ALGORITHM, &self.date, self.scope] {
+            for line in [ALGORITHM, &*self.date, self.scope] {
                 signature.update(line.as_bytes());
                 signature.update(b"\n");
             }
-            signature.update(&sha256_hex(&Sha256::digest(&request)));
+            signature.update(&sha256_hex(&request.finalize()));
             let expected = sha256_hex(&signature.finalize().into_bytes());
             core::str::from_utf8(&expected).is_ok_and(|expected| signatures_match(expected, self.signature))
         };
@@ -150,7 +155,9 @@ impl<'a> Claimed<'a> {
         } else if sent.contains('+') && covers(&canonical_path(&sent.replace('+', "%20"))) {
             true
         } else {
-            let request = self.canonical_request(head, &canonical, &sorted, Whitespace::Ascii);
+            let mut request = Vec::<u8>::new();
+            let write = |bytes: &[u8]| request.extend_from_slice(bytes);
+            self.write_canonical_request(head, (&*canonical, sorted.as_str()), Whitespace::Ascii, write);
             return Err(mismatch::error(
                 self.access_key,
                 self.signature,
@@ -158,8 +165,7 @@ impl<'a> Claimed<'a> {
                 Some(&request),
             ));
         };
-        let scope =
-            ChunkScope { date: self.date.clone(), scope: self.scope.to_owned(), seed: self.signature.to_owned() };
+        let scope = HeadScope::new(&self.date, self.scope, self.signature);
         Ok(Signer { credentials, version: Version::V4, location: self.location, scope: Some(scope), plus_is_space })
     }
 
@@ -168,31 +174,38 @@ impl<'a> Claimed<'a> {
         [ALGORITHM.as_bytes(), self.date.as_bytes(), self.scope.as_bytes(), &hash].join(&b'\n')
     }
 
-    fn canonical_request(&self, head: &Parts, path: &str, query: &str, whitespace: Whitespace) -> Vec<u8> {
-        let mut text = Vec::with_capacity(512);
+    /// Passes the canonical request to `write` in pieces, so that hashing it needs no buffer.
+    fn write_canonical_request(
+        &self,
+        head: &Parts,
+        (path, query): (&str, &str),
+        whitespace: Whitespace,
+        mut write: impl FnMut(&[u8]),
+    ) {
         for line in [head.method.as_str(), path, query] {
-            text.extend_from_slice(line.as_bytes());
-            text.push(b'\n');
+            write(line.as_bytes());
+            write(b"\n");
         }
         for &name in &self.headers {
-            text.extend_from_slice(name.as_bytes());
-            text.push(b':');
+            write(name.as_bytes());
+            write(b":");
             if name == "host" && !head.headers.contains_key(http::header::HOST) {
-                text.extend_from_slice(host(head).unwrap_or_default().as_bytes());
+                write(host(head).unwrap_or_default().as_bytes());
             }
             for (index, value) in header(head, name).enumerate() {
-                text.extend((index > 0).then_some(b','));
-                whitespace.collapse(value.as_bytes(), &mut text);
+                if index > 0 {
+                    write(b",");
+                }
+                whitespace.collapse(value.as_bytes(), &mut write);
             }
-            text.push(b'\n');
+            write(b"\n");
         }
         for (index, name) in self.headers.iter().enumerate() {
-            text.push(if index == 0 { b'\n' } else { b';' });
-            text.extend_from_slice(name.as_bytes());
+            write(if index == 0 { b"\n" } else { b";" });
+            write(name.as_bytes());
         }
-        text.push(b'\n');
-        text.extend_from_slice(self.payload);
-        text
+        write(b"\n");
+        write(self.payload);
     }
 }
 
@@ -215,13 +228,15 @@ enum Whitespace {
 }
 
 impl Whitespace {
-    fn collapse(self, value: &[u8], text: &mut Vec<u8>) {
+    fn collapse(self, value: &[u8], write: &mut impl FnMut(&[u8])) {
         if value.iter().fold(true, |is_one_word, byte| is_one_word & byte.is_ascii_graphic()) {
-            return text.extend_from_slice(value);
+            return write(value);
         }
         let append = |(index, word): (usize, &[u8])| {
-            text.extend((index > 0).then_some(b' '));
-            text.extend_from_slice(word);
+            if index > 0 {
+                write(b" ");
+            }
+            write(word);
         };
         match (self, core::str::from_utf8(value)) {
             (Self::Unicode, Ok(value)) => value.split_whitespace().map(str::as_bytes).enumerate().for_each(append),
@@ -247,7 +262,7 @@ pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {
 
 /// The sorted names of the signed headers. They must include `host`, every `x-amz-*` header and those that select a snapshot; otherwise
 /// the holder of a presigned URL could turn it into another request.
-fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<Vec<&'a str>> {
+fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<HeaderNames<'a>> {
     if !is_for(scope, service) {
         return Err(s3_error!(
             AuthorizationHeaderMalformed,
@@ -257,8 +272,7 @@ fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a st
     if list.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return Err(s3_error!(SignatureDoesNotMatch, "The names of signed headers must be in lower case."));
     }
-    let mut names = Vec::with_capacity(16);
-    names.extend(list.split(';'));
+    let mut names: HeaderNames<'a> = list.split(';').collect();
     names.sort_unstable();
     // A repeated name would let a small request build a large canonical request.
     names.dedup();
@@ -294,14 +308,26 @@ enum Repeats {
 }
 
 fn canonical_query(query: &Query, repeats: Repeats) -> String {
-    let escape = |text: &str| percent_encode(text.as_bytes(), QUERY_ESCAPES).to_string();
+    fn escape(text: &str) -> Cow<'_, str> {
+        percent_encode(text.as_bytes(), QUERY_ESCAPES).into()
+    }
     let signed = query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
-    let mut pairs: Vec<_> = signed.map(|(name, value)| (escape(name), escape(value))).collect();
+    let mut pairs: SmallVec<[(Cow<'_, str>, Cow<'_, str>); 2]> =
+        signed.map(|(name, value)| (escape(name), escape(value))).collect();
     match repeats {
         Repeats::Sorted => pairs.sort_unstable(),
         Repeats::AsSent => pairs.sort_by(|(one, _), (other, _)| one.cmp(other)),
     }
-    pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
+    let mut text = String::with_capacity(pairs.iter().map(|(name, value)| name.len() + value.len() + 2).sum());
+    for (name, value) in &pairs {
+        if !text.is_empty() {
+            text.push('&');
+        }
+        text.push_str(name);
+        text.push('=');
+        text.push_str(value);
+    }
+    text
 }
 
 #[cfg(test)]
@@ -366,10 +392,36 @@ mod tests {
     }
 
     #[test]
+    fn parameters_are_ordered_by_their_escaped_form() {
+        let query = Query::of(&http::Uri::from_static("/b?a=1+2&%C3%BC&X-Amz-Signature=s&b=%2f&c=&d=~"));
+        assert_eq!(canonical_query(&query, Repeats::Sorted), "%C3%BC=&a=1%202&b=%2F&c=&d=~");
+    }
+
+    #[test]
+    fn the_canonical_request_joins_repeated_headers() {
+        let headers = [
+            ("x-amz-date", "20260101T000000Z"),
+            ("x-amz-meta-a", "one  two"),
+            ("x-amz-meta-a", "three"),
+            ("x-amz-content-sha256", "UNSIGNED-PAYLOAD"),
+        ];
+        let head = head("http://example.com/b/k", &headers);
+        let signed = "SignedHeaders=x-amz-meta-a;host;x-amz-date;host";
+        let value = format!("{ALGORITHM} Credential=A/20260101/r/s3/aws4_request, {signed}, Signature=s");
+        let mut text = Vec::<u8>::new();
+        let claimed = Claimed::of_header(&head, &value, NOW).unwrap();
+        claimed
+            .write_canonical_request(&head, ("/b/k", "a="), Whitespace::Ascii, |bytes| text.extend_from_slice(bytes));
+        let expected = "PUT\n/b/k\na=\nhost:example.com\nx-amz-date:20260101T000000Z\nx-amz-meta-a:one two,three\n\n\
+            host;x-amz-date;x-amz-meta-a\nUNSIGNED-PAYLOAD";
+        assert_eq!(String::from_utf8(text).unwrap(), expected);
+    }
+
+    #[test]
     fn whitespace_is_collapsed_in_both_ways() {
         for (whitespace, expected) in [(Whitespace::Ascii, "a b\u{3000}c"), (Whitespace::Unicode, "a b c")] {
-            let mut text = Vec::new();
-            whitespace.collapse(" a \t b\u{3000}c ".as_bytes(), &mut text);
+            let mut text = Vec::<u8>::new();
+            whitespace.collapse(" a \t b\u{3000}c ".as_bytes(), &mut |bytes: &[u8]| text.extend_from_slice(bytes));
             assert_eq!(text, expected.as_bytes());
         }
     }

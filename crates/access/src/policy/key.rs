@@ -211,7 +211,7 @@ impl ConditionValues {
             Key::SourceIp => self.source = Some(value.parse().map_err(|_| "the value is not an IP address")?),
             Key::SecureTransport => self.secure = value.parse().map_err(|_| "the value is neither true nor false")?,
             Key::Referer => self.referer = text,
-            Key::UserAgent => self.user_agent = text,
+            Key::UserAgent => self.user_agent = Some(value.into()),
             Key::Prefix => self.prefix = text,
             Key::Delimiter => self.delimiter = text,
             Key::SignatureVersion => self.signature_version = Some(one_of(&["AWS", "AWS4-HMAC-SHA256"])?),

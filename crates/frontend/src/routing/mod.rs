@@ -42,7 +42,7 @@ use types::groups::Route;
 
 use crate::cors::CorsRequest;
 use crate::limits::{FORWARDED_LEN_MAX, REROUTE_TIMEOUT};
-use crate::pipeline::PipelineService;
+use crate::pipeline::{PipelineService, peer_of};
 use crate::response::CountedBody;
 use crate::website::{self, WebsiteService};
 use locate::{Locator, Step};
@@ -53,9 +53,15 @@ use relay::Relay;
 /// The pause before the third attempt to find a bucket's group. Later pauses are longer.
 const REROUTE_PAUSE: Duration = Duration::from_millis(20);
 
-/// The service of the S3 port.
+/// Serves S3 requests, whoever has sent them.
 #[derive(Clone)]
 pub(crate) struct RouterService(Arc<Router>);
+
+/// The service of one connection to the S3 port.
+pub(crate) struct ClientService {
+    pub(crate) router: RouterService,
+    pub(crate) peer: Peer,
+}
 
 /// The service of the website port.
 #[derive(Clone)]
@@ -122,7 +128,8 @@ impl RouterService {
         forwarded: Option<HeaderValue>,
     ) -> Response<CountedBody> {
         if sender != Sender::Node && !self.0.pipeline.0.node.has_groups() {
-            return self.0.pipeline.respond(request, None).await;
+            let peer = peer_of(request.extensions());
+            return self.0.pipeline.respond(request, peer, None).await;
         }
         let origin = forwarded.as_ref().and_then(groups::origin_of);
         let wants_hint = sender == Sender::Gateway && origin.is_some();
@@ -267,7 +274,8 @@ impl Router {
             let name = head.uri.path().trim_start_matches(INTERNAL_PREFIX).to_owned();
             return Box::pin(self.pipeline.0.respond_to_group(&name, head, body, groups)).await;
         }
-        self.pipeline.respond(Request::from_parts(head, body), groups).await
+        let peer = peer_of(&head.extensions);
+        self.pipeline.respond(Request::from_parts(head, body), peer, groups).await
     }
 
     async fn forward(&self, request: Request<RequestBody>, group: GroupId, plan: &Plan, arrival: &Arrival) -> Attempt {
@@ -344,14 +352,19 @@ impl GroupCalls for Router {
     }
 }
 
-impl hyper::service::Service<Request<Incoming>> for RouterService {
+impl hyper::service::Service<Request<Incoming>> for ClientService {
     type Response = Response<CountedBody>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
-        let service = self.clone();
-        Box::pin(async move { Ok(service.respond(request.map(RequestBody::Streamed), Sender::Client, None).await) })
+        let (router, peer, mut request) = (self.router.clone(), self.peer, request.map(RequestBody::Streamed));
+        if !router.0.pipeline.0.node.has_groups() {
+            return Box::pin(async move { Ok(router.0.pipeline.respond(request, Some(peer.0), None).await) });
+        }
+        // The router may forward the request, with the address.
+        request.extensions_mut().insert(peer);
+        Box::pin(async move { Ok(router.respond(request, Sender::Client, None).await) })
     }
 }
 
@@ -368,7 +381,7 @@ impl WebsiteRouter {
             head.headers.remove(name);
         }
         head.headers.insert(WEBSITE, named);
-        let client = head.extensions.get::<Peer>().map(|peer| peer.0);
+        let client = peer_of(&head.extensions);
         head.extensions.insert(Forwarded { client, is_secure, allows_administration: false, offer: None });
         self.router.respond(Request::from_parts(head, RequestBody::Buffered(Bytes::new())), Sender::Visitor, None).await
     }

@@ -6,6 +6,7 @@
 mod commit;
 mod file;
 mod sentence;
+mod vouchers;
 
 pub use commit::{
     BatchMismatch, BatchProver, CommitError, CommitReceipt, Committed, RecordProof, STATEMENT_DOMAIN, Speaker,
@@ -14,6 +15,7 @@ pub use commit::{
 pub use file::{FILE_LEN_MAX, FileError, ReceiptFile, receipt_in};
 pub(crate) use sentence::Signers;
 pub use sentence::{Printable, Utc};
+pub use vouchers::EncodedVouchers;
 
 pub use ::verify::receipt::{Level, Proof, ReceiptError, VerifyError};
 use types::OrderKey;

@@ -168,21 +168,25 @@ impl ChunkDecoder {
     }
 
     /// A line without its end, once it is complete.
-    fn take_line(&mut self, input: &mut Bytes, len_max: usize) -> Result<Option<Vec<u8>>, BodyFault> {
+    fn take_line(&mut self, input: &mut Bytes, len_max: usize) -> Result<Option<Bytes>, BodyFault> {
         let end = input.iter().position(|&byte| byte == b'\n');
-        let taken = input.split_to(end.map_or(input.len(), |at| at + 1));
-        if self.line.len() + taken.len() > len_max {
+        let mut line = input.split_to(end.map_or(input.len(), |at| at + 1));
+        if self.line.len() + line.len() > len_max {
             return Err(BodyFault::Framing("a chunk header is too long"));
         }
-        self.line.extend_from_slice(&taken);
         if end.is_none() {
+            self.line.extend_from_slice(&line);
             return Ok(None);
         }
-        let mut line = core::mem::take(&mut self.line);
-        line.pop();
-        if line.pop() != Some(b'\r') {
+        // Only a line that arrives in several pieces is copied.
+        if !self.line.is_empty() {
+            self.line.extend_from_slice(&line);
+            line = Bytes::from(core::mem::take(&mut self.line));
+        }
+        if !line.ends_with(b"\r\n") {
             return Err(BodyFault::Framing("a line does not end in CR LF"));
         }
+        line.truncate(line.len() - 2);
         Ok(Some(line))
     }
 

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use s3s::{S3Result, s3_error};
 use types::object::ChecksumAlgorithm;
 
@@ -10,6 +10,8 @@ use super::{BodyFault, DigestChoice, Digests, Mismatch, algorithm_of};
 use crate::error_fields::ErrorFields as _;
 use crate::request::find;
 use crate::summary::{HeadSummary, PayloadHash};
+
+const TRAILER_HEADER: HeaderName = HeaderName::from_static("x-amz-trailer");
 
 /// All algorithms.
 pub const ALGORITHMS: [ChecksumAlgorithm; 10] = [
@@ -119,17 +121,19 @@ impl Expected {
             return Err(BodyFault::Md5(Box::new(Mismatch { claimed, computed })));
         }
         let Some((algorithm, claim)) = &self.checksum else { return Ok(()) };
+        let in_trailer;
         let claimed = match claim {
             ChecksumSource::Absent => return Ok(()),
-            ChecksumSource::Header(value) => value.clone(),
+            ChecksumSource::Header(value) => value,
             ChecksumSource::Trailer => {
                 let name = checksum_name(*algorithm);
                 let value = trailers.iter().find(|(found, _)| found == name);
-                value.and_then(|(_, value)| parse_checksum(*algorithm, value)).ok_or(BodyFault::Trailer(*algorithm))?
+                in_trailer = value.and_then(|(_, value)| parse_checksum(*algorithm, value));
+                in_trailer.as_ref().ok_or(BodyFault::Trailer(*algorithm))?
             }
         };
         match &digests.checksum {
-            Some((_, computed)) if *computed == claimed => Ok(()),
+            Some((_, computed)) if computed == claimed => Ok(()),
             _ => Err(BodyFault::Checksum(*algorithm)),
         }
     }
@@ -155,7 +159,7 @@ fn claimed_checksum(
         let value = value.ok_or_else(|| s3_error!(InvalidRequest, "Value for {name} header is invalid."))?;
         found = Some((algorithm, ChecksumSource::Header(value)));
     }
-    let announced = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
+    let announced = headers.get_all(TRAILER_HEADER).iter().filter_map(|value| value.to_str().ok());
     for name in announced.flat_map(|value| value.split(',')).map(str::trim).filter(|name| !name.is_empty()) {
         let Some(algorithm) = ALGORITHMS.into_iter().find(|&a| checksum_name(a).eq_ignore_ascii_case(name)) else {
             // Otherwise the announced trailer would be silently ignored.
@@ -203,7 +207,7 @@ mod tests {
     use crate::signature::Chunking;
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap())).collect()
+        pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
     }
 
     fn trailing() -> HeadSummary {

@@ -9,11 +9,14 @@ mod id;
 mod normalize;
 pub mod xml;
 
+use std::borrow::Cow;
+
 use http::header::HOST;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str};
+use smallvec::SmallVec;
 
 use crate::host::Domains;
 use crate::names::NATIVE_SEGMENT;
@@ -28,12 +31,25 @@ pub const PATH_ESCAPES: &AsciiSet = &QUERY_ESCAPES.remove(b'/');
 
 /// The decoded query parameters, in the order of the URL.
 #[derive(Debug, Default)]
-pub struct Query(Vec<(String, String)>);
+pub struct Query {
+    /// All names and values, one after the other.
+    text: String,
+    /// For each parameter: where its name starts, where its value starts, and where its value ends.
+    bounds: SmallVec<[[usize; 3]; 2]>,
+}
 
 impl Query {
     /// Decodes the query of `uri`.
     pub fn of(uri: &Uri) -> Self {
-        Self(form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned().collect())
+        let sent = uri.query().unwrap_or_default();
+        let mut query = Self { text: String::with_capacity(sent.len()), bounds: SmallVec::new() };
+        for (name, value) in form_urlencoded::parse(sent.as_bytes()) {
+            let start = query.text.len();
+            query.text.push_str(&name);
+            query.text.push_str(&value);
+            query.bounds.push([start, start + name.len(), query.text.len()]);
+        }
+        query
     }
 
     /// The first value of a parameter.
@@ -43,7 +59,7 @@ impl Query {
 
     /// All names and values.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.bounds.iter().map(move |&[name, value, end]| (&self.text[name..value], &self.text[value..end]))
     }
 }
 
@@ -110,11 +126,42 @@ impl Address {
 /// The first value of a header whose `name` is in lower case. A request has few headers, so comparing their names is faster than
 /// `HeaderMap::get`, which parses and hashes `name`.
 pub fn find<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
-    headers.iter().find(|(sent, _)| sent.as_str() == name).map(|(_, value)| value)
+    // Most headers that are looked up are absent, and iterating over the names alone is cheaper.
+    headers.get(headers.keys().find(|sent| sent.as_str() == name)?)
+}
+
+/// A header value as text. Invalid UTF-8 is replaced.
+pub fn header_text(value: &HeaderValue) -> Cow<'_, str> {
+    // `from_utf8` checks ASCII a word at a time, and `from_utf8_lossy` a byte at a time.
+    let bytes = value.as_bytes();
+    core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// The host of a request: the header, or the authority in HTTP/2.
 pub fn host(head: &Parts) -> Option<&str> {
     let header = head.headers.get(HOST).and_then(|host| host.to_str().ok());
     header.or_else(|| head.uri.authority().map(Authority::as_str))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_decoded_and_keep_their_order() {
+        let query = Query::of(&Uri::from_static("/b?acl&%C3%BC=a+b&=%FF&acl=2"));
+        assert_eq!(query.pairs().collect::<Vec<_>>(), [("acl", ""), ("ü", "a b"), ("", "\u{fffd}"), ("acl", "2")]);
+        assert_eq!((query.get("acl"), query.get("a")), (Some(""), None));
+        assert_eq!(Query::of(&Uri::from_static("/b")).pairs().count(), 0);
+    }
+
+    #[test]
+    fn the_first_value_of_a_header_is_found() {
+        let mut headers = HeaderMap::new();
+        headers.append("x-amz-meta-a", HeaderValue::from_bytes(b"a\xff").unwrap());
+        headers.append("x-amz-meta-a", HeaderValue::from_static("second"));
+        assert_eq!(header_text(find(&headers, "x-amz-meta-a").unwrap()), "a\u{fffd}");
+        assert!(find(&headers, "x-amz-meta").is_none());
+    }
 }

@@ -1,5 +1,7 @@
 //! The normal form of a request head. It is built after the signature has been verified, and before anything parses the head.
 
+use std::borrow::Cow;
+
 use http::header::{AUTHORIZATION, COOKIE, Entry, IF_MODIFIED_SINCE, RANGE, USER_AGENT};
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -7,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use s3s::dto::{ETagCondition, Range};
 use s3s::{S3Result, s3_error};
+use smallvec::SmallVec;
 
 use super::{QUERY_ESCAPES, Query, dates, grants};
 use crate::signature::{Location, Signer, Version};
@@ -46,8 +49,8 @@ const OPTIONAL_PARAMETERS: [&str; 14] = [
 /// Headers that [`normalize`] takes out of the head, because s3s would refuse, rewrite or log them.
 #[derive(Debug, Default)]
 pub struct RemovedHeaders {
-    /// The headers that are stored with an object: any text, in UTF-8.
-    pub stored: HeaderMap,
+    /// The headers that are stored with an object: any text, in UTF-8. No name occurs twice.
+    pub stored: SmallVec<[(HeaderName, HeaderValue); 2]>,
     /// The SSE-C headers, marked as sensitive.
     pub customer_keys: HeaderMap,
     /// The `response-expires` parameter: any text.
@@ -65,24 +68,24 @@ pub fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>, owner
     let is_read = head.method.is_safe();
     let headers = &mut head.headers;
     let rewritten = headers.iter().filter(|(name, value)| is_rewritten(name, value));
-    let mut names: Vec<HeaderName> = rewritten.map(|(name, _)| name.clone()).collect();
+    let mut names: SmallVec<[HeaderName; 4]> = rewritten.map(|(name, _)| name.clone()).collect();
     // The values of one header follow each other.
     names.dedup();
     for name in names {
         let Entry::Occupied(entry) = headers.entry(&name) else { continue };
-        let lines: Vec<HeaderValue> = entry.remove_entry_mult().1.collect();
+        let mut lines: SmallVec<[HeaderValue; 1]> = entry.remove_entry_mult().1.collect();
         let text = name.as_str();
         if is_write_condition(text, is_read) {
             // An empty or invalid condition stays, and is refused: ignoring it could overwrite another client's data.
             headers.extend(lines.into_iter().map(|line| (name.clone(), http_date(&line).unwrap_or(line))));
             continue;
         }
-        let mut lines: Vec<_> = lines.into_iter().filter(|line| !line.is_empty() || keeps_empty(text)).collect();
+        lines.retain(|line| !line.is_empty() || keeps_empty(text));
         if lines.is_empty() || (name == IF_MODIFIED_SINCE && !is_read) {
             continue;
         }
         if STORED.contains(&text) {
-            removed_headers.stored.insert(name, joined(&lines)?);
+            removed_headers.stored.push((name, joined(&lines)?));
         } else if text.contains("server-side-encryption-customer-") && text.starts_with("x-amz-") {
             lines.iter_mut().for_each(|line| line.set_sensitive(true));
             removed_headers.customer_keys.extend(lines.into_iter().map(|line| (name.clone(), line)));
@@ -187,12 +190,13 @@ fn normalize_uri(
     removed_headers: &mut RemovedHeaders,
 ) -> S3Result<()> {
     let is_v2 = signer.is_some_and(|signer| signer.version == Version::V2);
-    let mut kept = Vec::new();
+    let mut kept: SmallVec<[(&str, &str); 4]> = SmallVec::new();
     for (name, value) in query.pairs() {
         let header_value = || {
             HeaderValue::from_bytes(value.as_bytes()).map_err(|_| s3_error!(InvalidArgument, "invalid query: {name}"))
         };
-        let lower = name.to_ascii_lowercase();
+        let has_upper = name.bytes().any(|byte| byte.is_ascii_uppercase());
+        let lower: Cow<'_, str> = if has_upper { name.to_ascii_lowercase().into() } else { name.into() };
         // On a write, an empty version or part number stays and is refused: without it, the write would hit the whole current object.
         let is_optional = OPTIONAL_PARAMETERS.contains(&name)
             || name.starts_with("response-")
@@ -203,7 +207,7 @@ fn normalize_uri(
             // Only SigV4 signers presign a checksum that the caller did not ask for.
             if stands_for_header(&lower) || (is_v2 && lower.starts_with("x-amz-checksum-")) {
                 let header =
-                    HeaderName::try_from(lower).map_err(|_| s3_error!(InvalidArgument, "invalid query: {name}"))?;
+                    HeaderName::try_from(&*lower).map_err(|_| s3_error!(InvalidArgument, "invalid query: {name}"))?;
                 head.headers.entry(header).or_insert(header_value()?);
             }
         } else if (is_optional && value.is_empty())
@@ -249,4 +253,38 @@ fn stands_for_header(name: &str) -> bool {
     const PAYLOAD: [&str; 3] = ["decoded-content-length", "sdk-checksum-algorithm", "trailer"];
     let rest = name.strip_prefix("x-amz-").unwrap_or(name);
     !SIGNATURE.contains(&rest) && !PAYLOAD.contains(&rest) && !rest.starts_with("checksum-")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stored_header_is_removed_as_one_value() {
+        let sent = [
+            ("cache-control", "public"),
+            ("content-type", "text/plain"),
+            ("cache-control", ""),
+            ("cache-control", "max-age=1"),
+            ("content-language", ""),
+            ("expires", "never"),
+            ("x-amz-meta-empty", ""),
+        ];
+        let request = http::Request::put("/b/k?X-Amz-Acl=private&x-id=PutObject");
+        let request = sent.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+        let (mut head, ()) = request.body(()).unwrap().into_parts();
+        let query = Query::of(&head.uri);
+        let removed = normalize(&mut head, &query, None, "owner").unwrap();
+        let stored: Vec<_> =
+            removed.stored.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
+        assert_eq!(
+            stored,
+            [("cache-control", "public,max-age=1"), ("content-type", "text/plain"), ("expires", "never")]
+        );
+        assert_eq!(head.uri.query(), Some("x-id=PutObject"));
+        assert_eq!(head.headers.len(), 2);
+        assert_eq!(head.headers["x-amz-acl"], "private");
+        assert_eq!(head.headers["x-amz-meta-empty"], "");
+    }
 }

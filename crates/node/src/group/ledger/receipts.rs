@@ -1,16 +1,18 @@
 //! Builds receipts. The hashing and signing for a commit receipt happen once per journal flush, in the task of the
 //! first client that needs them, outside the loop.
 
-use std::collections::BTreeSet;
+use std::borrow::Borrow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ledger::entry::Entry;
-use ledger::receipt::{BatchProver, CommitReceipt, Proof, Receipt, Speaker, Statements, Voucher};
+use ledger::receipt::{BatchProver, EncodedVouchers, Proof, Receipt, Speaker, Statements};
+use ledger::tree::SmallTree;
+use smallvec::{SmallVec, smallvec};
 use store::journal::Flushed;
 use types::fact::{Fact, FactOutcome};
 use types::journal::RecordHeader;
-use types::{Command, OrderKey, Outcome};
+use types::{Command, OrderKey, Outcome, ReplicaId};
 
 use super::Ledger;
 use super::heads::Quorum;
@@ -32,18 +34,26 @@ pub(crate) struct AnswerBatch {
     chosen: Vec<OnceLock<Option<Chosen>>>,
 }
 
-#[derive(Clone)]
 struct Chosen {
-    vouchers: Vec<Voucher>,
+    vouchers: EncodedVouchers,
     has_quorum: bool,
 }
 
 struct Provers {
-    batch: BatchProver,
+    batch: BatchProver<FlushedTree>,
     statements: Statements,
     /// Index among the statements of each command's first entry.
-    first: Vec<u32>,
-    entries: Vec<[u8; Entry::LEN]>,
+    first: SmallVec<[u32; 4]>,
+    entries: SmallVec<[[u8; Entry::LEN]; 1]>,
+}
+
+/// The tree of the batch with this index in a flush.
+struct FlushedTree(Arc<Flushed>, usize);
+
+impl Borrow<SmallTree> for FlushedTree {
+    fn borrow(&self) -> &SmallTree {
+        &self.0.batches[self.1].tree
+    }
 }
 
 impl AnswerBatch {
@@ -62,11 +72,16 @@ impl AnswerBatch {
 
     fn prove(&self, ledger: &Ledger) -> Option<Provers> {
         let flushed = self.flushed.as_ref()?;
-        let sealed = flushed.batches.iter().rfind(|batch| batch.head.group == ledger.identity.group)?;
-        let headers = sealed.headers.iter().map(RecordHeader::from_bytes).collect::<Result<Vec<_>, _>>().ok()?;
-        let batch = BatchProver::with_tree(sealed.head, sealed.signature, headers, sealed.tree.clone()).ok()?;
-        let mut first = Vec::with_capacity(self.executed.len());
-        let mut entries = Vec::with_capacity(self.executed.len());
+        let index = flushed.batches.iter().rposition(|batch| batch.head.group == ledger.identity.group)?;
+        let sealed = &flushed.batches[index];
+        let mut headers = Vec::with_capacity(sealed.headers.len());
+        for header in &sealed.headers {
+            headers.push(RecordHeader::from_bytes(header).ok()?);
+        }
+        let tree = FlushedTree(Arc::clone(flushed), index);
+        let batch = BatchProver::with_tree(sealed.head, sealed.signature, headers, tree).ok()?;
+        let mut first = SmallVec::<[u32; 4]>::with_capacity(self.executed.len());
+        let mut entries = SmallVec::<[[u8; Entry::LEN]; 1]>::with_capacity(self.executed.len());
         for executed in &self.executed {
             first.push(u32::try_from(entries.len()).ok()?);
             entries.extend(executed.entries(ledger.identity.group).iter().map(|(entry, _)| entry.to_bytes()));
@@ -132,21 +147,18 @@ impl Answer {
     pub(crate) fn receipt(&self, ledger: &Ledger) -> Option<(Vec<u8>, bool)> {
         let provers = self.batch.provers(ledger)?;
         let chosen = self.batch.chosen[self.index].get_or_init(|| self.vouchers(ledger, &provers.batch));
-        let Chosen { vouchers, has_quorum } = chosen.clone()?;
+        let Chosen { vouchers, has_quorum } = chosen.as_ref()?;
         let first = provers.first[self.index] + self.item;
-        let commit = CommitReceipt {
-            entry: *provers.entries.get(first as usize)?,
-            vouchers,
-            statement: provers.statements.statement(first)?,
-        };
-        Some((Receipt::new(Proof::Commit(commit)).into_bytes().ok()?, has_quorum))
+        let (entry, statement) = (provers.entries.get(first as usize)?, provers.statements.statement(first)?);
+        Some((vouchers.receipt(entry, &statement).ok()?, *has_quorum))
     }
 
     /// The own voucher, and those of others until they make up the quorum, as far as they are there.
-    fn vouchers(&self, ledger: &Ledger, own: &BatchProver) -> Option<Chosen> {
+    fn vouchers(&self, ledger: &Ledger, own: &BatchProver<FlushedTree>) -> Option<Chosen> {
         let needed = Quorum::of(&ledger.members.current(), ledger.identity.genesis.quorum).needed() as usize;
         let order = self.order();
-        let (mut vouchers, mut by) = (vec![own.voucher(&order)?], BTreeSet::from([ledger.identity.replica]));
+        let mut vouchers = EncodedVouchers::new(&own.voucher(&order)?);
+        let mut by: SmallVec<[ReplicaId; 8]> = smallvec![ledger.identity.replica];
         let group = (ledger.identity.genesis.cluster, ledger.identity.group);
         for batch in self.batch.vouchers.get(self.index).into_iter().flatten() {
             if by.len() >= needed {
@@ -155,12 +167,11 @@ impl Answer {
             if !by.contains(&batch.replica())
                 && let Some(voucher) = batch.voucher(group, |replica| ledger.verifier(replica), &order)
             {
-                by.insert(batch.replica());
-                vouchers.push(voucher);
+                by.push(batch.replica());
+                vouchers.push(&voucher);
             }
         }
-        let has_quorum = vouchers.len() >= needed;
-        Some(Chosen { vouchers, has_quorum })
+        Some(Chosen { vouchers, has_quorum: by.len() >= needed })
     }
 }
 
@@ -178,7 +189,7 @@ pub(crate) async fn inclusion_receipt(ledger: &Ledger, order: OrderKey) -> Optio
 mod tests {
     use store::state::MemState;
     use types::command::{AccessVersion, Batch, CreateBucket, PutObject};
-    use types::{CommandId, Epoch, Incarnation, Op, Refusal, ReplicaId, Timestamp};
+    use types::{CommandId, Epoch, Incarnation, Op, Refusal, Timestamp};
 
     use super::*;
     use crate::replica::apply::apply;
