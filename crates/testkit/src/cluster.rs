@@ -307,7 +307,17 @@ impl Group {
             members: self.members[..self.founders].to_vec(),
             faults: self.faults,
         });
-        self.nodes[replica as usize - 1] = Some(Node::start(config)?);
+        // A frame that was being delivered to the stopped node keeps its state open for a moment. Real nodes exit instead.
+        let deadline = std::time::Instant::now() + Duration::from_secs(10);
+        let node = loop {
+            match Node::start(config.clone()) {
+                Err(StartError::State(why)) if why.contains("in use") && std::time::Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+                started => break started?,
+            }
+        };
+        self.nodes[replica as usize - 1] = Some(node);
         Ok(())
     }
 
