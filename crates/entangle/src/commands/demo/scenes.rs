@@ -410,8 +410,8 @@ async fn receipts(story: &mut Story, world: &World) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Every region has the same log, recomputed entry by entry from what its node serves.
-async fn one_ledger(story: &mut Story, world: &World) -> anyhow::Result<()> {
+/// The size and root of each region's ledger, recomputed entry by entry from what its node serves.
+async fn verified_heads(world: &World) -> anyhow::Result<Vec<(u64, [u8; 32])>> {
     let heads = || -> Option<()> {
         let heads = world.regions.iter().map(|region| region.node.status().ledger);
         let mut heads = heads.map(|head| (head.size, head.root));
@@ -428,6 +428,20 @@ async fn one_ledger(story: &mut Story, world: &World) -> anyhow::Result<()> {
                 return Err(failed(format!("the ledger of {} does not verify: {reason}", region.name)));
             }
         }
+    }
+    Ok(found)
+}
+
+/// Every region has the same ledger.
+async fn one_ledger(story: &mut Story, world: &World) -> anyhow::Result<()> {
+    /// The last writes, or one of the cluster's own, can reach the ledger between two regions' checks.
+    const ATTEMPTS_MAX: usize = 5;
+    let mut found = verified_heads(world).await?;
+    for _ in 1..ATTEMPTS_MAX {
+        if found.iter().all(|(entries, _)| *entries == found[0].0) {
+            break;
+        }
+        found = verified_heads(world).await?;
     }
     let (entries, root) = found[0];
     if found.iter().any(|other| *other != (entries, root)) {
